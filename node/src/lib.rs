@@ -5,6 +5,9 @@
 //!
 //! Invariant: only the model decides about locks and sessions, and only the log changes the model.
 
+// The futures of a call nest deeper than the default allows. Only code generation notices: `cargo check` passes.
+#![recursion_limit = "256"]
+
 pub mod access;
 pub mod api;
 pub mod boot_time;
