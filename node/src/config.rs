@@ -9,13 +9,22 @@ use figment::{
     Figment,
     providers::{Format as _, Serialized, Toml},
 };
+use lockstep_model::{
+    Millis,
+    queue::definition::{
+        DEFAULT_MESSAGE_BYTES, MAX_MAX_DELIVERIES, MAX_PARTITIONS, MAX_VISIBILITY, MIN_VISIBILITY,
+    },
+};
+use lockstep_proto::cache::v1::WritePolicy;
 
 mod environment;
 mod host;
+mod queue_defaults;
 mod raw;
 
 pub use environment::Environment;
 pub use host::HostError;
+pub use queue_defaults::QueueDefaults;
 pub use raw::{Flags, Raw};
 
 /// Shortest election timeout: below it, a busy machine holds elections all day.
@@ -80,6 +89,10 @@ pub struct Config {
     pub memory: Option<u64>,
     /// Most bytes of the cache's lines on this node.
     pub cache_bytes: usize,
+    /// The write policy of a namespace that names none.
+    pub cache_write_policy: WritePolicy,
+    /// The settings of a queue that names none.
+    pub queue_defaults: QueueDefaults,
     /// Most bytes of snapshots that this node sends in a second, to all peers together.
     pub snapshot_bytes_per_second: u64,
     /// A node that has not answered for so long is declared lost; none: only an operator does that.
@@ -212,6 +225,8 @@ struct Checker {
 impl Checker {
     fn check(mut self, raw: Raw) -> Result<Config, ConfigError> {
         self.bounds(&raw);
+        let queue_defaults = self.queue_defaults(&raw);
+        let cache_write_policy = self.write_policy(&raw.cache_write_policy);
         let client_listen = self.listen("client_listen", &raw.client_listen);
         let peer_listen = self.listen("peer_listen", &raw.peer_listen);
         let http_listen = self.listen("http_listen", &raw.http_listen);
@@ -255,6 +270,8 @@ impl Checker {
             memory: Some(raw.memory_mib << 20).filter(|bytes| *bytes != 0),
             // At most MAX_CACHE_MIB.
             cache_bytes: usize::try_from(raw.cache_capacity_mib << 20).unwrap_or(usize::MAX),
+            cache_write_policy,
+            queue_defaults,
             snapshot_bytes_per_second: raw.snapshot_mib_per_second << 20,
             replace_lost_after: Some(raw.replace_lost_after_seconds)
                 .filter(|seconds| *seconds != 0)
@@ -317,6 +334,43 @@ impl Checker {
         }
         self.length("name", &raw.name, 1, 253);
         self.length("zone", &raw.zone, 0, 64);
+    }
+
+    fn queue_defaults(&mut self, raw: &Raw) -> QueueDefaults {
+        let (shortest, longest) = (MIN_VISIBILITY.0, MAX_VISIBILITY.0);
+        let visibility = raw.queue_visibility_ms;
+        self.bound("queue_visibility_ms", visibility, shortest, longest);
+        let mut count = |key, value: u32, most: u32| {
+            self.bound(key, value.into(), 1, most.into());
+            value
+        };
+        QueueDefaults {
+            partitions: count("queue_partitions", raw.queue_partitions, MAX_PARTITIONS),
+            visibility: Millis(visibility),
+            max_deliveries: count(
+                "queue_max_deliveries",
+                raw.queue_max_deliveries,
+                MAX_MAX_DELIVERIES,
+            ),
+            max_message_bytes: count(
+                "queue_max_message_bytes",
+                raw.queue_max_message_bytes,
+                DEFAULT_MESSAGE_BYTES,
+            ),
+        }
+    }
+
+    fn write_policy(&mut self, name: &str) -> WritePolicy {
+        match name {
+            "back" => WritePolicy::Back,
+            "back-local" => WritePolicy::BackLocal,
+            "through" => WritePolicy::Through,
+            other => {
+                let remedy = format!("is {other:?}; must be back, back-local or through");
+                self.problem("cache_write_policy", remedy);
+                WritePolicy::Back
+            }
+        }
     }
 
     fn problem(&mut self, key: &'static str, remedy: String) {

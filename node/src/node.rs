@@ -218,7 +218,7 @@ async fn open_doors(
     ));
     let serving = serve_peers(peers, peer_server.clone(), stop.clone());
     tasks.spawn(listener("the listener for peers", serving));
-    let (reporter, services) = client_services(entry, stop)?;
+    let (reporter, services) = client_services(config, entry, stop)?;
     let calls = CallLayer::new(entry.clone(), security.authorizer.clone());
     let asks_who_calls = config.auth_dir.is_some();
     let console = calls.layer(services.clone());
@@ -276,6 +276,7 @@ async fn serve_clients(
 
 /// What clients can call, and who keeps the health service up to date.
 fn client_services(
+    config: &Config,
     entry: &Entry,
     stop: &CancellationToken,
 ) -> anyhow::Result<(HealthReporter, Routes)> {
@@ -291,10 +292,12 @@ fn client_services(
         stop: stop.clone(),
     })
     .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
-    let queues = QueueServiceServer::new(QueueServer::new(entry.clone(), stop.clone()))
+    let queues = QueueServer::new(entry.clone(), config.queue_defaults, stop.clone());
+    let queues = QueueServiceServer::new(queues)
         .max_decoding_message_size(transport::MAX_PUBLISH_MESSAGE_BYTES)
         .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES);
-    let cache = CacheServiceServer::new(CacheServer::new(entry.clone(), stop.clone()))
+    let cache = CacheServer::new(entry.clone(), config.cache_write_policy, stop.clone());
+    let cache = CacheServiceServer::new(cache)
         .max_decoding_message_size(transport::MAX_CACHE_MESSAGE_BYTES)
         .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES);
     let cluster = ClusterServiceServer::new(ClusterServer {

@@ -178,7 +178,7 @@ pub(crate) enum NamespaceAction {
 /// Settings of a namespace.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NamespaceOptions {
-    /// Who writes, and when that is acknowledged [default: back]
+    /// Who writes, and when that is acknowledged [default: the cluster's, usually back]
     #[arg(long, value_name = "POLICY")]
     pub(crate) write_policy: Option<PolicyOption>,
     /// With back-local: within what time a write is committed, 1ms to 10s. So much is lost at most when the

@@ -17,8 +17,9 @@ pub(crate) enum QueueAction {
         /// Its name, 1 to 255 bytes
         name: String,
         /// How many partitions it has, 1 to 1024; cannot be changed. 1 keeps the order of all messages
-        #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1_024))]
-        partitions: u32,
+        /// [default: the cluster's, usually 4]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_024))]
+        partitions: Option<u32>,
         #[command(flatten)]
         settings: SettingOptions,
     },
@@ -102,10 +103,10 @@ pub(crate) enum QueueAction {
 #[derive(Debug, clap::Args)]
 pub(crate) struct SettingOptions {
     /// How long a message is leased to a consumer that does not extend the lease, 1s to 12h [default:
-    /// 30s]
+    /// the cluster's, usually 30s]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) visibility: Option<Duration>,
-    /// How often a message is tried before it is given up, 1 to 1000 [default: 16]
+    /// How often a message is tried before it is given up, 1 to 1000 [default: the cluster's, usually 16]
     #[arg(long, value_name = "N")]
     pub(crate) max_deliveries: Option<u32>,
     /// The queue for messages that are given up; "" keeps them here, as dead messages [default: ""]
@@ -123,7 +124,7 @@ pub(crate) struct SettingOptions {
     /// What happens to a message for which there is no room [default: reject]
     #[arg(long, value_name = "WHAT")]
     pub(crate) overflow: Option<OverflowOption>,
-    /// Largest message, with its headers [default: 1048576]
+    /// Largest message, with its headers [default: the cluster's, usually 1048576]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_message_bytes: Option<u32>,
     /// How long the ids of messages are remembered, at most 24h [default: 5m]

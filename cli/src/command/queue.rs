@@ -31,7 +31,7 @@ pub(crate) async fn act(
             settings: options,
         } => {
             let mut settings = QueueSettings {
-                partitions,
+                partitions: partitions.unwrap_or_default(),
                 ..QueueSettings::default()
             };
             options.apply(&mut settings);

@@ -173,6 +173,7 @@ pub(crate) const fn write_policy(policy: WritePolicy) -> &'static str {
         WritePolicy::Back => "back",
         WritePolicy::BackLocal { .. } => "back-local",
         WritePolicy::Through => "through",
+        WritePolicy::Unspecified => "unspecified",
     }
 }
 
@@ -301,7 +302,7 @@ impl From<&NamespaceSettings> for Settings {
     fn from(settings: &NamespaceSettings) -> Self {
         let delay = match settings.write_policy {
             WritePolicy::BackLocal { delay } => Some(millis(delay)),
-            WritePolicy::Back | WritePolicy::Through => None,
+            WritePolicy::Unspecified | WritePolicy::Back | WritePolicy::Through => None,
         };
         Self {
             write_policy: write_policy(settings.write_policy),

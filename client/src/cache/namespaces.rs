@@ -103,9 +103,11 @@ pub struct NamespaceSettings {
 /// Who writes a key, and when that is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WritePolicy {
+    /// Left to the cluster: [`Self::Back`] unless it configures another. No existing namespace has this.
+    #[default]
+    Unspecified,
     /// The node that owns the key writes in its memory, and acknowledges once a majority has the result on
     /// disk. Writes of a busy key share log entries. Nothing that was acknowledged is lost.
-    #[default]
     Back,
     /// It acknowledges at once. A node that dies loses what it has not committed yet: writes of the last
     /// `delay`, at most.
@@ -302,6 +304,7 @@ impl From<wire::Namespace> for Namespace {
 impl From<&NamespaceSettings> for wire::NamespaceSettings {
     fn from(settings: &NamespaceSettings) -> Self {
         let (write_policy, delay) = match settings.write_policy {
+            WritePolicy::Unspecified => (wire::WritePolicy::Unspecified, Duration::ZERO),
             WritePolicy::Back => (wire::WritePolicy::Back, Duration::ZERO),
             WritePolicy::BackLocal { delay } => (wire::WritePolicy::BackLocal, delay),
             WritePolicy::Through => (wire::WritePolicy::Through, Duration::ZERO),
@@ -377,6 +380,10 @@ mod tests {
         let sent = wire::NamespaceSettings::from(&settings);
         assert_eq!(NamespaceSettings::from(sent), settings);
         let none = wire::NamespaceSettings::default();
-        assert_eq!(NamespaceSettings::from(none), NamespaceSettings::default());
+        let usual = NamespaceSettings {
+            write_policy: WritePolicy::Back,
+            ..NamespaceSettings::default()
+        };
+        assert_eq!(NamespaceSettings::from(none), usual);
     }
 }

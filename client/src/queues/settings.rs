@@ -1,7 +1,6 @@
 //! What a queue is.
 //!
-//! Invariant: the defaults are those of the cluster, so that settings that were read can be changed and
-//! written back.
+//! Invariant: settings that were read are complete, so they can be changed and written back.
 
 use std::time::Duration;
 
@@ -16,7 +15,8 @@ use lockstep_proto::queue::v1 as wire;
 
 use super::{millis, to_millis};
 
-/// The settings of a queue.
+/// The settings of a queue. `partitions`, `visibility`, `max_deliveries` and `max_message_bytes` are zero by default,
+/// which leaves them to the cluster; the defaults named here are those of a cluster that configures none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueSettings {
     /// 1 to 1,024, default 4; cannot be changed. More partitions spread the load over the nodes; a
@@ -50,16 +50,16 @@ pub struct QueueSettings {
 impl Default for QueueSettings {
     fn default() -> Self {
         Self {
-            partitions: DEFAULT_PARTITIONS,
-            visibility: millis(DEFAULT_VISIBILITY.0),
-            max_deliveries: DEFAULT_MAX_DELIVERIES,
+            partitions: 0,
+            visibility: Duration::ZERO,
+            max_deliveries: 0,
             dead_letter_queue: None,
             single_active_consumer: false,
             paused: false,
             max_length: None,
             max_bytes: None,
             overflow: Overflow::Reject,
-            max_message_bytes: DEFAULT_MESSAGE_BYTES,
+            max_message_bytes: 0,
             id_window: millis(DEFAULT_ID_WINDOW.0),
             max_in_flight: MAX_IN_FLIGHT,
         }
@@ -100,16 +100,16 @@ impl From<wire::QueueSettings> for QueueSettings {
             wire::Overflow::DropOldest => Overflow::DropOldest,
         };
         Self {
-            partitions: count(settings.partitions, default.partitions),
-            visibility: span(settings.visibility_ms, default.visibility),
-            max_deliveries: count(settings.max_deliveries, default.max_deliveries),
+            partitions: count(settings.partitions, DEFAULT_PARTITIONS),
+            visibility: span(settings.visibility_ms, millis(DEFAULT_VISIBILITY.0)),
+            max_deliveries: count(settings.max_deliveries, DEFAULT_MAX_DELIVERIES),
             dead_letter_queue: Some(settings.dead_letter_queue).filter(|name| !name.is_empty()),
             single_active_consumer: settings.single_active_consumer,
             paused: settings.paused,
             max_length: bound(settings.max_length),
             max_bytes: bound(settings.max_bytes),
             overflow,
-            max_message_bytes: count(settings.max_message_bytes, default.max_message_bytes),
+            max_message_bytes: count(settings.max_message_bytes, DEFAULT_MESSAGE_BYTES),
             id_window: span(settings.id_window_ms, default.id_window),
             max_in_flight: count(settings.max_in_flight, default.max_in_flight),
         }
@@ -121,21 +121,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_survive_the_wire_and_what_is_left_out_is_the_default() {
+    fn settings_survive_the_wire_and_what_is_left_out_is_left_to_the_cluster() {
         let settings = QueueSettings {
             partitions: 1,
             dead_letter_queue: Some("dead".to_owned()),
             max_bytes: Some(7),
             overflow: Overflow::DropOldest,
-            ..QueueSettings::default()
+            ..wire::QueueSettings::default().into()
         };
         assert_eq!(
             QueueSettings::from(wire::QueueSettings::from(&settings)),
             settings
         );
-        assert_eq!(
-            QueueSettings::from(wire::QueueSettings::default()),
-            QueueSettings::default()
-        );
+        let open = wire::QueueSettings::from(&QueueSettings::default());
+        assert_eq!((open.partitions, open.visibility_ms), (0, 0));
     }
 }

@@ -62,12 +62,18 @@ pub enum Asked {
     Touch,
 }
 
-/// A definition.
+/// A definition; `policy` applies if the settings name none.
 ///
 /// # Errors
 /// If a setting is outside its bounds.
-pub fn definition(settings: Option<pb::NamespaceSettings>) -> Result<Definition, Fault> {
-    let settings = settings.unwrap_or_default();
+pub fn definition(
+    settings: Option<pb::NamespaceSettings>,
+    policy: pb::WritePolicy,
+) -> Result<Definition, Fault> {
+    let mut settings = settings.unwrap_or_default();
+    if settings.write_policy == i32::from(pb::WritePolicy::Unspecified) {
+        settings.set_write_policy(policy);
+    }
     let bad = |name: &str, words: String| Fault::invalid(format!("settings.{name}"), words);
     let write_policy = match pb::WritePolicy::try_from(settings.write_policy) {
         Ok(pb::WritePolicy::Unspecified | pb::WritePolicy::Back) => WritePolicy::Back,

@@ -50,14 +50,20 @@ const MAX_EXECUTING: usize = 1_024;
 #[derive(Clone)]
 pub struct CacheServer {
     entry: Entry,
+    /// For namespaces that name none.
+    write_policy: pb::WritePolicy,
     stop: CancellationToken,
 }
 
 impl CacheServer {
     /// A server at this way in; `stop` is cancelled when the node stops.
     #[must_use]
-    pub const fn new(entry: Entry, stop: CancellationToken) -> Self {
-        Self { entry, stop }
+    pub const fn new(entry: Entry, write_policy: pb::WritePolicy, stop: CancellationToken) -> Self {
+        Self {
+            entry,
+            write_policy,
+            stop,
+        }
     }
 
     /// Makes or changes a namespace, and tells the shards of it.
@@ -77,7 +83,7 @@ impl CacheServer {
         let redis = settings
             .as_ref()
             .and_then(|settings| settings.redis.clone());
-        let mut definition = convert::definition(settings)?;
+        let mut definition = convert::definition(settings, self.write_policy)?;
         let present = match expected {
             Some(_) => Some(definitions::look_up(&router, &name).await?.definition),
             None => None,

@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+use lockstep_model::queue::definition::{
+    DEFAULT_MAX_DELIVERIES, DEFAULT_MESSAGE_BYTES, DEFAULT_PARTITIONS, DEFAULT_VISIBILITY,
+};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::host::{HostError, stem};
@@ -27,6 +30,11 @@ pub(super) const KEYS: &[&str] = &[
     "log_budget_mib",
     "memory_mib",
     "cache_capacity_mib",
+    "cache_write_policy",
+    "queue_partitions",
+    "queue_visibility_ms",
+    "queue_max_deliveries",
+    "queue_max_message_bytes",
     "snapshot_mib_per_second",
     "replace_lost_after_seconds",
     "tls_dir",
@@ -79,6 +87,16 @@ pub struct Raw {
     pub memory_mib: u64,
     /// For lines of the cache.
     pub cache_capacity_mib: u64,
+    /// Write policy of a namespace that names none: back, back-local or through.
+    pub cache_write_policy: String,
+    /// Partitions of a queue that names no number.
+    pub queue_partitions: u32,
+    /// Lease of a delivery in a queue that names none.
+    pub queue_visibility_ms: u64,
+    /// Attempts for a message in a queue that names no number.
+    pub queue_max_deliveries: u32,
+    /// Largest message: the default of queues, and the most that one may ask for.
+    pub queue_max_message_bytes: u32,
     /// Snapshots sent, to all peers together.
     pub snapshot_mib_per_second: u64,
     /// 0: never.
@@ -115,6 +133,11 @@ impl Default for Raw {
             log_budget_mib: 0,
             memory_mib: 0,
             cache_capacity_mib: 256,
+            cache_write_policy: "back".to_owned(),
+            queue_partitions: DEFAULT_PARTITIONS,
+            queue_visibility_ms: DEFAULT_VISIBILITY.0,
+            queue_max_deliveries: DEFAULT_MAX_DELIVERIES,
+            queue_max_message_bytes: DEFAULT_MESSAGE_BYTES,
             // Half of what a network of 1 Gbit/s carries.
             snapshot_mib_per_second: 64,
             replace_lost_after_seconds: 0,
@@ -246,6 +269,34 @@ pub struct Flags {
     #[arg(long, value_name = "MIB")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_mib: Option<u64>,
+    /// Memory for the cache's lines on this node [default: 256]
+    #[arg(long, value_name = "MIB")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cache_capacity_mib: Option<u64>,
+    /// Write policy of a namespace that names none: back, back-local or through [default: back]
+    #[arg(long, value_name = "POLICY")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cache_write_policy: Option<String>,
+    /// Partitions of a queue that names no number [default: 4]
+    #[arg(long, value_name = "N")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue_partitions: Option<u32>,
+    /// Lease of a delivery in a queue that names none [default: 30000]
+    #[arg(long, value_name = "MS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue_visibility_ms: Option<u64>,
+    /// Attempts for a message in a queue that names no number [default: 16]
+    #[arg(long, value_name = "N")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue_max_deliveries: Option<u32>,
+    /// Largest message: the default of queues, and the most that one may ask for [default: 1048576]
+    #[arg(long, value_name = "BYTES")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue_max_message_bytes: Option<u32>,
+    /// Bandwidth for sending snapshots to all other nodes together [default: 64]
+    #[arg(long, value_name = "MIB")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot_mib_per_second: Option<u64>,
     /// A node that has not answered for so long is declared lost and its replicas are replaced; 0: only
     /// on an operator's word [default: 0]
     #[arg(long, value_name = "SECONDS")]

@@ -11,8 +11,7 @@ use lockstep_model::{
         Definition, Overflow,
         command::{MAX_SPAN, NewMessage, Settlement},
         definition::{
-            DEFAULT_ID_WINDOW, DEFAULT_MAX_DELIVERIES, DEFAULT_MESSAGE_BYTES, DEFAULT_PARTITIONS,
-            DEFAULT_VISIBILITY, MAX_BYTES, MAX_ID_WINDOW, MAX_IN_FLIGHT, MAX_LENGTH,
+            DEFAULT_ID_WINDOW, MAX_BYTES, MAX_ID_WINDOW, MAX_IN_FLIGHT, MAX_LENGTH,
             MAX_MAX_DELIVERIES, MAX_PARTITIONS, MAX_VISIBILITY, MIN_VISIBILITY,
         },
         id::{MessageId, MessagePriority, OrderingKey, ProducerSequence, QueueId, QueueName},
@@ -21,7 +20,7 @@ use lockstep_model::{
 };
 use lockstep_proto::queue::v1 as pb;
 
-use crate::api::error::Fault;
+use crate::{api::error::Fault, config::QueueDefaults};
 
 /// What a message may have beside its data without counting: so a message of the largest size fits with a content type
 /// and a few headers.
@@ -59,13 +58,14 @@ pub fn name(field: &str, text: &str) -> Result<QueueName, Fault> {
 /// If a setting is outside its bounds.
 pub fn definition(
     settings: &pb::QueueSettings,
+    defaults: QueueDefaults,
     dead_letter: Option<QueueId>,
 ) -> Result<Definition, Fault> {
     let field = |name: &str| format!("settings.{name}");
     let visibility = setting(
         &field("visibility_ms"),
         settings.visibility_ms,
-        DEFAULT_VISIBILITY.0,
+        defaults.visibility.0,
         MIN_VISIBILITY.0,
         MAX_VISIBILITY.0,
     )?;
@@ -77,18 +77,19 @@ pub fn definition(
         MAX_ID_WINDOW.0,
     )?;
     let count = |name, value, default, max| small(&field(name), value, default, 1, max);
+    let bound = |name, value, max| setting(&field(name), value, max, 1, max);
     Ok(Definition {
         partitions: count(
             "partitions",
             settings.partitions,
-            DEFAULT_PARTITIONS,
+            defaults.partitions,
             MAX_PARTITIONS,
         )?,
         visibility: Millis(visibility),
         max_deliveries: count(
             "max_deliveries",
             settings.max_deliveries,
-            DEFAULT_MAX_DELIVERIES,
+            defaults.max_deliveries,
             MAX_MAX_DELIVERIES,
         )?,
         dead_letter,
@@ -100,30 +101,39 @@ pub fn definition(
             MAX_IN_FLIGHT,
             MAX_IN_FLIGHT,
         )?,
-        max_length: setting(
-            &field("max_length"),
-            settings.max_length,
-            MAX_LENGTH,
-            1,
-            MAX_LENGTH,
-        )?,
-        max_bytes: setting(
-            &field("max_bytes"),
-            settings.max_bytes,
-            MAX_BYTES,
-            1,
-            MAX_BYTES,
-        )?,
+        max_length: bound("max_length", settings.max_length, MAX_LENGTH)?,
+        max_bytes: bound("max_bytes", settings.max_bytes, MAX_BYTES)?,
         overflow: overflow(settings.overflow)?,
         max_message_bytes: count(
             "max_message_bytes",
             settings.max_message_bytes,
-            DEFAULT_MESSAGE_BYTES,
-            DEFAULT_MESSAGE_BYTES,
+            defaults.max_message_bytes,
+            defaults.max_message_bytes,
         )? + ENVELOPE_BYTES,
         id_window: Millis(id_window),
         ..Definition::default()
     })
+}
+
+/// The defaults for new settings of an existing queue. It keeps its partitions, and may keep a message size from before
+/// the limit was lowered: otherwise it could not even be paused.
+#[must_use]
+pub const fn defaults_of_update(
+    mut defaults: QueueDefaults,
+    present: &Definition,
+    settings: &pb::QueueSettings,
+) -> QueueDefaults {
+    defaults.partitions = present.partitions;
+    if settings.max_message_bytes == max_data_bytes(present) {
+        defaults.max_message_bytes = settings.max_message_bytes;
+    }
+    defaults
+}
+
+/// The most data that a message of this queue may have.
+#[must_use]
+pub const fn max_data_bytes(definition: &Definition) -> u32 {
+    definition.max_message_bytes.saturating_sub(ENVELOPE_BYTES)
 }
 
 fn overflow(value: i32) -> Result<Overflow, Fault> {
@@ -158,7 +168,7 @@ pub fn queue(record: &QueueRecord, dead_letter: Option<QueueName>) -> pb::Queue 
         max_length: bound(definition.max_length, MAX_LENGTH),
         max_bytes: bound(definition.max_bytes, MAX_BYTES),
         overflow: overflow.into(),
-        max_message_bytes: definition.max_message_bytes.saturating_sub(ENVELOPE_BYTES),
+        max_message_bytes: max_data_bytes(definition),
         id_window_ms: definition.id_window.0,
         max_in_flight: definition.max_in_flight,
     };

@@ -37,6 +37,7 @@ use super::{
 use crate::{
     access::{Access, Verb},
     api::error::Fault,
+    config::QueueDefaults,
     entry::Entry,
     router::{Router, unexpected},
 };
@@ -50,6 +51,7 @@ const MAX_PUBLISHING: usize = 256;
 #[derive(Clone)]
 pub struct QueueServer {
     entry: Entry,
+    defaults: QueueDefaults,
     stop: CancellationToken,
     queues: Arc<Definitions>,
     publisher: Arc<Publisher>,
@@ -59,9 +61,10 @@ pub struct QueueServer {
 impl QueueServer {
     /// A server at this way in; `stop` is cancelled when the node stops.
     #[must_use]
-    pub fn new(entry: Entry, stop: CancellationToken) -> Self {
+    pub fn new(entry: Entry, defaults: QueueDefaults, stop: CancellationToken) -> Self {
         Self {
             entry,
+            defaults,
             stop,
             queues: Arc::default(),
             publisher: Arc::default(),
@@ -108,7 +111,12 @@ impl QueueServer {
             }
         };
         let dead_letter_id = dead_letter.as_ref().map(|record| record.queue);
-        let definition = convert::definition(&settings, dead_letter_id)?;
+        let mut defaults = self.defaults;
+        if expected.is_some() {
+            let present = definitions::look_up(&router, &name).await?.definition;
+            defaults = convert::defaults_of_update(defaults, &present, &settings);
+        }
+        let definition = convert::definition(&settings, defaults, dead_letter_id)?;
         let command = MetaCommand::DefineQueue {
             name: name.clone(),
             manager: manager.clone(),

@@ -69,7 +69,9 @@ impl NamespaceOptions {
     fn apply(&self, settings: &mut NamespaceSettings) -> Result<(), Failure> {
         let delay = match settings.write_policy {
             WritePolicy::BackLocal { delay } => delay,
-            WritePolicy::Back | WritePolicy::Through => WritePolicy::DEFAULT_DELAY,
+            WritePolicy::Unspecified | WritePolicy::Back | WritePolicy::Through => {
+                WritePolicy::DEFAULT_DELAY
+            }
         };
         let delay = self.write_back_delay.unwrap_or(delay);
         match self.write_policy {
@@ -82,8 +84,8 @@ impl NamespaceOptions {
         }
         match (&mut settings.write_policy, self.write_back_delay) {
             (WritePolicy::BackLocal { delay: old }, _) => *old = delay,
-            (WritePolicy::Back | WritePolicy::Through, None) => {}
-            (WritePolicy::Back | WritePolicy::Through, Some(_)) => {
+            (WritePolicy::Unspecified | WritePolicy::Back | WritePolicy::Through, None) => {}
+            (WritePolicy::Unspecified | WritePolicy::Back | WritePolicy::Through, Some(_)) => {
                 return Err(Failure::Usage(
                     "--write-back-delay only goes with --write-policy back-local".to_owned(),
                 ));

@@ -102,14 +102,14 @@ class Cache:
         self.namespace = namespace
 
     async def create(
-        self, *, default_ttl: float = 0, write_policy: Literal["back", "back-local", "through"] = "back"
+        self, *, default_ttl: float = 0, write_policy: Literal["back", "back-local", "through"] | None = None
     ) -> None:
         """Create the namespace: that is no error if it exists with the same settings.
 
         `default_ttl` is for values whose writer names none; 0 is for ever. docs/cache.md explains the write policies.
         """
         settings = cache.NamespaceSettings(
-            write_policy="WRITE_POLICY_" + write_policy.upper().replace("-", "_"),
+            write_policy="WRITE_POLICY_" + (write_policy or "unspecified").upper().replace("-", "_"),
             default_ttl_ms=round(default_ttl * 1000),
         )
         request = cache.CreateNamespaceRequest(name=self.namespace, settings=settings)
