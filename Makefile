@@ -38,8 +38,8 @@ ARGS =
 NAME =
 # How long `make fuzz` goes on.
 SECONDS = 600
-# Short drills in `make e2e`: so many cycles each, and never longer than this many seconds.
-E2E_DRILLS := queue:5 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2
+# Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT, and never longer than this many seconds.
+E2E_DRILLS := queue:5 queue:3:power-loss cache:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2
 E2E_LIMIT := 170
 
 # Where benchmarks unpack the systems that they compare with.
@@ -51,7 +51,7 @@ N =
 BINARIES := $(or $(BINARIES),source)
 export BINARIES
 
-.PHONY: chromium faketime help setup build run test test-console test-python e2e e2e-compose e2e-kube operator install test-operator check-model test-check gen-crds bench-locks bench-queue bench-cache bench-state drill drill-name fuzz gen fmt fmt-check lint deny \
+.PHONY: chromium fault-tools help setup build run test test-console test-python e2e e2e-compose e2e-kube operator install test-operator check-model test-check gen-crds bench-locks bench-queue bench-cache bench-state drill drill-name fuzz gen fmt fmt-check lint deny \
 	images compose-up compose-down compose-scale ci clean
 
 help: ## List the targets
@@ -77,10 +77,11 @@ test: build ## Run all tests (ARGS="-- NAME": those whose names contain NAME)
 		RUST_TEST_THREADS=1 cargo test $(CARGO_FLAGS) --workspace --no-fail-fast $(ARGS)
 
 # SIGINT lets a drill that takes too long end the nodes that it started.
-e2e: build faketime ## Run short drills on real processes under load, at most ten minutes
+e2e: build fault-tools ## Run short drills on real processes under load, at most ten minutes
 	@trap 'exit 130' INT; failed=0; for drill in $(E2E_DRILLS); do \
+		IFS=: read -r name cycles fault <<<"$$drill"; \
 		timeout --foreground --signal=INT --kill-after=20 $(E2E_LIMIT) \
-			'$(BIN)/lockstep-drill' "$${drill%:*}" --cycles "$${drill#*:}" --clients 32 \
+			'$(BIN)/lockstep-drill' "$$name" --cycles "$$cycles" $${fault:+--fault "$$fault"} --clients 32 \
 			|| { echo "drill $$drill failed with code $$?"; failed=1; }; \
 	done; exit "$$failed"
 
@@ -169,16 +170,16 @@ bench-cache: build ## Measure the cache beside Redis, about 4 minutes; figures: 
 bench-state: build ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")
 	@'$(BIN)/bench-state' $(ARGS)
 
-# The drill `clock` shifts the wall clock of a node with it.
-faketime:
-	@ls /usr/lib/*/faketime/libfaketimeMT.so.1 >/dev/null 2>&1 || ! command -v apt-get >/dev/null || \
-		$$([ "$$(id -u)" = 0 ] || echo sudo) apt-get install -y -qq faketime
+# Drills shift the wall clock of a node with libfaketime, and cut the power of its disk with xfs_io.
+fault-tools:
+	@ls /usr/lib/*/faketime/libfaketimeMT.so.1 /sbin/mkfs.ext4 /usr/sbin/xfs_io >/dev/null 2>&1 || ! command -v apt-get >/dev/null || \
+		$$([ "$$(id -u)" = 0 ] || echo sudo) apt-get install -y -qq faketime e2fsprogs xfsprogs
 
-drill: drill-name build ## Run a drill: NAME=kill ARGS="--cycles 100 --clients 64"
+drill: drill-name build fault-tools ## Run a drill: NAME=kill ARGS="--cycles 100 --clients 64"
 	@'$(BIN)/lockstep-drill' '$(NAME)' $(ARGS)
 
 drill-name:
-	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill))))'; exit 2; }
+	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(sort $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill)))))'; exit 2; }
 
 fuzz: setup ## Feed the decoders random bytes for SECONDS=600
 	cargo run $(CARGO_FLAGS) -p lockstep-model --example fuzz_codecs -- --seconds $(SECONDS)

@@ -15,16 +15,14 @@ use lockstep_proto::cache::v1::{self as pb, cache_service_client::CacheServiceCl
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio::{task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
+
+use crate::channel;
 
 pub use ledger::{Ledger, Summary};
 
-/// The namespace that is used.
-const NAMESPACE: &str = "drill";
 /// Hot keys at a time: so few that every client meets others.
 pub const HOT: usize = 4;
-/// How long a connection may take.
-const CONNECT: Duration = Duration::from_secs(1);
 /// How long a question to a node may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// How long the cluster may take to answer for every key again.
@@ -32,27 +30,29 @@ const SERVE_LIMIT: Duration = Duration::from_secs(60);
 
 type Client = CacheServiceClient<Channel>;
 
-/// Ways to a cluster's nodes, in their order.
+/// Ways to a cluster's nodes, in their order, and the namespace that is used there.
 #[derive(Clone)]
-struct Nodes(Arc<Vec<Channel>>);
+struct Nodes {
+    channels: Arc<Vec<Channel>>,
+    namespace: String,
+}
 
 impl Nodes {
-    fn new(endpoints: &[String]) -> anyhow::Result<Self> {
-        let channels = endpoints.iter().map(|endpoint| {
-            let endpoint = Endpoint::from_shared(format!("http://{endpoint}"))?;
-            let endpoint = endpoint.connect_timeout(CONNECT);
-            Ok(endpoint.tcp_nodelay(true).connect_lazy())
-        });
-        Ok(Self(Arc::new(channels.collect::<anyhow::Result<_>>()?)))
+    fn new(endpoints: &[String], namespace: &str) -> anyhow::Result<Self> {
+        let channels = endpoints.iter().map(|endpoint| channel::open(endpoint));
+        Ok(Self {
+            channels: Arc::new(channels.collect::<anyhow::Result<_>>()?),
+            namespace: namespace.to_owned(),
+        })
     }
 
     fn get(&self, at: usize) -> anyhow::Result<Client> {
-        let channel = self.0.get(at).context("there is no such node")?;
+        let channel = self.channels.get(at).context("there is no such node")?;
         Ok(Client::new(channel.clone()))
     }
 
     fn len(&self) -> usize {
-        self.0.len()
+        self.channels.len()
     }
 }
 
@@ -76,27 +76,33 @@ pub struct CacheLoad {
 }
 
 impl CacheLoad {
-    /// Makes the namespace, and the clients.
+    /// Makes the namespace and the clients. A namespace that exists must be empty.
     ///
     /// # Errors
     /// If the namespace cannot be made.
     pub async fn start(
         endpoints: &[String],
+        namespace: &str,
         clients: usize,
         policy: pb::WritePolicy,
         seed: u64,
     ) -> anyhow::Result<Self> {
-        let nodes = Nodes::new(endpoints)?;
+        let nodes = Nodes::new(endpoints, namespace)?;
         let mut rng = StdRng::seed_from_u64(seed);
         let request = pb::CreateNamespaceRequest {
-            name: NAMESPACE.to_owned(),
+            name: namespace.to_owned(),
             settings: Some(pb::NamespaceSettings {
                 write_policy: policy.into(),
                 ..pb::NamespaceSettings::default()
             }),
             manager: String::new(),
         };
-        nodes.get(0)?.create_namespace(request).await?;
+        let wanted = pb::GetNamespaceRequest {
+            name: namespace.to_owned(),
+        };
+        if nodes.get(0)?.get_namespace(wanted).await.is_err() {
+            nodes.get(0)?.create_namespace(request).await?;
+        }
         let mut load = Self {
             ledger: Arc::new(Ledger::new()),
             nodes,
@@ -122,7 +128,7 @@ impl CacheLoad {
     /// If no node can tell.
     pub async fn whereabouts(&self, key: usize) -> anyhow::Result<Whereabouts> {
         let request = pb::InspectRequest {
-            namespace: NAMESPACE.to_owned(),
+            namespace: self.nodes.namespace.clone(),
             key: self.ledger.name(key),
         };
         for at in 0..self.nodes.len() {

@@ -27,7 +27,11 @@ mod scale;
 
 use std::{fmt, path::PathBuf};
 
-use lockstep_harness::figure::Figures;
+use lockstep_harness::{
+    cluster::{ClusterOptions, Medium},
+    console::say,
+    figure::Figures,
+};
 
 pub use self::{
     cache::{CacheFault, CachePolicy, cache},
@@ -37,7 +41,7 @@ pub use self::{
     disk_full::disk_full,
     driver_kill::driver_kill,
     exercise::{Exercise, Going, SERVE_LIMIT},
-    foreign::{ForeignOptions, load},
+    foreign::{ForeignOptions, Service, load},
     kill::kill,
     lose_disk::lose_disk,
     minority::MinorityRequest,
@@ -52,6 +56,11 @@ pub use self::{
     scale::scale,
 };
 use crate::checker::Verdict;
+
+/// The volume of a node whose disk is to fill up.
+const SMALL_VOLUME: Medium = Medium::Memory(300);
+/// The volume of a node that is to lose power: small, so that journal segments change every few seconds.
+const DISK: Medium = Medium::Disk(512);
 
 /// What a drill is asked to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +84,21 @@ pub struct Outcome {
     pub verdict: Verdict,
     /// Where data, logs and the histories of violations are kept, if something was found.
     pub kept: Option<PathBuf>,
+}
+
+impl Outcome {
+    /// The outcome of a drill whose volumes cannot be had on this machine; none if they can.
+    fn skipped(cluster: &ClusterOptions) -> Option<Self> {
+        let obstacle = cluster.volumes?.obstacle()?;
+        say(format_args!("{}: skipped: {obstacle}", cluster.name));
+        let mut figures = Figures::new(&cluster.name);
+        figures.set("skipped", obstacle);
+        Some(Self {
+            figures,
+            verdict: Verdict::default(),
+            kept: None,
+        })
+    }
 }
 
 impl fmt::Display for Outcome {

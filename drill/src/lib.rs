@@ -9,6 +9,7 @@
 //! Invariant: nothing here is linked into a node or a client: what is tested is what is shipped.
 
 pub mod caches;
+mod channel;
 pub mod checker;
 pub mod demo;
 pub mod drill;

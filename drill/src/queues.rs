@@ -15,39 +15,57 @@ use lockstep_proto::queue::v1::{self as pb, queue_service_client::QueueServiceCl
 use rand::{SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
+
+use crate::channel;
 
 pub use ledger::{Ledger, Summary};
 
-/// The queue that is used.
-const QUEUE: &str = "drill";
 /// Lease of a delivery: short, so that what a lost consumer had comes again within the drill.
 const VISIBILITY: Duration = Duration::from_secs(5);
 /// How long it may take to empty the queue in the end: several leases, on a busy machine.
 const DRAIN_LIMIT: Duration = Duration::from_secs(90);
-/// How long a connection may take.
-const CONNECT: Duration = Duration::from_secs(1);
+/// How long messages may fail to come after a fault.
+const SERVE_LIMIT: Duration = Duration::from_secs(60);
+/// So many new messages show that the queue serves: more than all producers have under way.
+const PROOF: u64 = 600;
 
 type Client = QueueServiceClient<Channel>;
 
-/// Ways to a cluster's nodes.
+/// Ways to a cluster's nodes, and the queue that is used there.
 #[derive(Clone)]
-struct Nodes(Arc<Vec<Channel>>);
+struct Nodes {
+    channels: Arc<Vec<Channel>>,
+    queue: String,
+}
 
 impl Nodes {
-    fn new(endpoints: &[String]) -> anyhow::Result<Self> {
-        let channels = endpoints.iter().map(|endpoint| {
-            let endpoint = endpoint.trim_start_matches("http://");
-            let endpoint = Endpoint::from_shared(format!("http://{endpoint}"))?;
-            let endpoint = endpoint.connect_timeout(CONNECT);
-            Ok(endpoint.tcp_nodelay(true).connect_lazy())
-        });
-        Ok(Self(Arc::new(channels.collect::<anyhow::Result<_>>()?)))
+    fn new(endpoints: &[String], queue: &str) -> anyhow::Result<Self> {
+        let channels = endpoints.iter().map(|endpoint| channel::open(endpoint));
+        Ok(Self {
+            channels: Arc::new(channels.collect::<anyhow::Result<_>>()?),
+            queue: queue.to_owned(),
+        })
+    }
+
+    /// The queue's partitions, as the first node that answers tells them.
+    async fn partitions(&self) -> Result<Vec<pb::PartitionInfo>, String> {
+        let mut failure = String::new();
+        for channel in self.channels.iter() {
+            let request = pb::GetQueueRequest {
+                name: self.queue.clone(),
+            };
+            match Client::new(channel.clone()).get_queue(request).await {
+                Ok(found) => return Ok(found.into_inner().partitions),
+                Err(status) => failure = status.to_string(),
+            }
+        }
+        Err(failure)
     }
 
     /// One of them.
     fn any(&self, rng: &mut StdRng) -> anyhow::Result<Client> {
-        let channel = self.0.choose(rng).context("a cluster has nodes")?;
+        let channel = self.channels.choose(rng).context("a cluster has nodes")?;
         Ok(Client::new(channel.clone()).max_decoding_message_size(64 << 20))
     }
 }
@@ -64,15 +82,20 @@ pub struct QueueLoad {
 }
 
 impl QueueLoad {
-    /// Makes the queue, and half as many producers as clients, and as many consumers.
+    /// Makes the queue and the clients: half produce, half consume. A queue that exists must be empty.
     ///
     /// # Errors
     /// If the queue cannot be made.
-    pub async fn start(endpoints: &[String], clients: usize, seed: u64) -> anyhow::Result<Self> {
-        let nodes = Nodes::new(endpoints)?;
+    pub async fn start(
+        endpoints: &[String],
+        queue: &str,
+        clients: usize,
+        seed: u64,
+    ) -> anyhow::Result<Self> {
+        let nodes = Nodes::new(endpoints, queue)?;
         let mut rng = StdRng::seed_from_u64(seed);
         let request = pb::CreateQueueRequest {
-            name: QUEUE.to_owned(),
+            name: queue.to_owned(),
             settings: Some(pb::QueueSettings {
                 visibility_ms: u64::try_from(VISIBILITY.as_millis())?,
                 max_deliveries: 1_000,
@@ -80,7 +103,9 @@ impl QueueLoad {
             }),
             manager: String::new(),
         };
-        nodes.any(&mut rng)?.create_queue(request).await?;
+        if nodes.partitions().await.is_err() {
+            nodes.any(&mut rng)?.create_queue(request).await?;
+        }
         let mut load = Self {
             ledger: Arc::default(),
             nodes,
@@ -93,7 +118,8 @@ impl QueueLoad {
         for _ in 0..clients.div_ceil(2).max(1) {
             let producer = producer::Producer::new(&load.nodes, &load.ledger, &mut load.rng);
             load.producers.spawn(producer.run(load.publishing.clone()));
-            let consumer = consumer::Consumer::new(&load.nodes, &load.ledger, &mut load.rng);
+            let consumer =
+                consumer::Consumer::new(&load.nodes, &load.ledger, &load.publishing, &mut load.rng);
             load.consumers.spawn(consumer.run(load.consuming.clone()));
         }
         Ok(load)
@@ -105,6 +131,35 @@ impl QueueLoad {
         &self.ledger
     }
 
+    /// The shards that have the queue's partitions.
+    ///
+    /// # Errors
+    /// If no node can tell.
+    pub async fn shards(&self) -> anyhow::Result<Vec<u32>> {
+        let found = until("a node describes the queue", SERVE_LIMIT, || {
+            self.nodes.partitions()
+        });
+        Ok(found.await?.iter().map(|part| part.shard).collect())
+    }
+
+    /// Waits until new messages are acknowledged and delivered.
+    ///
+    /// # Errors
+    /// If that takes longer than a minute.
+    pub async fn serving(&self) -> anyhow::Result<()> {
+        let (sent, came) = (self.ledger.acknowledged(), self.ledger.deliveries());
+        let again = until("messages come and go", SERVE_LIMIT, || async {
+            let sent = self.ledger.acknowledged() - sent;
+            let came = self.ledger.deliveries() - came;
+            if sent.min(came) > PROOF {
+                Ok(())
+            } else {
+                Err(format!("{sent} were acknowledged, {came} delivered"))
+            }
+        });
+        Ok(again.await?)
+    }
+
     /// Stops the producers, waits until the queue is empty, and sums up.
     ///
     /// # Errors
@@ -114,18 +169,8 @@ impl QueueLoad {
         while let Some(ended) = self.producers.join_next().await {
             ended??;
         }
-        let rng = &mut self.rng;
-        let mut clients = Vec::new();
-        for _ in 0..self.nodes.0.len() {
-            clients.push(self.nodes.any(rng)?);
-        }
         let drained = until("the queue is empty", DRAIN_LIMIT, || async {
-            let client = clients.first().cloned();
-            let mut client = client.ok_or_else(|| "no client".to_owned())?;
-            let name = QUEUE.to_owned();
-            let found = client.get_queue(pb::GetQueueRequest { name }).await;
-            let found = found.map_err(|status| status.message().to_owned())?;
-            let parts = found.into_inner().partitions;
+            let parts = self.nodes.partitions().await?;
             let left = parts
                 .iter()
                 .map(|part| part.ready + part.delayed + part.in_flight);
@@ -142,6 +187,7 @@ impl QueueLoad {
         let mut summary = self.ledger.summary();
         if let Err(late) = drained {
             summary.violations.push(late.to_string());
+            summary.violation_count += 1;
         }
         Ok(summary)
     }

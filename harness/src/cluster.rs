@@ -38,7 +38,7 @@ pub use self::{
     options::{ClusterOptions, Ports},
     ports::{NodeAddresses, PortBlock},
     status::Leadership,
-    volume::obstacle as volume_obstacle,
+    volume::Medium,
 };
 use self::{node::Node, volume::Volume};
 use crate::{link::Links, poll::until};
@@ -129,8 +129,8 @@ impl Cluster {
                 options.own_group,
                 options.descriptors,
             )?;
-            if let Some(mib) = options.volume_mib {
-                volumes.push(Volume::mount(node.data(), mib)?);
+            if let Some(medium) = options.volumes {
+                volumes.push(Volume::mount(node.data(), medium)?);
             }
             nodes.push(node);
         }
@@ -168,6 +168,15 @@ impl Cluster {
     /// If nothing was taken.
     pub fn relieve(&self, at: usize) -> anyhow::Result<()> {
         Ok(self.volume(at)?.relieve()?)
+    }
+
+    /// Ends all nodes at once, and drops whatever they had not synced.
+    ///
+    /// # Errors
+    /// If one does not run, or has no [`Medium::Disk`] of its own.
+    pub async fn cut_power(&mut self) -> anyhow::Result<()> {
+        self.kill_all().await?;
+        (0..self.size()).try_for_each(|at| self.volume(at)?.cut_power())
     }
 
     fn volume(&self, at: usize) -> anyhow::Result<&Volume> {
@@ -289,7 +298,7 @@ impl Cluster {
         self.node_mut(at)?.kill().await
     }
 
-    /// Ends all nodes as a power failure would, each before the next has noticed.
+    /// Kills all nodes, each before the next has noticed.
     ///
     /// # Errors
     /// If one does not run.

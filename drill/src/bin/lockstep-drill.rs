@@ -8,9 +8,9 @@ use std::{process::ExitCode, time::Duration};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
-    CacheFault, CachePolicy, DrillOptions, ForeignOptions, Outcome, QueueFault, cache, clock,
-    deadlock, descriptors, disk_full, driver_kill, kill, load, lose_disk, partition, pause, queue,
-    recover, removed_voter, restore, roll, scale,
+    CacheFault, CachePolicy, DrillOptions, ForeignOptions, Outcome, QueueFault, Service, cache,
+    clock, deadlock, descriptors, disk_full, driver_kill, kill, load, lose_disk, partition, pause,
+    queue, recover, removed_voter, restore, roll, scale,
 };
 use lockstep_harness::{cluster::ClusterOptions, console::say};
 
@@ -103,10 +103,16 @@ struct AskedLoad {
     /// Nodes to start from, host:port, separated by commas.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:7400")]
     endpoints: Vec<String>,
+    /// What the clients use.
+    #[arg(long, value_enum, default_value = "locks")]
+    service: Service,
+    /// The queue, or the namespace of the cache. It is created unless it exists, and must be empty.
+    #[arg(long, default_value = "drill")]
+    name: String,
     /// For how long, at most.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// How many clients lock and unlock.
+    /// How many clients there are.
     #[arg(long, default_value_t = 64)]
     clients: usize,
     /// A lost session is a violation: say so where every fault is shorter than their TTL of 10 s.
@@ -181,6 +187,8 @@ async fn run(drill: &Drill) -> anyhow::Result<Outcome> {
         Drill::Load(asked) => {
             load(ForeignOptions {
                 endpoints: asked.endpoints.clone(),
+                service: asked.service,
+                name: asked.name.clone(),
                 clients: asked.clients,
                 limit: Duration::from_secs(asked.seconds),
                 sessions_survive: asked.sessions_survive,

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use super::{HOT, Ledger, NAMESPACE, Nodes, key::Deed, ledger::KeyName};
+use super::{HOT, Ledger, Nodes, key::Deed, ledger::KeyName};
 use crate::{history::Moment, linear::Span};
 
 /// Most operations at one node before another's turn.
@@ -155,7 +155,7 @@ impl User {
 
     async fn ask(&self, key: KeyName, deed: Deed, is_repeat: bool) -> anyhow::Result<Told> {
         let mut client = self.nodes.get(self.at)?;
-        let (namespace, key) = (NAMESPACE.to_owned(), key.bytes());
+        let (namespace, key) = (self.nodes.namespace.clone(), key.bytes());
         let identity = Some(pb::Identity {
             client_id: self.id,
             serial: self.serial,

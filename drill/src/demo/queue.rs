@@ -11,13 +11,13 @@ use crate::queues::QueueLoad;
 /// Half of them produce, half consume.
 const CLIENTS: usize = 8;
 /// Messages before the node is killed, and after it.
-const MESSAGES: usize = 300;
+const MESSAGES: u64 = 300;
 /// How long they may take on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) async fn show(stage: &Stage, cluster: &mut Cluster) -> anyhow::Result<()> {
     stage.heading(5, "A queue loses nothing, although a node is killed");
-    let load = QueueLoad::start(&cluster.endpoints(), CLIENTS, rand::random()).await?;
+    let load = QueueLoad::start(&cluster.endpoints(), "demo", CLIENTS, rand::random()).await?;
     acknowledged(&load, MESSAGES).await?;
     stage.tell("4 producers and 4 consumers are at work");
     let victim = cluster
@@ -38,7 +38,7 @@ pub(super) async fn show(stage: &Stage, cluster: &mut Cluster) -> anyhow::Result
     )
 }
 
-async fn acknowledged(load: &QueueLoad, count: usize) -> anyhow::Result<()> {
+async fn acknowledged(load: &QueueLoad, count: u64) -> anyhow::Result<()> {
     let enough = until(format!("{count} messages are stored"), LIMIT, || async {
         match load.ledger().acknowledged() {
             stored if stored >= count => Ok(()),

@@ -12,7 +12,10 @@ use lockstep_proto::cache::v1 as pb;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tokio::time::sleep;
 
-use super::{DrillOptions, Outcome};
+use super::{
+    DISK, DrillOptions, Outcome,
+    scale::{FOUNDERS, NODES, grow_and_shrink},
+};
 use crate::{
     caches::{CacheLoad, HOT, Summary, Whereabouts},
     checker::{Verdict, Violation},
@@ -22,8 +25,6 @@ use crate::{
 const LASTS: Duration = Duration::from_secs(5);
 /// How long clients work before each fault, so that the keys have owners.
 const CALM: Duration = Duration::from_secs(1);
-/// Nodes at first, and when the cluster has grown.
-const NODES: [usize; 2] = [3, 5];
 /// How often the owner of a key is looked for: it changes all the time.
 const LOOKS: u32 = 200;
 /// Pause between them: owners change as clients go on.
@@ -55,7 +56,9 @@ pub enum CacheFault {
     Roll,
     /// The cluster grows to five nodes, and shrinks again.
     Scale,
-    /// One of these, at random, but for the last.
+    /// All nodes lose power, and with it whatever they had not synced.
+    PowerLoss,
+    /// One of these at random, except the last two.
     Any,
 }
 
@@ -102,25 +105,34 @@ pub async fn cache(
 ) -> anyhow::Result<Outcome> {
     say(format_args!("cache drill, seed {}", options.seed));
     let mut rng = StdRng::seed_from_u64(options.seed);
-    let [founders, largest] = NODES;
     let cluster = ClusterOptions {
         nodes: if fault == CacheFault::Scale {
-            largest
+            NODES
         } else {
-            founders
+            FOUNDERS
         },
-        founders,
+        volumes: (fault == CacheFault::PowerLoss).then_some(DISK),
         ..cluster.with_links().with_shards(options.shards)
     };
+    if let Some(skipped) = Outcome::skipped(&cluster) {
+        return Ok(skipped);
+    }
     let mut cluster = Cluster::start(cluster).await?;
-    let endpoints = cluster.endpoints().into_iter().take(founders);
+    let endpoints = cluster.endpoints().into_iter().take(FOUNDERS);
     let endpoints: Vec<String> = endpoints.collect();
     let write_policy = match policy {
         CachePolicy::Back => pb::WritePolicy::Back,
         CachePolicy::BackLocal => pb::WritePolicy::BackLocal,
         CachePolicy::Through => pb::WritePolicy::Through,
     };
-    let load = CacheLoad::start(&endpoints, options.clients, write_policy, rng.random()).await?;
+    let load = CacheLoad::start(
+        &endpoints,
+        "drill",
+        options.clients,
+        write_policy,
+        rng.random(),
+    )
+    .await?;
     load.serving().await?;
     let mut silences = Vec::new();
     for cycle in 1..=options.cycles {
@@ -160,7 +172,7 @@ pub async fn cache(
 }
 
 /// What the histories show, in figures and words.
-fn judge(figures: &mut Figures, summary: Summary, policy: CachePolicy) -> Verdict {
+pub(super) fn judge(figures: &mut Figures, summary: Summary, policy: CachePolicy) -> Verdict {
     let lost = summary.lost as f64;
     let mut verdict = Verdict::default();
     if policy == CachePolicy::BackLocal {
@@ -184,7 +196,10 @@ fn judge(figures: &mut Figures, summary: Summary, policy: CachePolicy) -> Verdic
 
 /// The longest time without an answer, for each fault that happened.
 fn figure_silences(figures: &mut Figures, silences: &[(CacheFault, f64)]) {
-    for fault in EACH.into_iter().chain([CacheFault::Scale]) {
+    for fault in EACH
+        .into_iter()
+        .chain([CacheFault::Scale, CacheFault::PowerLoss])
+    {
         let of_fault = silences.iter().filter(|(other, _)| *other == fault);
         let of_fault: Vec<f64> = of_fault.map(|(_, silence)| *silence).collect();
         if of_fault.is_empty() {
@@ -200,6 +215,7 @@ fn figure_silences(figures: &mut Figures, silences: &[(CacheFault, f64)]) {
             | CacheFault::CutOneWay
             | CacheFault::Roll
             | CacheFault::Scale
+            | CacheFault::PowerLoss
             | CacheFault::Any => HOME_GOAL,
         };
         figures.note(
@@ -266,14 +282,22 @@ async fn inflict(
         }
         CacheFault::Scale => {
             load.ledger().watch();
-            scale(cluster).await?;
+            grow_and_shrink(cluster).await?;
+            Ok(longest(load))
+        }
+        CacheFault::PowerLoss => {
+            load.ledger().watch();
+            cluster.cut_power().await?;
+            cluster.spawn_all()?;
+            cluster.wait_all_ready().await?;
+            load.serving().await?;
             Ok(longest(load))
         }
     }
 }
 
 /// Of all hot keys.
-fn longest(load: &CacheLoad) -> Duration {
+pub(super) fn longest(load: &CacheLoad) -> Duration {
     let silences = (0..HOT).map(|key| load.ledger().longest_silence(key));
     silences.max().unwrap_or_default()
 }
@@ -323,25 +347,4 @@ async fn pause(
     cluster.resume(victim)?;
     load.serving().await?;
     Ok(load.ledger().longest_silence(found.key))
-}
-
-/// Two nodes join, get their share, are emptied, and leave.
-async fn scale(cluster: &mut Cluster) -> anyhow::Result<()> {
-    let [founders, largest] = NODES;
-    for at in founders..largest {
-        cluster.spawn(at)?;
-    }
-    cluster
-        .wait_settled("five nodes have their share", largest)
-        .await?;
-    for at in founders..largest {
-        cluster.drain(at).await?;
-    }
-    for at in founders..largest {
-        cluster.wait_empty(at).await?;
-        cluster.remove(at).await?;
-        cluster.terminate(at).await?;
-        cluster.wipe(at)?;
-    }
-    Ok(())
 }

@@ -4,23 +4,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use lockstep_harness::{
-    cluster::{Cluster, ClusterOptions, volume_obstacle},
+    cluster::{Cluster, ClusterOptions},
     console::say,
-    figure::{Figures, Goal},
+    figure::Goal,
     poll::until,
 };
 use rand::Rng as _;
 use tokio::time::sleep;
 
-use super::{DrillOptions, Exercise, Going, Outcome};
-use crate::{
-    checker::{Expectations, Verdict},
-    history::Moment,
-    load::ballast,
-};
+use super::{DrillOptions, Exercise, Going, Outcome, SMALL_VOLUME};
+use crate::{checker::Expectations, history::Moment, load::ballast};
 
-/// The size of each node's volume.
-const VOLUME_MIB: u64 = 300;
 /// How long it may take until every node notices, while what is freed is taken at once.
 const FULL_LIMIT: Duration = Duration::from_secs(60);
 /// What is written in large pieces while the disks fill up, so that writes find no room before nodes notice
@@ -44,22 +38,15 @@ const LOG_BUDGET: &str = "lockstep_raft_log_budget_bytes";
 /// # Errors
 /// If the harness itself fails.
 pub async fn disk_full(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Result<Outcome> {
-    if let Some(obstacle) = volume_obstacle() {
-        say(format_args!("disk-full: skipped: {obstacle}"));
-        let mut figures = Figures::new("disk-full");
-        figures.set("skipped", obstacle);
-        return Ok(Outcome {
-            figures,
-            verdict: Verdict::default(),
-            kept: None,
-        });
+    let cluster = cluster.with_volumes(SMALL_VOLUME);
+    if let Some(skipped) = Outcome::skipped(&cluster) {
+        return Ok(skipped);
     }
     let cycles = options.cycles;
     let expectations = Expectations {
         // While no node can write nobody's operation is answered, and clients may give up.
         sessions_survive: false,
     };
-    let cluster = cluster.with_volumes(VOLUME_MIB);
     let mut exercise = Exercise::start("disk-full", options, cluster, expectations).await?;
     let (mut recoveries, mut logs, mut full) = (Vec::new(), 0.0_f64, 0);
     for cycle in 1..=cycles {
@@ -101,7 +88,7 @@ pub async fn disk_full(options: DrillOptions, cluster: ClusterOptions) -> anyhow
 
 /// Takes what is free on all volumes, and what is freed, until every node has noticed. How many of them found
 /// no room for a write; the others took on nothing that needed any.
-async fn fill(cluster: &Cluster) -> anyhow::Result<u32> {
+pub(super) async fn fill(cluster: &Cluster) -> anyhow::Result<u32> {
     // It is refused in the end, and has to be.
     let burst = tokio::spawn(ballast::place(cluster.locks(0)?, BURST_BYTES));
     let begin = Instant::now();

@@ -1,10 +1,10 @@
 //! A load on a cluster that somebody else runs, and may break meanwhile: in containers, or far
 //! away.
 //!
-//! Invariant: the verdict covers everything that the clients saw, and every shard must grant locks
+//! Invariant: the verdict covers everything that the clients saw, and the cluster must serve
 //! again before the load ends.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use lockstep_harness::{
@@ -12,32 +12,56 @@ use lockstep_harness::{
     figure::{Figures, Goal},
     poll::{TimedOut, until},
 };
+use lockstep_proto::cache::v1::WritePolicy;
 use lockstep_proto::cluster::v1::{GetStatusRequest, cluster_service_client::ClusterServiceClient};
+use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::{
-    signal::unix::{SignalKind, signal},
-    time::sleep,
+    signal::unix::{Signal, SignalKind, signal},
+    time::{sleep, timeout},
 };
 use tonic::transport::{Channel, Endpoint};
 
 use super::{
-    Outcome,
+    CachePolicy, Outcome, cache,
     exercise::{LOCKS_PER_SHARD, SERVE_LIMIT},
+    queue,
 };
 use crate::{
+    caches::CacheLoad,
     checker::{Expectations, Judge, Verdict, Violation},
     history::Moment,
     load::{Arena, Door, Load, LoadOptions},
+    queues::QueueLoad,
 };
 
 /// How long a node may take to answer a question that needs a quorum: an election and a little.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
+/// How long the same keys of the cache are hot: longer histories take too long to judge.
+const KEYS_LAST: Duration = Duration::from_secs(5);
+/// Whoever breaks the cluster waits for this line.
+const SERVING: &str = "every shard grants";
+
+/// What the clients of a load use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Service {
+    /// They lock and unlock.
+    Locks,
+    /// They publish and consume.
+    Queue,
+    /// They read and write a few hot keys.
+    Cache,
+}
 
 /// What is asked of a load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignOptions {
     /// Nodes to start from, `host:port`; all others are learnt from them.
     pub endpoints: Vec<String>,
-    /// How many clients lock and unlock.
+    /// What the clients use.
+    pub service: Service,
+    /// The queue, or the namespace of the cache.
+    pub name: String,
+    /// How many clients there are.
     pub clients: usize,
     /// For how long, unless SIGTERM ends it before.
     pub limit: Duration,
@@ -47,14 +71,66 @@ pub struct ForeignOptions {
     pub seed: u64,
 }
 
-/// Lets clients lock and unlock until the time is over or SIGTERM comes; waits until every shard
-/// grants; and judges.
+/// Lets clients work until the time is over or SIGTERM comes; waits until the cluster serves; and judges.
 ///
 /// # Errors
 /// If there is no cluster that serves to begin with.
 pub async fn load(options: ForeignOptions) -> anyhow::Result<Outcome> {
     say(format_args!("load: {options:?}"));
-    let mut terminate = signal(SignalKind::terminate())?;
+    let terminate = signal(SignalKind::terminate())?;
+    match options.service {
+        Service::Locks => load_locks(options, terminate).await,
+        Service::Queue => load_queue(options, terminate).await,
+        Service::Cache => load_cache(options, terminate).await,
+    }
+}
+
+/// Says that the load runs, and waits until it is to end.
+async fn last(limit: Duration, mut terminate: Signal) {
+    say(SERVING);
+    tokio::select! {
+        () = sleep(limit) => {}
+        _ = terminate.recv() => {}
+    }
+}
+
+async fn load_queue(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
+    let (endpoints, name) = (&options.endpoints, &options.name);
+    let load = QueueLoad::start(endpoints, name, options.clients, options.seed).await?;
+    load.serving().await?;
+    last(options.limit, terminate).await;
+    load.serving().await?;
+    let mut figures = Figures::new("load");
+    let verdict = queue::judge(&mut figures, load.finish().await?);
+    Ok(Outcome {
+        figures,
+        verdict,
+        kept: None,
+    })
+}
+
+async fn load_cache(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
+    let (endpoints, name, seed) = (&options.endpoints, &options.name, options.seed);
+    let load = CacheLoad::start(endpoints, name, options.clients, WritePolicy::Back, seed).await?;
+    load.serving().await?;
+    load.ledger().watch();
+    let mut end = pin!(last(options.limit, terminate));
+    while timeout(KEYS_LAST, &mut end).await.is_err() {
+        load.ledger().next_cycle();
+    }
+    load.serving().await?;
+    let mut figures = Figures::new("load");
+    figures.note("longest_gap", cache::longest(&load).as_secs_f64(), "s");
+    let summary = load.finish(StdRng::seed_from_u64(!seed)).await?;
+    let verdict = cache::judge(&mut figures, summary, CachePolicy::Back);
+    Ok(Outcome {
+        figures,
+        verdict,
+        kept: None,
+    })
+}
+
+async fn load_locks(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
     let channels = options.endpoints.iter().map(|endpoint| channel(endpoint));
     let channels: Vec<Channel> = channels.collect::<Result<_, _>>()?;
     let doors: Vec<Door> = channels.iter().cloned().map(Door::new).collect();
@@ -64,14 +140,8 @@ pub async fn load(options: ForeignOptions) -> anyhow::Result<Outcome> {
     let how = LoadOptions::new(options.clients, options.seed);
     let load = Load::start(&arena, &options.endpoints, &how);
     serving(&arena, "at first", Moment(0)).await?;
-    // Whoever breaks the cluster waits for this line.
-    say("every shard grants");
-
     let begin = arena.recorder.now();
-    tokio::select! {
-        () = sleep(options.limit) => {}
-        _ = terminate.recv() => {}
-    }
+    last(options.limit, terminate).await;
     let end = arena.recorder.now();
     let served = serving(&arena, "in the end", end).await;
     let gaps = (1..=shards).map(|shard| arena.grants.longest_gap(shard, begin, end));

@@ -1,35 +1,38 @@
 //! Faults under producers and consumers: what is acknowledged is delivered, and keys keep their order.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions},
     console::say,
-    figure::{Comparison, Figures, Goal, quantile},
-    poll::until,
+    figure::{Figures, Goal},
 };
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tokio::time::sleep;
 
-use super::{DrillOptions, Outcome};
+use super::{
+    DISK, DrillOptions, Outcome, SMALL_VOLUME,
+    disk_full::fill,
+    scale::{FOUNDERS, NODES, grow_and_shrink},
+};
 use crate::{
     checker::{Verdict, Violation},
-    queues::QueueLoad,
+    queues::{QueueLoad, Summary},
 };
 
 /// How long a pause or a cut lasts: longer than an election.
 const LASTS: Duration = Duration::from_secs(4);
-/// How long messages may fail to come after a fault.
-const SERVE_LIMIT: Duration = Duration::from_secs(60);
 /// Few, so that logs are purged and bodies outlive them within seconds.
 const SNAPSHOT_ENTRIES: u32 = 500;
 
 /// What happens to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum QueueFault {
-    /// A node that leads something is killed with -9, and started again.
+    /// A node that leads a partition is killed with -9, and started again once the others serve.
     KillLeader,
+    /// The same with a node that leads none.
+    KillFollower,
     /// All nodes are, at once.
     KillAll,
     /// A node is stopped without noticing, and goes on.
@@ -42,12 +45,19 @@ pub enum QueueFault {
     Roll,
     /// A node is killed and loses its disk.
     LoseDisk,
-    /// One of these, at random.
+    /// All disks fill up, and are relieved.
+    DiskFull,
+    /// All nodes lose power, and with it whatever they had not synced.
+    PowerLoss,
+    /// The cluster grows to five nodes, and shrinks again.
+    Scale,
+    /// One of these at random, except the last three.
     Any,
 }
 
-const EACH: [QueueFault; 7] = [
+const EACH: [QueueFault; 8] = [
     QueueFault::KillLeader,
+    QueueFault::KillFollower,
     QueueFault::KillAll,
     QueueFault::Pause,
     QueueFault::Cut,
@@ -68,52 +78,44 @@ pub async fn queue(
 ) -> anyhow::Result<Outcome> {
     say(format_args!("queue drill, seed {}", options.seed));
     let mut rng = StdRng::seed_from_u64(options.seed);
-    let cluster = cluster
-        .with_links()
-        .with_shards(options.shards)
-        .with_env("LOCKSTEP_SNAPSHOT_ENTRIES", SNAPSHOT_ENTRIES);
+    let filled = (fault == QueueFault::DiskFull).then_some(SMALL_VOLUME);
+    let cluster = ClusterOptions {
+        nodes: if fault == QueueFault::Scale {
+            NODES
+        } else {
+            FOUNDERS
+        },
+        volumes: filled.or((fault == QueueFault::PowerLoss).then_some(DISK)),
+        ..cluster
+            .with_links()
+            .with_shards(options.shards)
+            .with_env("LOCKSTEP_SNAPSHOT_ENTRIES", SNAPSHOT_ENTRIES)
+    };
+    if let Some(skipped) = Outcome::skipped(&cluster) {
+        return Ok(skipped);
+    }
     let mut cluster = Cluster::start(cluster).await?;
-    let load = QueueLoad::start(&cluster.endpoints(), options.clients, rng.random()).await?;
-    let mut stalls = Vec::new();
-    let begun = Instant::now();
+    let endpoints: Vec<_> = cluster.endpoints().into_iter().take(FOUNDERS).collect();
+    let load = QueueLoad::start(&endpoints, "drill", options.clients, rng.random()).await?;
+    load.serving().await?;
     for cycle in 1..=options.cycles {
         let fault = if fault == QueueFault::Any {
             *EACH.choose(&mut rng).context("there are faults")?
         } else {
             fault
         };
-        let before = Instant::now();
-        inflict(&mut cluster, fault, &mut rng).await?;
-        serving(&load).await?;
-        stalls.push(before.elapsed().as_secs_f64());
+        let inflicted = inflict(&mut cluster, &load, fault, &mut rng).await;
+        inflicted.map_err(|error| cluster.explain(error))?;
         say(format_args!(
             "cycle {cycle}/{}: {fault:?}; {} messages acknowledged",
             options.cycles,
             load.ledger().acknowledged()
         ));
     }
-    let lasted = begun.elapsed().as_secs_f64();
-    let summary = load.finish().await?;
     let mut figures = Figures::new("drill-queue");
     figures.set("seed", options.seed);
-    let none = Goal {
-        op: Comparison::Exactly,
-        value: 0.0,
-    };
-    figures.judge("lost", summary.lost as f64, "count", none);
-    figures.judge("violations", summary.violation_count as f64, "count", none);
-    figures.note("acknowledged", summary.acknowledged as f64, "count");
-    figures.note("rate", summary.acknowledged as f64 / lasted, "1/s");
-    figures.note("delivered_again", summary.again as f64, "count");
-    figures.note("fault_to_service_p50", quantile(&stalls, 0.5), "s");
-    figures.note("fault_to_service_max", quantile(&stalls, 1.0), "s");
-    let violations = summary.violations.into_iter();
-    let violations = violations.map(|what| Violation::Unmet { what });
-    let verdict = Verdict {
-        violations: violations.collect(),
-        violation_count: summary.violation_count,
-        ..Verdict::default()
-    };
+    figures.set("fault", format!("{fault:?}"));
+    let verdict = judge(&mut figures, load.finish().await?);
     let kept = (!verdict.is_clean()).then(|| {
         cluster.keep();
         cluster.dir().to_owned()
@@ -125,33 +127,74 @@ pub async fn queue(
     })
 }
 
-/// Waits until messages are acknowledged and delivered that were not before.
-async fn serving(load: &QueueLoad) -> anyhow::Result<()> {
-    let ledger = load.ledger();
-    let (sent, came) = (ledger.acknowledged(), ledger.deliveries());
-    let again = until("messages come and go", SERVE_LIMIT, || async {
-        let (now, coming) = (ledger.acknowledged(), ledger.deliveries());
-        if now > sent + 100 && coming > came + 100 {
-            Ok(())
-        } else {
-            Err(format!(
-                "{} were acknowledged, {} delivered",
-                now - sent,
-                coming - came
-            ))
-        }
-    });
-    Ok(again.await?)
+/// What the ledger shows, in figures and words.
+pub(super) fn judge(figures: &mut Figures, summary: Summary) -> Verdict {
+    let none = Goal::exactly(0.0);
+    figures.judge("lost", summary.lost as f64, "count", none);
+    figures.judge("unexpected", summary.unexpected as f64, "count", none);
+    figures.judge("violations", summary.violation_count as f64, "count", none);
+    figures.note("acknowledged", summary.acknowledged as f64, "count");
+    figures.note("delivered_again", summary.again as f64, "count");
+    figures.note("asked_again", summary.asked_again as f64, "count");
+    figures.note("longest_gap", summary.longest_stall.as_secs_f64(), "s");
+    let violations = summary.violations.into_iter();
+    Verdict {
+        violations: violations.map(|what| Violation::Unmet { what }).collect(),
+        violation_count: summary.violation_count,
+        ..Verdict::default()
+    }
 }
 
-async fn inflict(cluster: &mut Cluster, fault: QueueFault, rng: &mut StdRng) -> anyhow::Result<()> {
+/// A node that leads one of the queue's partitions; or, for [`QueueFault::KillFollower`], that was made to lead none.
+async fn victim(
+    cluster: &Cluster,
+    load: &QueueLoad,
+    fault: QueueFault,
+    rng: &mut StdRng,
+) -> anyhow::Result<usize> {
+    let shards = load.shards().await?;
+    let leaders = cluster.wait_leaders("all shards are led", |_| true).await?;
+    let leader = shards
+        .choose(rng)
+        .and_then(|shard| leaders.leader_of(*shard));
+    let leader = leader.context("no partition is led")?;
+    if fault != QueueFault::KillFollower {
+        return Ok(leader);
+    }
+    let follower = (leader + 1) % FOUNDERS;
+    for shard in shards {
+        if leaders.leader_of(shard) == Some(follower) {
+            cluster.make_leader(shard, leader).await?;
+        }
+    }
+    Ok(follower)
+}
+
+/// Does something to the cluster, and waits until the queue serves again.
+async fn inflict(
+    cluster: &mut Cluster,
+    load: &QueueLoad,
+    fault: QueueFault,
+    rng: &mut StdRng,
+) -> anyhow::Result<()> {
     let size = cluster.size();
-    let victim = rng.random_range(0..size);
+    let victim = victim(cluster, load, fault, rng).await?;
     match fault {
-        QueueFault::KillLeader | QueueFault::Any => {
+        QueueFault::KillLeader | QueueFault::KillFollower | QueueFault::Any => {
             cluster.kill(victim).await?;
+            load.serving().await?;
             cluster.restart(victim).await?;
         }
+        QueueFault::PowerLoss => {
+            cluster.cut_power().await?;
+            cluster.spawn_all()?;
+        }
+        QueueFault::DiskFull => {
+            fill(cluster).await?;
+            sleep(LASTS).await;
+            (0..size).try_for_each(|node| cluster.relieve(node))?;
+        }
+        QueueFault::Scale => grow_and_shrink(cluster).await?,
         QueueFault::KillAll => {
             cluster.kill_all().await?;
             cluster.spawn_all()?;
@@ -184,5 +227,6 @@ async fn inflict(cluster: &mut Cluster, fault: QueueFault, rng: &mut StdRng) -> 
             cluster.restart(victim).await?;
         }
     }
-    cluster.wait_all_ready().await
+    cluster.wait_all_ready().await?;
+    load.serving().await
 }

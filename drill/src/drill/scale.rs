@@ -1,7 +1,7 @@
 //! The cluster grows from three nodes to five and shrinks again, under load.
 
 use lockstep_harness::{
-    cluster::ClusterOptions,
+    cluster::{Cluster, ClusterOptions},
     console::say,
     figure::{Goal, quantile},
 };
@@ -13,9 +13,9 @@ use super::{
 use crate::{checker::Expectations, load::ballast};
 
 /// Nodes that found the cluster.
-const FOUNDERS: usize = 3;
+pub(super) const FOUNDERS: usize = 3;
 /// Nodes at its largest.
-const NODES: usize = 5;
+pub(super) const NODES: usize = 5;
 /// Grants to wait for, to see how fast the cluster is when nothing moves: a few seconds of load.
 const CALM_GRANTS: usize = 4_000;
 /// How much longer an acquisition may take while replicas move: 99th percentiles, moving to calm.
@@ -58,18 +58,15 @@ pub async fn scale(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Re
         calm.extend(exercise.latencies(begin, change));
         let three = moved::look(&exercise.cluster).await?;
 
-        grow(&mut exercise).await?;
+        grow(&mut exercise.cluster).await?;
         let grew = exercise.now();
         moved.count(&three, &exercise.cluster).await?;
         let five = moved::look(&exercise.cluster).await?;
-        shrink(&mut exercise).await?;
+        shrink(&exercise.cluster).await?;
         let shrunk_at = exercise.now();
         moving.extend(exercise.latencies(change, shrunk_at));
         moved.count(&five, &exercise.cluster).await?;
-        for at in FOUNDERS..NODES {
-            exercise.cluster.terminate(at).await?;
-            exercise.cluster.wipe(at)?;
-        }
+        discard(&mut exercise.cluster).await?;
         let stopped = exercise.now();
         let when = format!("with three nodes again (cycle {cycle})");
         if exercise.serving(&when, stopped).await? == Going::Stuck {
@@ -100,26 +97,41 @@ pub async fn scale(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Re
     exercise.finish().await
 }
 
+/// Two nodes join, get their share, are emptied, and leave.
+pub(super) async fn grow_and_shrink(cluster: &mut Cluster) -> anyhow::Result<()> {
+    grow(cluster).await?;
+    shrink(cluster).await?;
+    discard(cluster).await
+}
+
 /// Starts the nodes that are not founders, and waits until each has its share.
-async fn grow(exercise: &mut Exercise) -> anyhow::Result<()> {
+async fn grow(cluster: &mut Cluster) -> anyhow::Result<()> {
     for at in FOUNDERS..NODES {
-        exercise.cluster.spawn(at)?;
+        cluster.spawn(at)?;
     }
-    exercise
-        .cluster
+    cluster
         .wait_settled("five nodes have their share", NODES)
         .await?;
     Ok(())
 }
 
 /// Empties those nodes, and takes them out of the cluster.
-async fn shrink(exercise: &mut Exercise) -> anyhow::Result<()> {
+async fn shrink(cluster: &Cluster) -> anyhow::Result<()> {
     for at in FOUNDERS..NODES {
-        exercise.cluster.drain(at).await?;
+        cluster.drain(at).await?;
     }
     for at in FOUNDERS..NODES {
-        exercise.cluster.wait_empty(at).await?;
-        exercise.cluster.remove(at).await?;
+        cluster.wait_empty(at).await?;
+        cluster.remove(at).await?;
+    }
+    Ok(())
+}
+
+/// Stops those nodes, and deletes their data.
+async fn discard(cluster: &mut Cluster) -> anyhow::Result<()> {
+    for at in FOUNDERS..NODES {
+        cluster.terminate(at).await?;
+        cluster.wipe(at)?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{Client, Ledger, Nodes, QUEUE, producer::name_of};
+use super::{Client, Ledger, Nodes, producer::name_of};
 
 /// Most deliveries that it takes at a time.
 const MAX_CREDIT: u32 = 64;
@@ -29,6 +29,8 @@ const CRASHES: u32 = 2_000;
 pub(super) struct Consumer {
     nodes: Nodes,
     ledger: Arc<Ledger>,
+    /// Cancelled when the queue is to be drained. A crash would then only cost the time of a lease.
+    publishing: CancellationToken,
     rng: StdRng,
     id: u64,
     /// The last receipt of each partition.
@@ -44,10 +46,16 @@ enum End {
 }
 
 impl Consumer {
-    pub(super) fn new(nodes: &Nodes, ledger: &Arc<Ledger>, rng: &mut StdRng) -> Self {
+    pub(super) fn new(
+        nodes: &Nodes,
+        ledger: &Arc<Ledger>,
+        publishing: &CancellationToken,
+        rng: &mut StdRng,
+    ) -> Self {
         Self {
             nodes: nodes.clone(),
             ledger: Arc::clone(ledger),
+            publishing: publishing.clone(),
             id: rng.random::<u64>().max(1),
             rng: StdRng::seed_from_u64(rng.random()),
             received: Vec::new(),
@@ -73,7 +81,7 @@ impl Consumer {
     async fn consume(&mut self, mut client: Client) -> End {
         let (requests, outgoing) = mpsc::channel(REQUESTS_AHEAD);
         let open = Request::Open(pb::OpenConsumer {
-            queue: QUEUE.to_owned(),
+            queue: self.nodes.queue.clone(),
             consumer_id: self.id,
             credit: self.rng.random_range(1..=MAX_CREDIT),
             received: self.received.iter().map(|(_, last)| last.clone()).collect(),
@@ -125,7 +133,7 @@ impl Consumer {
             .retain(|(partition, _)| *partition != delivery.partition);
         self.received
             .push((delivery.partition, delivery.receipt.clone()));
-        if self.rng.random_ratio(1, CRASHES) {
+        if self.rng.random_ratio(1, CRASHES) && !self.publishing.is_cancelled() {
             return None;
         }
         if let Some(name) = name {
@@ -138,6 +146,9 @@ impl Consumer {
             4..7 => Verdict::GiveBack(pb::GiveBack {}),
             _ => Verdict::Ack(pb::Ack {}),
         };
+        if !matches!(verdict, Verdict::Ack(_)) {
+            self.ledger.ask_again();
+        }
         Some(pb::Settlement {
             receipt: delivery.receipt,
             verdict: Some(verdict),

@@ -37,7 +37,12 @@ struct State {
     keys: HashMap<String, Key>,
     violations: Vec<String>,
     violation_count: u64,
+    acknowledged: u64,
     deliveries: u64,
+    first_deliveries: u64,
+    asked_again: u64,
+    unexpected: u64,
+    longest_stall: Duration,
 }
 
 #[derive(Default)]
@@ -61,6 +66,12 @@ pub struct Summary {
     pub lost: u64,
     /// Deliveries beyond the first of a message.
     pub again: u64,
+    /// Of these: asked for by a nack or by giving back. The others follow a crashed consumer or a lost settlement.
+    pub asked_again: u64,
+    /// Deliveries of what nobody has sent.
+    pub unexpected: u64,
+    /// The longest that a producer waited for a batch, which spans all partitions.
+    pub longest_stall: Duration,
     /// What should not have happened, at most the first few.
     pub violations: Vec<String>,
     /// All of it.
@@ -75,17 +86,35 @@ impl Ledger {
 
     /// A message was acknowledged to its producer.
     pub fn acknowledge(&self, message: MessageName) {
-        if let Some(seen) = self.state.lock().messages.get_mut(&message) {
+        let mut state = self.state.lock();
+        if let Some(seen) = state.messages.get_mut(&message) {
             seen.acknowledged = true;
+            state.acknowledged += 1;
         }
+    }
+
+    /// A producer has waited so long for a batch to be acknowledged.
+    pub fn waited(&self, time: Duration) {
+        let mut state = self.state.lock();
+        state.longest_stall = state.longest_stall.max(time);
+    }
+
+    /// A consumer asks for a message to be delivered again.
+    pub fn ask_again(&self) {
+        self.state.lock().asked_again += 1;
     }
 
     /// How many messages were acknowledged so far.
     #[must_use]
-    pub fn acknowledged(&self) -> usize {
+    pub fn acknowledged(&self) -> u64 {
+        self.state.lock().acknowledged
+    }
+
+    /// About how many of them have not been delivered.
+    #[must_use]
+    pub fn backlog(&self) -> u64 {
         let state = self.state.lock();
-        let seen = state.messages.values();
-        seen.filter(|seen| seen.acknowledged).count()
+        state.acknowledged.saturating_sub(state.first_deliveries)
     }
 
     /// How many deliveries there were so far.
@@ -99,15 +128,18 @@ impl Ledger {
         let mut state = self.state.lock();
         state.deliveries += 1;
         let Some(name) = message else {
+            state.unexpected += 1;
             state.violate("a message came whose content nobody has sent".to_owned());
             return;
         };
         let Some(seen) = state.messages.get_mut(&name) else {
+            state.unexpected += 1;
             state.violate(format!("{name:?} came, and nobody has sent it"));
             return;
         };
         seen.deliveries += 1;
         let is_first = seen.deliveries == 1;
+        state.first_deliveries += u64::from(is_first);
         if key.is_empty() {
             return;
         }
@@ -160,6 +192,9 @@ impl Ledger {
             acknowledged,
             lost: lost.len() as u64,
             again: again.sum(),
+            asked_again: state.asked_again,
+            unexpected: state.unexpected,
+            longest_stall: state.longest_stall,
             violations: state.violations.clone(),
             violation_count: state.violation_count,
         }

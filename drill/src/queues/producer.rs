@@ -5,15 +5,17 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use lockstep_proto::queue::v1::{self as pb, publish_result::Result as Told};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Ledger, Nodes, QUEUE, ledger::MessageName};
+use super::{Ledger, Nodes, ledger::MessageName};
 
 /// Most messages of a batch.
 const MAX_BATCH: u64 = 16;
 /// How many keys a producer has; about half of its messages have one.
-const KEYS: u64 = 3;
+const KEYS: u64 = 8;
+/// Producers pause while so many messages have not been delivered, so that a long drill can still be drained.
+const MAX_BACKLOG: u64 = 5_000;
 /// How long an answer may take before another node is asked.
 const PATIENCE: Duration = Duration::from_secs(8);
 /// Pause after a failure.
@@ -40,10 +42,16 @@ impl Producer {
 
     pub(super) async fn run(mut self, stop: CancellationToken) -> anyhow::Result<()> {
         while !stop.is_cancelled() {
+            if self.ledger.backlog() > MAX_BACKLOG {
+                sleep(PAUSE).await;
+                continue;
+            }
             let count = self.rng.random_range(1..=MAX_BATCH);
             let batch: Vec<_> = (self.next..self.next + count).collect();
             self.next += count;
+            let begun = Instant::now();
             self.send(batch).await?;
+            self.ledger.waited(begun.elapsed());
         }
         Ok(())
     }
@@ -56,7 +64,7 @@ impl Producer {
         }
         while !batch.is_empty() {
             let request = pb::PublishRequest {
-                queue: QUEUE.to_owned(),
+                queue: self.nodes.queue.clone(),
                 messages: batch.iter().map(|number| self.message(*number)).collect(),
                 producer_id: self.id,
                 answered_below,

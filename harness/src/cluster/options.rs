@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
-use super::ports::NodeAddresses;
+use super::{ports::NodeAddresses, volume::Medium};
 use crate::link::Links;
 
 /// Which ports the nodes have.
@@ -30,9 +30,8 @@ pub struct ClusterOptions {
     pub links: bool,
     /// Whether each node has a wall clock of its own, which can be set wrong.
     pub own_clocks: bool,
-    /// Whether each node's data is on a small file system of its own, of so many mebibytes, which can be
-    /// filled; that takes the right to mount one.
-    pub volume_mib: Option<u64>,
+    /// Whether each node's data is on a small file system of its own; that takes the right to mount one.
+    pub volumes: Option<Medium>,
     /// Where data and logs go and stay. None: a temporary directory, kept only if something fails.
     pub dir: Option<PathBuf>,
     /// Which ports.
@@ -57,7 +56,7 @@ impl ClusterOptions {
             shards: 8,
             links: false,
             own_clocks: false,
-            volume_mib: None,
+            volumes: None,
             dir: None,
             ports: Ports::Free,
             own_group: false,
@@ -80,10 +79,10 @@ impl ClusterOptions {
         self
     }
 
-    /// With a file system of so many mebibytes for each node.
+    /// With a file system of its own for each node.
     #[must_use]
-    pub fn with_volumes(mut self, mib: u64) -> Self {
-        self.volume_mib = Some(mib);
+    pub fn with_volumes(mut self, medium: Medium) -> Self {
+        self.volumes = Some(medium);
         self
     }
 

@@ -1,4 +1,4 @@
-//! A small file system for one node, which can be filled up.
+//! A small file system for one node, which can be filled up, or lose power.
 //!
 //! Invariant: it is gone when this is dropped; nothing else is ever filled.
 
@@ -9,7 +9,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, bail};
+use anyhow::{Context, ensure};
 use rustix::{
     fs::{FallocateFlags, fallocate},
     io::Errno,
@@ -20,25 +20,65 @@ const STEPS: [u64; 4] = [16 << 20, 1 << 20, 64 << 10, 4 << 10];
 /// Takes the room.
 const FILLER: &str = "filler";
 
+/// What a volume is made of, and its size in mebibytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Medium {
+    /// tmpfs.
+    Memory(u64),
+    /// ext4 on a loop device, which can lose power. Needs `mkfs.ext4` and `xfs_io`.
+    Disk(u64),
+}
+
+impl Medium {
+    /// Why such a volume cannot be had here; none if it can.
+    #[must_use]
+    pub fn obstacle(self) -> Option<String> {
+        let attempt = || {
+            let dir = tempfile::tempdir()?;
+            let volume = Volume::mount(&dir.path().join("volume"), self)?;
+            match self {
+                Self::Memory(_) => Ok(()),
+                Self::Disk(_) => volume.cut_power(),
+            }
+        };
+        attempt().err().map(|error| format!("{error:#}"))
+    }
+}
+
 /// A mounted file system.
 #[derive(Debug)]
 pub(super) struct Volume(PathBuf);
 
 impl Volume {
-    /// Mounts one of so many mebibytes, in memory, on a directory.
+    /// Mounts a new one on a directory.
     ///
     /// # Errors
-    /// If this process may not mount, or there is no `mount`.
-    pub(super) fn mount(dir: &Path, mib: u64) -> anyhow::Result<Self> {
-        let size = format!("size={mib}m");
-        let mut command = Command::new("mount");
-        let asked = command.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(dir);
-        let done = asked.output().context("there is no mount command")?;
-        if !done.status.success() {
-            let words = String::from_utf8_lossy(&done.stderr);
-            bail!("a file system cannot be mounted here: {}", words.trim());
+    /// If this process may not mount, or a program is missing.
+    pub(super) fn mount(dir: &Path, medium: Medium) -> anyhow::Result<Self> {
+        fs::create_dir_all(dir)?;
+        match medium {
+            Medium::Memory(mib) => {
+                let size = format!("size={mib}m");
+                run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs"], &[dir])?;
+            }
+            Medium::Disk(mib) => {
+                File::create(image(dir))?.set_len(mib << 20)?;
+                run("mkfs.ext4", &["-q", "-b", "4096"], &[&image(dir)])?;
+                mount_image(dir)?;
+            }
         }
         Ok(Self(dir.to_owned()))
+    }
+
+    /// Drops all that was not synced, data and metadata. The kernel shuts the file system down without flushing its log
+    /// (`EXT4_IOC_SHUTDOWN`), which is how xfstests cut power, and recovers it at the next mount.
+    ///
+    /// # Errors
+    /// If it is no [`Medium::Disk`], or a process still has files open on it.
+    pub(super) fn cut_power(&self) -> anyhow::Result<()> {
+        run("xfs_io", &["-x", "-c", "shutdown"], &[&self.0])?;
+        run("umount", &[], &[&self.0])?;
+        mount_image(&self.0)
     }
 
     /// Takes all that is free.
@@ -82,13 +122,47 @@ impl Drop for Volume {
     }
 }
 
-/// Why no file system can be mounted here; none if one can.
-#[must_use]
-pub fn obstacle() -> Option<String> {
-    let dir = match tempfile::tempdir() {
-        Ok(dir) => dir,
-        Err(error) => return Some(error.to_string()),
-    };
-    let mounted = Volume::mount(dir.path(), 1);
-    mounted.err().map(|error| format!("{error:#}"))
+/// The file behind a disk that is mounted on this directory.
+fn image(dir: &Path) -> PathBuf {
+    dir.with_extension("ext4")
+}
+
+/// ext4 would sync renamed files by itself, and everything every five seconds, and so hide missing syncs.
+fn mount_image(dir: &Path) -> anyhow::Result<()> {
+    let options = ["-o", "loop,noauto_da_alloc,commit=600"];
+    run("mount", &options, &[&image(dir), dir])
+}
+
+fn run(program: &str, options: &[&str], paths: &[&Path]) -> anyhow::Result<()> {
+    let done = Command::new(program).args(options).args(paths).output();
+    let done = done.with_context(|| format!("there is no {program} command"))?;
+    let words = String::from_utf8_lossy(&done.stderr);
+    ensure!(done.status.success(), "{program} fails: {}", words.trim());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt as _;
+
+    use super::*;
+
+    #[test]
+    fn only_what_was_synced_survives_a_power_cut() {
+        let medium = Medium::Disk(32);
+        if let Some(obstacle) = medium.obstacle() {
+            return crate::console::say(format_args!("skipped: {obstacle}"));
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path().join("volume");
+        let volume = Volume::mount(&dir, medium).unwrap();
+        let file = File::create(dir.join("file")).unwrap();
+        file.write_all_at(b"synced", 0).unwrap();
+        file.sync_all().unwrap();
+        file.write_all_at(b"only written", 0).unwrap();
+        drop(file);
+        fs::rename(dir.join("file"), dir.join("renamed")).unwrap();
+        volume.cut_power().unwrap();
+        assert_eq!(fs::read(dir.join("file")).unwrap(), b"synced");
+    }
 }

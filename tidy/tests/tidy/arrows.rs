@@ -178,6 +178,7 @@ const HARNESS: Crate = Crate {
 const DRILL: Crate = Crate {
     src: "drill/src/",
     layers: &[
+        &["channel"],
         &["history", "queues"],
         &["linear", "resource"],
         &["caches", "checker"],
