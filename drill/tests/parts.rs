@@ -40,13 +40,14 @@ const ENDING: [&str; 15] = [
 ];
 
 /// A node lives without one of these. What it says then.
-const LIVING: [(&str, &str); 4] = [
+const LIVING: [(&str, &str); 5] = [
     ("a proposer", "its proposer has ended"),
     (
         "what looks after a replica",
         "what looks after it has ended",
     ),
     ("the storage writer", "the storage has stopped"),
+    ("the collector of the storage", "the storage has stopped"),
     ("a flush of the storage", "the storage has stopped"),
 ];
 

@@ -2,7 +2,8 @@
 //!
 //! | column family | keys | records |
 //! |---|---|---|
-//! | `log` | shard, index | `log_entry` |
+//! | `log` | shard, index | `log_entry`, or the `place_record` of a large one |
+//! | `place` | shard, index | `place_record` |
 //! | `body` | shard, index | `log_entry` |
 //! | `vote` | shard, tag | `vote_record`, `purged_record`, `committed_record`, `reach_record` |
 //! | `snapshot` | shard, head or generation and number | `snapshot_record` |
@@ -21,6 +22,7 @@ mod ballast;
 mod body_store;
 mod budget;
 mod claim;
+mod collector;
 mod committed_record;
 mod corrupt;
 mod drop_shard;
@@ -29,6 +31,7 @@ mod engine;
 mod entry_ranges;
 mod family;
 mod flusher;
+mod garbage;
 mod high_water;
 mod journal;
 mod kept_entries;
@@ -42,6 +45,7 @@ mod membership;
 mod meta_record;
 mod op;
 mod open;
+mod place_record;
 mod purged_record;
 mod reach_record;
 mod record;
@@ -95,6 +99,7 @@ pub use self::{
 };
 use self::{
     claim::{Claims, Part},
+    collector::Collector,
     kept_entries::KeptEntries,
     log_reader::ShardLog,
     records::Records,
@@ -125,6 +130,8 @@ pub enum OpenShardError {
 /// What everything that is open shares. The last one to go ends the writer.
 pub(crate) struct Shared {
     writer: Writer,
+    /// Dropped after the writer, for which it may wait.
+    collector: Collector,
     records: Records,
     space: Arc<Space>,
     stats: Arc<StorageStats>,
@@ -221,10 +228,12 @@ impl Storage {
         }
     }
 
-    /// True once a write has failed, or the writer has ended: nothing is written any more.
+    /// True once a write has failed, or the writer or the collector has ended.
     #[must_use]
     pub fn has_stopped(&self) -> bool {
-        self.shared.stats.read().failures > 0 || self.shared.writer.has_ended()
+        self.shared.stats.read().failures > 0
+            || self.shared.writer.has_ended()
+            || self.shared.collector.has_ended()
     }
 
     /// Writes and syncs all that waits, and takes no more writes. To be called after the replicas

@@ -162,11 +162,12 @@ pub(crate) fn stored_entry(
     index: u64,
 ) -> Result<Option<Entry>, ReadError> {
     let key = log_entry::key(shard, index);
+    let record = || RecordId::LogEntry { shard, index };
+    let pinned = records.segments.pin();
     for family in [Family::Body, Family::Log] {
-        let record = RecordId::LogEntry { shard, index };
-        let found = records.get(family, &key, record, log_entry::decode)?;
-        if found.is_some() {
-            return Ok(found);
+        let found = records.engine.get(family, &key);
+        if let Some(value) = found.map_err(|error| records.failed(record(), error))? {
+            return records.entry(&pinned, record(), &key, &value).map(Some);
         }
     }
     Ok(None)

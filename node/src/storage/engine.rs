@@ -11,16 +11,27 @@ use std::{fs::File, path::Path, thread, time::Duration};
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
     DBPinnableSlice, DBRawIterator, DEFAULT_COLUMN_FAMILY_NAME, FlushOptions,
-    IngestExternalFileOptions, LogLevel, Options, ReadOptions, SstFileWriter, WriteBatch,
+    IngestExternalFileOptions, LogLevel, Options, Range, ReadOptions, SstFileWriter, WriteBatch,
     WriteOptions,
 };
 
-use super::{family::Family, high_water::Group, meta_record, op::Op};
+use super::{
+    family::Family,
+    high_water::Group,
+    journal::Place,
+    meta_record,
+    op::Op,
+    place_record::{self, LARGE_BYTES},
+};
 
 /// Memtables of the log, at most: big enough that in steady state entries are purged before they are ever
 /// flushed to a table file, and so are written to the device once. Half a segment of the journal, because
 /// RocksDB recovers from a full disk only when so much is free.
 const LOG_BUFFER_BYTES: u64 = 32 << 20;
+/// The sizes of a table file and of the first level, in memtables of the log. On a large volume these are RocksDB's
+/// defaults; a small one cannot wait for so much garbage before it compacts.
+const TABLE_BUFFERS: u64 = 2;
+const LEVEL_BUFFERS: u64 = 8;
 /// Memtables of the small families.
 const SMALL_BUFFER_BYTES: usize = 4 << 20;
 /// All memtables together: bounds memory whatever the number of shards, since shards share them.
@@ -55,6 +66,9 @@ pub enum EngineError {
     /// The journal could not be written.
     #[error("the journal cannot be written: {0}")]
     Journal(String),
+    /// A log entry could not be read from the journal.
+    #[error("the journal cannot be read: {0}")]
+    Segment(String),
     /// What is in memory could not be put into files.
     #[error("the database cannot be flushed: {0}")]
     Flush(String),
@@ -71,6 +85,7 @@ impl EngineError {
             Self::Full(_)
             | Self::NoFamily(_)
             | Self::Journal(_)
+            | Self::Segment(_)
             | Self::Flush(_)
             | Self::HighWater(_) => false,
         }
@@ -83,6 +98,7 @@ impl EngineError {
             Self::RocksDb(_)
             | Self::NoFamily(_)
             | Self::Journal(_)
+            | Self::Segment(_)
             | Self::Flush(_)
             | Self::HighWater(_) => false,
         }
@@ -189,13 +205,16 @@ impl Engine {
     /// Makes the changes of a group, which the journal has. While the memtables are full it waits here and not
     /// inside RocksDB: a write that waits there holds up the flush by which RocksDB recovers from a full disk,
     /// for which the write in turn waits.
+    ///
+    /// `places` says for each change where its value is durable. Without them, large entries are copied like all others.
     pub(crate) fn apply<'o>(
         &self,
         group: Group,
         ops: impl Iterator<Item = &'o Op> + Clone,
+        places: &[Place],
     ) -> Result<(), EngineError> {
         loop {
-            let batch = self.batch(group, ops.clone())?;
+            let batch = self.batch(group, ops.clone(), places)?;
             match self.db.write_opt(batch, &self.unlogged) {
                 Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => {
                     thread::sleep(STALL_PAUSE);
@@ -209,10 +228,26 @@ impl Engine {
         &self,
         group: Group,
         ops: impl Iterator<Item = &'o Op>,
+        places: &[Place],
     ) -> Result<WriteBatch, EngineError> {
         let mut batch = WriteBatch::default();
-        for op in ops {
+        let (log, placed) = (self.handle(Family::Log)?, self.handle(Family::Place)?);
+        for (nth, op) in ops.enumerate() {
             match op {
+                Op::Put(Family::Log, key, value) if value.len() >= LARGE_BYTES => {
+                    if let Some(place) = places.get(nth) {
+                        let place = place_record::encode(key, *place);
+                        batch.put_cf(log, key, &place);
+                        batch.put_cf(placed, key, &place);
+                    } else {
+                        batch.put_cf(log, key, value);
+                        batch.delete_cf(placed, key);
+                    }
+                }
+                Op::DeleteRange(Family::Log, from, to) => {
+                    batch.delete_range_cf(log, from, to);
+                    batch.delete_range_cf(placed, from, to);
+                }
                 Op::Put(family, key, value) => batch.put_cf(self.handle(*family)?, key, value),
                 Op::DeleteRange(family, from, to) => {
                     batch.delete_range_cf(self.handle(*family)?, from, to);
@@ -223,6 +258,19 @@ impl Engine {
         let value = meta_record::encode(key, &group.0.to_be_bytes());
         batch.put_cf(self.handle(Family::Meta)?, key, value);
         Ok(batch)
+    }
+
+    /// About how many bytes table files have in a range, deleted or not.
+    pub(crate) fn table_bytes(
+        &self,
+        family: Family,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<u64, EngineError> {
+        let sizes = self
+            .db
+            .get_approximate_sizes_cf(&self.handle(family)?, &[Range::new(from, to)]);
+        Ok(sizes.into_iter().sum())
     }
 
     /// Writes a batch behind the journal's back.
@@ -314,9 +362,11 @@ fn family_options(family: Family, log_buffer: usize, cache: &Cache) -> Options {
     table.set_cache_index_and_filter_blocks(true);
     let mut options = table_file_options();
     options.set_block_based_table_factory(&table);
+    options.set_target_file_size_base(TABLE_BUFFERS * log_buffer as u64);
+    options.set_max_bytes_for_level_base(LEVEL_BUFFERS * log_buffer as u64);
     options.set_write_buffer_size(match family {
         Family::Log => log_buffer,
-        Family::Vote | Family::Snapshot | Family::Meta | Family::Body => {
+        Family::Vote | Family::Snapshot | Family::Meta | Family::Body | Family::Place => {
             SMALL_BUFFER_BYTES.min(log_buffer)
         }
     });

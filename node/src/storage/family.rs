@@ -16,16 +16,19 @@ pub(crate) enum Family {
     Meta,
     /// Log entries with bodies that are alive, as they came with a snapshot.
     Body,
+    /// Where in the journal the large entries of [`Self::Log`] are.
+    Place,
 }
 
 impl Family {
     /// All of them.
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Log,
         Self::Vote,
         Self::Snapshot,
         Self::Meta,
         Self::Body,
+        Self::Place,
     ];
 
     /// Its name on disk.
@@ -36,6 +39,7 @@ impl Family {
             Self::Snapshot => "snapshot",
             Self::Meta => "meta",
             Self::Body => "body",
+            Self::Place => "place",
         }
     }
 
@@ -47,6 +51,7 @@ impl Family {
             Self::Snapshot => 3,
             Self::Meta => 4,
             Self::Body => 5,
+            Self::Place => 6,
         }
     }
 

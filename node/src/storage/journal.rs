@@ -6,7 +6,7 @@
 //! the consequences). This log overwrites old files, as etcd's does with preallocated ones, and can
 //! tell: each [`frame`] names its segment, its group, and the last group that was durable when it
 //! was written. RocksDB's log is off; it flushes its tables in the background ([`super::flusher`]),
-//! after which older segments are reused.
+//! after which older segments are reused, as soon as no large log entry in them is needed ([`segments`]).
 //!
 //! Invariants: a synced group is found again when the journal is opened, or opening fails. An
 //! unsynced group is found whole or not at all, and then nothing after it either. Groups are
@@ -18,13 +18,18 @@
 mod frame;
 mod replay;
 mod segment;
+mod segments;
 
 use std::{
     io,
     path::{Path, PathBuf},
 };
 
-use self::segment::{Generation, Segment};
+use self::segment::Segment;
+pub(crate) use self::{
+    segment::Generation,
+    segments::{Pinned, Place, Segments},
+};
 use super::{high_water::Group, op::Op};
 
 /// A segment of this size is followed by another. Twice the log's memtables, so that these decide
@@ -195,6 +200,17 @@ impl Journal {
         Ok(journal)
     }
 
+    /// Where the value of each change will be if these are the next group.
+    pub(crate) fn places<'o>(&self, ops: impl Iterator<Item = &'o Op>) -> Vec<Place> {
+        let places = frame::values(ops).map(|(offset, length)| Place {
+            segment: self.active.generation(),
+            offset: self.active.length() + offset as u64,
+            // A longer one cannot be appended.
+            length: u32::try_from(length).unwrap_or(u32::MAX),
+        });
+        places.collect()
+    }
+
     /// Writes the next group. It survives the death of the process, and, once synced, that of the
     /// machine.
     ///
@@ -254,14 +270,14 @@ impl Journal {
     }
 
     /// Call this when the database's own files contain everything from before the active segment,
-    /// so that older segments can be reused; and before the next rotation.
+    /// so that older segments are not replayed; and before the next rotation.
     ///
     /// # Errors
     /// If the file system refuses; what is left is released the next time.
     pub(crate) fn release(&mut self) -> io::Result<()> {
         // Starting with the oldest, so that the remaining ones stay contiguous.
         while let Some(oldest) = self.old.first() {
-            segment::retire(&self.dir, *oldest)?;
+            segment::keep(&self.dir, *oldest)?;
             self.old.remove(0);
         }
         Ok(())

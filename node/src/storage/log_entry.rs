@@ -81,6 +81,7 @@ pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<Entry, Problem> {
         | Kind::SnapshotHead
         | Kind::SnapshotChunk
         | Kind::Meta
+        | Kind::Place
         | Kind::Reach => return Err(Problem::Kind { found: kind as u8 }),
     };
     Ok(Entry {

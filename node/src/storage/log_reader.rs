@@ -23,7 +23,7 @@ use super::{
     log_entry,
     log_sizes::LogSizes,
     op::Op,
-    purged_record, reach_record,
+    place_record, purged_record, reach_record,
     record::Problem,
     records::{ReadError, Records, shard_range},
     tail::{Found, Tail},
@@ -174,6 +174,7 @@ impl ShardLog {
         to: u64,
         limit: usize,
     ) -> Result<Vec<Entry>, ReadError> {
+        let pinned = self.records.segments.pin();
         let tail = self.tail.lock();
         let (from, to, then) = match tail.read(from, to, limit) {
             Found::InMemory(entries) => return Ok(entries),
@@ -198,8 +199,7 @@ impl ShardLog {
             if bytes >= limit {
                 return Ok(entries);
             }
-            let entry = log_entry::decode(key, value)
-                .map_err(|problem| self.records.corrupt(id(next), problem))?;
+            let entry = self.records.entry(&pinned, id(next), key, value)?;
             if entry.log_id.index != next {
                 return Err(self.records.corrupt(id(next), Problem::Missing));
             }
@@ -234,6 +234,7 @@ pub(super) fn find_ends(
     let start = purged.map_or(0, |purged| purged.index.saturating_add(1));
     let (_, upper) = shard_range(shard);
     let lower = log_entry::key(shard, start).to_vec();
+    let pinned = records.segments.pin();
     let mut entries = records.engine.iterate(Family::Log, lower, upper)?;
 
     entries.seek_to_first();
@@ -255,8 +256,7 @@ pub(super) fn find_ends(
         return Err(records.corrupt(in_log(), Problem::Missing));
     };
     let index = log_entry::index_of(key).map_err(|problem| records.corrupt(in_log(), problem))?;
-    let last = log_entry::decode(key, value)
-        .map_err(|problem| records.corrupt(RecordId::LogEntry { shard, index }, problem))?;
+    let last = records.entry(&pinned, RecordId::LogEntry { shard, index }, key, value)?;
     Ok(Some((first, last.log_id)))
 }
 
@@ -271,7 +271,10 @@ fn measure(records: &Records, shard: ShardId, first: u64) -> Result<LogSizes, Re
     while let Some((key, value)) = entries.item() {
         let index =
             log_entry::index_of(key).map_err(|problem| records.corrupt(in_log(), problem))?;
-        sizes.push(index, key.len() + value.len());
+        // Whoever reads the entry reports a damaged place.
+        let place = place_record::find(key, value).ok().flatten();
+        let length = place.map_or(value.len(), |place| place.length as usize);
+        sizes.push(index, key.len() + length);
         entries.next();
     }
     records.check_end(in_log(), entries.status())?;

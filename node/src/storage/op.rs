@@ -22,6 +22,14 @@ impl Op {
         }
     }
 
+    /// True if it changes which places in the journal are needed.
+    pub(crate) const fn changes_log(&self) -> bool {
+        matches!(
+            self,
+            Self::Put(Family::Log, ..) | Self::DeleteRange(Family::Log, ..)
+        )
+    }
+
     pub(crate) const fn is_entry(&self) -> bool {
         matches!(self, Self::Put(Family::Log, ..))
     }

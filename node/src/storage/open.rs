@@ -12,11 +12,12 @@ use std::{
 use super::{
     Shared, Storage,
     claim::Claims,
+    collector::Collector,
     corrupt::Damage,
     engine::{Engine, EngineError},
     family::Family,
     high_water::{self, Group, HighWater},
-    journal::{Database, Journal, JournalError},
+    journal::{Database, Journal, JournalError, Segments},
     layout::{self, refused},
     meta_record,
     op::Op,
@@ -27,8 +28,9 @@ use super::{
 };
 
 /// The layout of all of it: column families, keys, journal. A node opens only this one. Layout 1 had
-/// RocksDB's log instead of a journal, layout 2 segments without a salt.
-const FORMAT: u32 = 3;
+/// RocksDB's log instead of a journal, layout 2 segments without a salt, layout 3 no entries that stay in
+/// segments.
+const FORMAT: u32 = 4;
 /// The storage could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -150,22 +152,33 @@ impl Storage {
         })?;
         let records = Records {
             engine: Arc::new(engine),
+            segments: Arc::new(Segments::new(layout.journal.clone())),
             damage: Damage::new(&path),
         };
         let (mut journal, high_water) = replay(&records, dir, &layout.journal, &path)?;
         journal.set_segment_bytes(segment);
         let stats = Arc::new(StorageStats::default());
+        let garbage = Arc::default();
         let writer = Writer::start(
             Arc::clone(&records.engine),
             Arc::clone(&space),
             Arc::clone(&stats),
             high_water,
             journal,
+            Arc::clone(&garbage),
+        )
+        .map_err(refused(dir))?;
+        let collector = Collector::start(
+            records.clone(),
+            Arc::clone(&space),
+            garbage,
+            writer.relocator(),
         )
         .map_err(refused(dir))?;
         let claims = Claims::default();
         let shared = Shared {
             writer,
+            collector,
             records,
             space,
             stats,
@@ -198,7 +211,8 @@ impl Database for Replaying<'_> {
     type Error = OpenError;
 
     fn apply(&mut self, group: Group, ops: &[Op]) -> Result<(), OpenError> {
-        let applied = self.engine.apply(group, ops.iter());
+        // Without places: what is replayed may be in the page cache alone.
+        let applied = self.engine.apply(group, ops.iter(), &[]);
         applied.map_err(|source| self.failed(source))
     }
 

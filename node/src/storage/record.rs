@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     Meta = 9,
     /// How far the log of a removed replica reached.
     Reach = 10,
+    /// Where in the journal a large log entry is.
+    Place = 11,
 }
 
 impl Kind {
@@ -55,6 +57,7 @@ impl Kind {
             8 => Self::SnapshotChunk,
             9 => Self::Meta,
             10 => Self::Reach,
+            11 => Self::Place,
             _ => return None,
         })
     }
@@ -112,6 +115,11 @@ pub(crate) fn seal(kind: Kind, key: &[u8], payload: impl FnOnce(&mut Vec<u8>)) -
     let checksum = checksum(key, &value);
     value.extend_from_slice(&checksum.to_be_bytes());
     value
+}
+
+/// True if a value says that it is of this kind. Nothing is checked.
+pub(crate) fn claims(kind: Kind, value: &[u8]) -> bool {
+    value.get(1) == Some(&(kind as u8))
 }
 
 /// Checks a record's value and gives its kind and payload.

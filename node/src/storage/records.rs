@@ -11,8 +11,11 @@ use super::{
     corrupt::{CorruptRecord, Damage, RecordId},
     engine::{Engine, EngineError},
     family::Family,
+    journal::{Pinned, Segments},
+    log_entry, place_record,
     record::Problem,
 };
+use crate::raft::types::Entry;
 
 /// A record could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,6 +41,7 @@ impl From<ReadError> for io::Error {
 #[derive(Clone, Debug)]
 pub(crate) struct Records {
     pub(crate) engine: Arc<Engine>,
+    pub(crate) segments: Arc<Segments>,
     pub(crate) damage: Damage,
 }
 
@@ -59,6 +63,33 @@ impl Records {
             Ok(decoded) => Ok(Some(decoded)),
             Err(problem) => Err(self.corrupt(record, problem)),
         }
+    }
+
+    /// The log entry that a record is, or whose place it has. `pinned` is from before the record was found.
+    pub(crate) fn entry(
+        &self,
+        pinned: &Pinned<'_>,
+        record: RecordId,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<Entry, ReadError> {
+        let decoded = match place_record::find(key, value) {
+            Ok(None) => log_entry::decode(key, value),
+            Ok(Some(place)) => match pinned.read(place) {
+                Ok(value) => log_entry::decode(key, &value),
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
+                    ) =>
+                {
+                    Err(Problem::Missing)
+                }
+                Err(error) => return Err(EngineError::Segment(error.to_string()).into()),
+            },
+            Err(problem) => Err(problem),
+        };
+        decoded.map_err(|problem| self.corrupt(record, problem))
     }
 
     /// Reports a damaged record.

@@ -3,6 +3,7 @@
 mod bodies;
 mod corruption;
 mod cuts;
+mod large_entries;
 mod log;
 mod machine;
 mod reopen;

@@ -23,10 +23,13 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     engine::{Engine, EngineError},
+    family::Family,
     flusher::Flusher,
+    garbage::Garbage,
     high_water::HighWater,
-    journal::Journal,
+    journal::{Journal, Place},
     op::Op,
+    place_record,
     space::{self, Space, Writes},
     stats::{GroupSize, StorageStats},
 };
@@ -79,8 +82,41 @@ impl From<WriteFailed> for io::Error {
 /// Ends with the result of a last sync.
 pub(crate) type WriterThread = JoinHandle<Result<(), EngineError>>;
 
+/// A log entry that is to leave its segment.
+pub(crate) struct Relocated {
+    pub(crate) key: Vec<u8>,
+    /// Where it was read.
+    pub(crate) from: Place,
+    pub(crate) value: Vec<u8>,
+}
+
+/// The collector's way to the writer. It does not keep the writer alive.
+pub(crate) struct Relocator(mpsc::WeakSender<Message>);
+
+impl Relocator {
+    /// Writes again those entries that are still where they were read. Blocks until they are durable.
+    pub(crate) fn relocate(&self, entries: Vec<Relocated>) -> Result<(), WriteFailed> {
+        let (done, told) = answer();
+        let queue = self.0.upgrade().ok_or(WriteFailed::Stopped)?;
+        let sent = queue.blocking_send(Message::Relocate(entries, done));
+        sent.map_err(|_| WriteFailed::Stopped)?;
+        told.blocking_recv().unwrap_or(Err(WriteFailed::Stopped))
+    }
+}
+
+/// Both ends of the answer to a request.
+fn answer() -> (Done, oneshot::Receiver<Result<(), WriteFailed>>) {
+    let (done, told) = oneshot::channel();
+    let done = Box::new(move |result| {
+        // A caller that has gone away does not want to know.
+        let _ = done.send(result);
+    });
+    (done, told)
+}
+
 enum Message {
     Write(Request),
+    Relocate(Vec<Relocated>, Done),
     Stop,
 }
 
@@ -99,6 +135,7 @@ impl Writer {
         stats: Arc<StorageStats>,
         high_water: HighWater,
         journal: Journal,
+        garbage: Arc<Garbage>,
     ) -> io::Result<Self> {
         let (queue, waiting) = mpsc::channel(QUEUE_REQUESTS);
         let closing = Arc::clone(&space);
@@ -109,6 +146,7 @@ impl Writer {
             stats,
             high_water,
             journal,
+            garbage,
             failed: None,
         };
         let thread = thread::Builder::new()
@@ -139,11 +177,7 @@ impl Writer {
         ops: Vec<Op>,
         durability: Durability,
     ) -> Result<(), WriteFailed> {
-        let (done, told) = oneshot::channel();
-        let done: Done = Box::new(move |result| {
-            // A caller that has gone away does not want to know.
-            let _ = done.send(result);
-        });
+        let (done, told) = answer();
         self.submit(Request {
             ops,
             durability,
@@ -156,6 +190,11 @@ impl Writer {
     /// Waits until all that was handed in before is done.
     pub(crate) async fn barrier(&self) -> Result<(), WriteFailed> {
         self.write(Vec::new(), Durability::Ordered).await
+    }
+
+    /// For the collector.
+    pub(crate) fn relocator(&self) -> Relocator {
+        Relocator(self.queue.downgrade())
     }
 
     /// True once the thread has ended, or takes no more.
@@ -196,6 +235,7 @@ struct Writing {
     high_water: HighWater,
     journal: Journal,
     flusher: Flusher,
+    garbage: Arc<Garbage>,
     failed: Option<EngineError>,
 }
 
@@ -219,6 +259,11 @@ impl Writing {
                             self.commit(std::mem::take(&mut group), std::mem::take(&mut size));
                         }
                     }
+                    Message::Relocate(entries, done) => {
+                        // What came before may delete or replace some of them.
+                        self.commit(std::mem::take(&mut group), std::mem::take(&mut size));
+                        self.relocate(entries, done);
+                    }
                     Message::Stop => waiting.close(),
                 }
             }
@@ -228,6 +273,33 @@ impl Writing {
             Some(error) => Err(error),
             None => self.journal.sync().map_err(sync_failed),
         }
+    }
+
+    fn relocate(&mut self, entries: Vec<Relocated>, done: Done) {
+        let mut ops = Vec::with_capacity(entries.len());
+        for Relocated { key, from, value } in entries {
+            match self.engine.get(Family::Log, &key) {
+                Ok(Some(present)) if *present == place_record::encode(&key, from) => {
+                    ops.push(Op::Put(Family::Log, key, value))
+                }
+                Ok(_) => {}
+                Err(error) => return done(Err(error.into())),
+            }
+        }
+        let size = GroupSize {
+            requests: 1,
+            entries: 0,
+            bytes: ops.iter().map(Op::bytes).sum(),
+        };
+        let durability = Durability::Synced;
+        self.commit(
+            vec![Request {
+                ops,
+                durability,
+                done,
+            }],
+            size,
+        );
     }
 
     fn commit(&mut self, group: Vec<Request>, size: GroupSize) {
@@ -262,13 +334,16 @@ impl Writing {
 
     fn write(&mut self, group: &[Request], size: GroupSize) -> Result<(), EngineError> {
         let ops = || group.iter().flat_map(|request| &request.ops);
-        let synced = group
-            .iter()
-            .any(|request| request.durability == Durability::Synced);
+        // The collector takes what the database says of the log for durable.
+        let synced = ops().any(Op::changes_log)
+            || group
+                .iter()
+                .any(|request| request.durability == Durability::Synced);
         if !synced && ops().next().is_none() {
             return Ok(());
         }
         let begin = Instant::now();
+        let places = self.journal.places(ops());
         let append = || self.journal.append(ops()).map_err(journal_failed);
         let number = self.space.with_room(Writes::Group, append)?;
         if size.entries > 0 {
@@ -280,8 +355,9 @@ impl Writing {
             self.space.with_room(Writes::Group, note)?;
         }
         self.stats.wrote(size, synced.then(|| begin.elapsed()));
-        let apply = || self.engine.apply(number, ops());
+        let apply = || self.engine.apply(number, ops(), &places);
         self.space.with_room(Writes::Group, apply)?;
+        self.garbage.applied(ops());
         if size.entries > 0 {
             crash::point(Point::LogAppendAfterSync);
         }
@@ -293,6 +369,7 @@ impl Writing {
         if let Some(flushed) = self.flusher.ended(self.journal.is_full()) {
             flushed?;
             self.journal.release().map_err(journal_failed)?;
+            self.garbage.look_again();
         }
         if self.journal.is_full() {
             self.journal.sync().map_err(sync_failed)?;

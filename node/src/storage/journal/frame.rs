@@ -85,6 +85,17 @@ pub(super) fn write<'o>(
     Ok(())
 }
 
+/// Where the last part of each change is in their frame: its offset and its length.
+pub(super) fn values<'o>(
+    ops: impl Iterator<Item = &'o Op>,
+) -> impl Iterator<Item = (usize, usize)> {
+    ops.scan(HEAD_BYTES, |end, op| {
+        let (Op::Put(_, _, last) | Op::DeleteRange(_, _, last)) = op;
+        *end += CHANGE_HEAD_BYTES + op.bytes();
+        Some((*end - last.len(), last.len()))
+    })
+}
+
 fn length(length: usize) -> io::Result<u32> {
     let too_large = |error: TryFromIntError| io::Error::new(io::ErrorKind::InvalidInput, error);
     u32::try_from(length).map_err(too_large)

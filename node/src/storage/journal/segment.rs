@@ -1,6 +1,6 @@
 //! One file of the journal.
 //!
-//! Invariant: frames only overwrite bytes that were written before, so a sync changes no metadata.
+//! Invariant: small frames only overwrite bytes that were written before, so their syncs change no metadata.
 //! The file's first frame is durable before any other is written.
 
 use std::{
@@ -16,18 +16,25 @@ use crate::storage::{high_water::Group, op::Op};
 /// New files are filled with zeros in steps of this size, each synced together with the frame that
 /// needs it: once per some thousand small groups.
 pub(super) const STEP_BYTES: usize = 1 << 20;
+/// While frames are larger than this on average, they extend the file themselves: writing zeros first would cost more
+/// than syncing its length.
+const LARGE_FRAME_BYTES: usize = 8 << 10;
+/// About how many frames that average covers.
+const AVERAGED: usize = 16;
 /// An unused file, kept to be overwritten later.
 const SPARE: &str = "spare";
 const EXTENSION: &str = "log";
+/// Of a segment that replay no longer needs.
+const KEPT: &str = "kept";
 
 /// One use of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Generation {
+pub(crate) struct Generation {
     /// Counted from 1.
-    pub(super) number: u64,
+    pub(crate) number: u64,
     /// A random number for this use, contained in each of its frames, so that older data cannot
     /// look like one of them.
-    pub(super) salt: u64,
+    pub(crate) salt: u64,
 }
 
 impl Generation {
@@ -49,6 +56,8 @@ pub(super) struct Segment {
     /// Up to where the file has been written.
     filled: u64,
     step: usize,
+    /// The moving average of the frames' bytes.
+    average: usize,
 }
 
 impl Segment {
@@ -77,6 +86,7 @@ impl Segment {
             at: 0,
             filled,
             step,
+            average: 0,
         };
         let head = frame::Head {
             generation,
@@ -104,12 +114,14 @@ impl Segment {
     /// Writes a frame behind the others.
     pub(super) fn append(&mut self, frame: &[u8]) -> io::Result<()> {
         let end = self.at + frame.len() as u64;
-        while self.filled < end {
+        self.average = (self.average * (AVERAGED - 1) + frame.len()) / AVERAGED;
+        while self.filled < end && self.average <= LARGE_FRAME_BYTES {
             self.file.write_all_at(&vec![0; self.step], self.filled)?;
             self.filled += self.step as u64;
         }
         self.file.write_all_at(frame, self.at)?;
         self.at = end;
+        self.filled = self.filled.max(end);
         Ok(())
     }
 
@@ -124,8 +136,22 @@ pub(super) fn path(dir: &Path, Generation { number, salt }: Generation) -> PathB
     dir.join(format!("{number:016x}-{salt:016x}.{EXTENSION}"))
 }
 
-/// The generations that there are files of, ascending.
+/// The same file once it is kept.
+pub(super) fn kept_path(dir: &Path, generation: Generation) -> PathBuf {
+    path(dir, generation).with_extension(KEPT)
+}
+
+/// The segments that replay may need, ascending.
 pub(super) fn list(dir: &Path) -> io::Result<Vec<Generation>> {
+    list_by(dir, EXTENSION)
+}
+
+/// The kept ones, ascending.
+pub(super) fn list_kept(dir: &Path) -> io::Result<Vec<Generation>> {
+    list_by(dir, KEPT)
+}
+
+fn list_by(dir: &Path, extension: &str) -> io::Result<Vec<Generation>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = PathBuf::from(entry?.file_name());
@@ -134,7 +160,7 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<Generation>> {
         let number = |digits| u64::from_str_radix(digits, 16).ok();
         if let Some((first, second)) = parts
             && let (Some(number), Some(salt)) = (number(first), number(second))
-            && name.extension().is_some_and(|found| found == EXTENSION)
+            && name.extension().is_some_and(|found| found == extension)
         {
             found.push(Generation { number, salt });
         }
@@ -151,9 +177,14 @@ pub(super) fn discard(dir: &Path, generation: Generation) -> io::Result<()> {
     }
 }
 
-/// Retires a file: it becomes the spare one, unless there already is one.
+/// Takes a segment out of what is replayed.
+pub(super) fn keep(dir: &Path, generation: Generation) -> io::Result<()> {
+    fs::rename(path(dir, generation), kept_path(dir, generation))
+}
+
+/// Retires a kept file: it becomes the spare one, unless there already is one.
 pub(super) fn retire(dir: &Path, generation: Generation) -> io::Result<()> {
-    let (path, spare) = (path(dir, generation), dir.join(SPARE));
+    let (path, spare) = (kept_path(dir, generation), dir.join(SPARE));
     if spare.try_exists()? {
         fs::remove_file(path)
     } else {

@@ -160,7 +160,9 @@ fn released_segments_are_written_over_and_what_they_had_is_not_found() {
         }
         journal.rotate().unwrap();
         assert_eq!(journal.old.len(), 1);
+        let old = journal.old[0];
         journal.release().unwrap();
+        segment::retire(dir.path(), old).unwrap();
         assert!(journal.old.is_empty());
         flushed = journal.written;
     }

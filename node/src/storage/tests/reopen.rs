@@ -148,7 +148,7 @@ async fn a_forgotten_shard_is_gone_and_others_stay() {
 
 /// The directory of a node that was killed: all files as they are while it is open. The database removes
 /// files in the background; a copy that misses one is of no single moment, and is made anew.
-fn killed(dir: &Path) -> TempDir {
+pub(super) fn killed(dir: &Path) -> TempDir {
     fn copy(from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir_all(to)?;
         for entry in fs::read_dir(from)? {
@@ -323,12 +323,12 @@ async fn another_layout_is_refused() {
     {
         let storage = open(dir.path());
         let key = meta_record::FORMAT.as_bytes();
-        let newer = meta_record::encode(key, &4_u32.to_be_bytes());
+        let newer = meta_record::encode(key, &99_u32.to_be_bytes());
         storage.tamper(Family::Meta, key, |_| Some(newer));
     }
     let error = Storage::open(dir.path()).unwrap_err();
     assert!(
-        matches!(&error, OpenError::Format { found, .. } if found == "4"),
+        matches!(&error, OpenError::Format { found, .. } if found == "99"),
         "{error}"
     );
 }

@@ -1,0 +1,235 @@
+//! The thread that gives back the disk space of deleted log entries.
+//!
+//! It counts what the database needs of each kept segment of the journal, retires those that hold nothing, and has the
+//! writer copy the last entries out of sparse ones. It keeps no books, so a crash leaves nothing to repair. Small
+//! entries are in RocksDB's tables, which compact themselves once their deletions are flushed.
+//!
+//! Invariant: a segment is retired only when no place refers to it. Changes of the log are synced before the database
+//! has them, so no crash brings such a place back.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::Arc,
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+use lockstep_model::ShardId;
+
+use super::{
+    engine::EngineError,
+    family::Family,
+    garbage::{Deleted, Garbage},
+    journal::{Generation, Place},
+    place_record,
+    records::{Records, shard_range},
+    space::{Level, Space},
+    writer::{Relocated, Relocator},
+};
+use crate::crash;
+
+/// The shortest pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The pause after a failure, so that one that lasts does not flood the log.
+const RETRY: Duration = Duration::from_secs(10);
+/// A pause is so many times as long as counting took, so that it costs a tenth of a core at most.
+const REST: u32 = 10;
+/// While there is ample space, so many segments' worth may be wasted: most entries die soon without being copied.
+const SPARE_SEGMENTS: u64 = 4;
+/// A segment of which less than this fraction is needed is emptied in any case, because that costs next to nothing.
+const TINY_SHARE: u64 = 16;
+/// Most segments that are emptied in a round, which has their keys in memory.
+const MAX_EMPTIED: usize = 4;
+/// Entries are copied in pieces of about this size, so that appends do not wait long behind them.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// The handle to the thread. Dropping it ends the thread.
+pub(crate) struct Collector {
+    garbage: Arc<Garbage>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Collector {
+    /// Starts the thread.
+    pub(crate) fn start(
+        records: Records,
+        space: Arc<Space>,
+        garbage: Arc<Garbage>,
+        relocator: Relocator,
+    ) -> io::Result<Self> {
+        garbage.look_again();
+        let collecting = Collecting {
+            records,
+            space,
+            garbage: Arc::clone(&garbage),
+            relocator,
+            unflushed: 0,
+        };
+        let thread = thread::Builder::new()
+            .name("storage-collect".to_owned())
+            .spawn(move || collecting.run())?;
+        Ok(Self {
+            garbage,
+            thread: Some(thread),
+        })
+    }
+
+    /// True if the thread has ended.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+}
+
+impl Drop for Collector {
+    fn drop(&mut self) {
+        self.garbage.close();
+        if self
+            .thread
+            .take()
+            .is_some_and(|thread| thread.join().is_err())
+        {
+            tracing::error!("the storage's collector panicked");
+        }
+    }
+}
+
+/// Bytes of a kept segment.
+#[derive(Clone, Copy, Debug)]
+struct Usage {
+    size: u64,
+    needed: u64,
+}
+
+/// The thread's state.
+struct Collecting {
+    records: Records,
+    space: Arc<Space>,
+    garbage: Arc<Garbage>,
+    relocator: Relocator,
+    /// Bytes in tables whose deletion may not be flushed yet.
+    unflushed: u64,
+}
+
+impl Collecting {
+    fn run(mut self) {
+        let (mut pause, mut level) = (PAUSE, Level::Ample);
+        while self.garbage.pause(pause) {
+            crash::part("the collector of the storage");
+            let before = std::mem::replace(&mut level, self.space.level());
+            if before != level {
+                self.garbage.look_again();
+            }
+            let Some(deleted) = self.garbage.take() else {
+                continue;
+            };
+            pause = self.round(level, &deleted).unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot free disk space: retrying in a few seconds");
+                self.garbage.look_again();
+                RETRY
+            });
+        }
+    }
+
+    /// Frees what it can, and says how long to pause.
+    fn round(&mut self, level: Level, deleted: &[Deleted]) -> io::Result<Duration> {
+        let begun = Instant::now();
+        for (family, from, to) in deleted {
+            self.unflushed += self.records.engine.table_bytes(*family, from, to)?;
+        }
+        let (unused, used): (Vec<_>, Vec<_>) = self
+            .count()?
+            .into_iter()
+            .partition(|(_, usage)| usage.needed == 0);
+        let pause = (begun.elapsed() * REST).max(PAUSE);
+        for (segment, _) in unused {
+            self.records.segments.retire(segment)?;
+        }
+        let segment = self.space.budget().segment;
+        let sparse = match level {
+            Level::Ample => sparse(used, SPARE_SEGMENTS * segment, MAX_EMPTIED),
+            // Copies take space before they free any.
+            Level::Low => sparse(used, 0, 1),
+            Level::Full => return Ok(pause),
+        };
+        if self.unflushed >= segment {
+            self.records.engine.flush()?;
+            self.unflushed = 0;
+        }
+        if !sparse.is_empty() {
+            self.empty(&sparse)?;
+            self.garbage.look_again();
+        }
+        Ok(pause)
+    }
+
+    /// The segments are listed first: one that is kept later may have places that the scan does not see.
+    fn count(&self) -> io::Result<BTreeMap<Generation, Usage>> {
+        let kept = self.records.segments.kept()?.into_iter();
+        let mut kept: BTreeMap<_, _> = kept
+            .map(|(segment, size)| (segment, Usage { size, needed: 0 }))
+            .collect();
+        self.scan(|_, place| {
+            if let Some(usage) = kept.get_mut(&place.segment) {
+                usage.needed += u64::from(place.length);
+            }
+        })?;
+        Ok(kept)
+    }
+
+    /// Shows every place of one moment, or fails.
+    fn scan(&self, mut see: impl FnMut(&[u8], Place)) -> io::Result<()> {
+        let ((from, _), (_, to)) = (shard_range(ShardId(0)), shard_range(ShardId(u32::MAX)));
+        let mut places = self.records.engine.iterate(Family::Place, from, to)?;
+        places.seek_to_first();
+        while let Some((key, value)) = places.item() {
+            see(
+                key,
+                place_record::decode(key, value).map_err(io::Error::other)?,
+            );
+            places.next();
+        }
+        Ok(places.status().map_err(EngineError::from)?)
+    }
+
+    /// Has what is needed of these segments written again. Records keep their checksums, so damage stays visible.
+    fn empty(&self, segments: &[Generation]) -> io::Result<()> {
+        let mut needed = Vec::new();
+        self.scan(|key, place| {
+            if segments.contains(&place.segment) {
+                needed.push((key.to_vec(), place));
+            }
+        })?;
+        let (mut piece, mut bytes) = (Vec::new(), 0);
+        for (key, from) in needed {
+            // Only this thread retires segments, so its places stay valid between pins.
+            let value = self.records.segments.pin().read(from)?;
+            bytes += value.len();
+            piece.push(Relocated { key, from, value });
+            if bytes >= PIECE_BYTES {
+                self.relocator.relocate(std::mem::take(&mut piece))?;
+                bytes = 0;
+            }
+        }
+        Ok(self.relocator.relocate(piece)?)
+    }
+}
+
+/// At `most` so many segments that are worth emptying if `tolerated` bytes may be wasted, the cheapest first. Less than
+/// half of each is needed, so copying frees more than it writes.
+fn sparse(mut used: Vec<(Generation, Usage)>, tolerated: u64, most: usize) -> Vec<Generation> {
+    used.retain(|(_, usage)| usage.needed < usage.size / 2);
+    used.sort_by_key(|(_, usage)| usage.needed);
+    let mut wasted: u64 = used
+        .iter()
+        .map(|(_, usage)| usage.size - usage.needed)
+        .sum();
+    let mut chosen = Vec::new();
+    for (segment, Usage { size, needed }) in used {
+        if chosen.len() < most && (wasted > tolerated || needed < size / TINY_SHARE) {
+            wasted -= size - needed;
+            chosen.push(segment);
+        }
+    }
+    chosen
+}

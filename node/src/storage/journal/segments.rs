@@ -1,0 +1,93 @@
+//! The journal's files as the home of large log entries. A segment that replay no longer needs is *kept* until the
+//! database refers to nothing in it.
+//!
+//! Invariant: a segment is not reused while a reader may still know a place in it.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::FileExt as _,
+    path::{Path, PathBuf},
+};
+
+use parking_lot::{RwLock, RwLockReadGuard};
+
+use super::segment::{self, Generation};
+
+/// Where a value is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub(crate) segment: Generation,
+    /// In bytes, from the beginning of the file.
+    pub(crate) offset: u64,
+    /// In bytes.
+    pub(crate) length: u32,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Segments {
+    dir: PathBuf,
+    readers: RwLock<()>,
+}
+
+/// Keeps every place valid that the database has now or later.
+pub(crate) struct Pinned<'s> {
+    dir: &'s Path,
+    _reading: RwLockReadGuard<'s, ()>,
+}
+
+impl Segments {
+    /// Of the journal in a directory.
+    pub(crate) const fn new(dir: PathBuf) -> Self {
+        Self {
+            dir,
+            readers: RwLock::new(()),
+        }
+    }
+
+    /// Call this before asking the database for places, and while holding no other lock.
+    pub(crate) fn pin(&self) -> Pinned<'_> {
+        Pinned {
+            dir: &self.dir,
+            _reading: self.readers.read(),
+        }
+    }
+
+    /// The kept segments, with the bytes of their files. They gain no places any more.
+    pub(crate) fn kept(&self) -> io::Result<Vec<(Generation, u64)>> {
+        let size = |kept| {
+            Ok((
+                kept,
+                fs::metadata(segment::kept_path(&self.dir, kept))?.len(),
+            ))
+        };
+        segment::list_kept(&self.dir)?
+            .into_iter()
+            .map(size)
+            .collect()
+    }
+
+    /// Gives up a kept segment in which the database has no place any more.
+    pub(crate) fn retire(&self, kept: Generation) -> io::Result<()> {
+        // Whoever pins after this finds no place in it.
+        drop(self.readers.write());
+        segment::retire(&self.dir, kept)
+    }
+}
+
+impl Pinned<'_> {
+    /// The bytes at a place.
+    pub(crate) fn read(&self, place: Place) -> io::Result<Vec<u8>> {
+        // In the order in which the file has these names, so that a rename cannot hide it.
+        let file = match File::open(segment::path(self.dir, place.segment)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                File::open(segment::kept_path(self.dir, place.segment))?
+            }
+            opened => opened?,
+        };
+        let mut bytes = vec![0; place.length as usize];
+        file.read_exact_at(&mut bytes, place.offset)?;
+        Ok(bytes)
+    }
+}
