@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use lockstep_harness::{
-    cluster::{Cluster, ClusterOptions, with_cluster},
+    cluster::{Cluster, ClusterOptions, Medium, with_cluster},
     poll::until,
 };
 use lockstep_proto::queue::v1::{
@@ -384,6 +384,71 @@ async fn a_backlog_outlives_its_log() -> anyhow::Result<()> {
         got.sort();
         expected.sort();
         ensure!(got == expected, "{} of {}", got.len(), expected.len());
+        Ok(())
+    })
+    .await
+}
+
+/// Nothing is published while the disk is low, and a purge adds next to nothing to the log: the space has to come back
+/// without either.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_that_filled_the_disk_gives_the_space_back() -> anyhow::Result<()> {
+    let volume = Medium::Memory(256);
+    if let Some(obstacle) = volume.obstacle() {
+        eprintln!("skipped: {obstacle}");
+        return Ok(());
+    }
+    let options = ClusterOptions {
+        nodes: 1,
+        founders: 1,
+        ..ClusterOptions::new("filled")
+            .with_shards(2)
+            .with_volumes(volume)
+    };
+    with_cluster(options, LIMIT, async |cluster| {
+        let mut client = connect(cluster, 0).await?;
+        create(&mut client, "q", pb::QueueSettings::default()).await?;
+        // Entries that stay in the journal, and entries that go into tables.
+        for bytes in [500_000, 3_500] {
+            let noise = || {
+                let mut data = vec![0_u8; bytes];
+                rand::fill(data.as_mut_slice());
+                vec![pb::Message {
+                    data: data.into(),
+                    ..pb::Message::default()
+                }]
+            };
+            let refusal = loop {
+                if let Err(refusal) = publish(&mut client, "q", noise()).await {
+                    break refusal.downcast::<tonic::Status>()?;
+                }
+            };
+            ensure!(
+                refusal.code() == tonic::Code::ResourceExhausted,
+                "{refusal}"
+            );
+            client
+                .purge(pb::PurgeRequest {
+                    queue: "q".to_owned(),
+                })
+                .await?;
+            until(
+                format!("messages of {bytes} bytes are gone"),
+                LIMIT / 4,
+                || async {
+                    let samples = cluster
+                        .metrics(0)
+                        .await
+                        .map_err(|error| error.to_string())?;
+                    match samples.sum("lockstep_disk_free_bytes") {
+                        free if free > f64::from(100 << 20) => Ok(()),
+                        free => Err(format!("{free} bytes are free")),
+                    }
+                },
+            )
+            .await?;
+            publish(&mut client, "q", noise()).await?;
+        }
         Ok(())
     })
     .await

@@ -59,6 +59,15 @@ impl Machine {
         entries
     }
 
+    /// About how many bytes the bodies have that are alive. Looks at every partition and namespace.
+    #[must_use]
+    pub fn body_bytes(&self) -> u64 {
+        match self {
+            Self::Meta(_) => 0,
+            Self::Data(shard) => shard.body_bytes(),
+        }
+    }
+
     /// Answers a question from the present state.
     #[must_use]
     pub fn query(&self, query: &crate::query::Query) -> crate::query::Answer {

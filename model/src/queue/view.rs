@@ -171,6 +171,15 @@ impl Queues {
         rows.chain(plain)
     }
 
+    /// Bytes of the bodies that are alive.
+    #[must_use]
+    pub fn body_bytes(&self) -> u64 {
+        self.partitions
+            .iter()
+            .map(|(_, core)| core.counts.bytes)
+            .sum()
+    }
+
     /// The first entry of which a body is alive: what all entries before it brought is dead.
     #[must_use]
     pub fn oldest_body(&self) -> Option<LogIndex> {

@@ -170,6 +170,12 @@ impl Shard {
         messages.chain(self.cache.bodies_after(after))
     }
 
+    /// About how many bytes the bodies have that are alive.
+    #[must_use]
+    pub fn body_bytes(&self) -> u64 {
+        self.queues.body_bytes() + self.cache.body_bytes()
+    }
+
     /// The first log entry of which a body is alive: no body of an earlier one is needed any more.
     #[must_use]
     pub fn oldest_body(&self) -> Option<LogIndex> {

@@ -3,7 +3,8 @@
 //! Raft makes snapshots by the number of entries, and an entry may have a mebibyte; so bytes are looked at
 //! here, and all that is purged is purged by hand. Half of a log's share may have come since the last
 //! snapshot, and the last half of it is kept for followers that lag. One that lags by more is to be sent the
-//! snapshot: see [`crate::raft::log_floor`].
+//! snapshot: see [`crate::raft::log_floor`]. A snapshot is also due when as many bytes of bodies have died: consuming
+//! adds little to the log, and only a new snapshot releases them.
 //!
 //! Invariant: what a log has beyond its share is only what is written while a snapshot is made, or cannot be
 //! made.
@@ -16,8 +17,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lockstep_model::Machine;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use super::Group;
 use crate::{
@@ -68,6 +70,8 @@ struct Seen {
     bytes: u64,
     /// Of those that no snapshot covers.
     bytes_since: u64,
+    /// Of bodies that only the snapshot still needs.
+    dead_bodies: u64,
     /// The last index that is to go for half of the share to stay.
     surplus: Option<u64>,
     /// The last index that the snapshot covers.
@@ -111,7 +115,7 @@ fn decide(limits: Limits, seen: Seen) -> Steps {
     });
     Steps {
         overrule,
-        snapshot: (seen.failed || seen.bytes_since > limits.share / 2)
+        snapshot: (seen.failed || seen.bytes_since.max(seen.dead_bodies) > limits.share / 2)
             && seen.applied > seen.snapshot,
         purge,
     }
@@ -137,12 +141,16 @@ impl LogKeeper {
     }
 
     /// Looks at the log, and asks Raft for what is to be done. `replicas` share what the node's logs may have.
-    pub fn look(&self, raft: &Group, space: &Space, replicas: usize) {
+    pub fn look(&self, raft: &Group, machine: &RwLock<Machine>, space: &Space, replicas: usize) {
         let limits = Limits {
             share: self.share(space, replicas),
             entries: self.snapshot_entries,
         };
-        let (seen, leads) = self.see(raft, limits);
+        let (mut seen, leads) = self.see(raft, limits);
+        let kept = self.snapshots.body_bytes();
+        if kept > limits.share / 2 {
+            seen.dead_bodies = kept.saturating_sub(machine.read().body_bytes());
+        }
         let mut steps = decide(limits, seen);
         if steps.snapshot {
             steps.snapshot = self.may_try(seen.snapshot);
@@ -174,6 +182,7 @@ impl LogKeeper {
         let seen = Seen {
             bytes,
             bytes_since: self.log.bytes_above(snapshot),
+            dead_bodies: 0,
             surplus: self.log.surplus(limits.share / 2),
             snapshot,
             purged: index(&metrics.purged),
@@ -235,6 +244,7 @@ mod tests {
         Seen {
             bytes: bytes(purged),
             bytes_since: bytes(snapshot.unwrap_or(purged)),
+            dead_bodies: 0,
             surplus: (too_much > 0).then(|| purged + too_much.div_ceil(10)),
             snapshot,
             purged: Some(purged),
@@ -256,6 +266,11 @@ mod tests {
             ..log(0, Some(40), 200)
         };
         assert!(!decide(LIMITS, nothing_new).snapshot);
+        let drained = Seen {
+            dead_bodies: 501,
+            ..log(0, Some(40), 41)
+        };
+        assert!(decide(LIMITS, drained).snapshot);
         let failed = Seen {
             failed: true,
             ..log(0, Some(40), 41)
@@ -280,6 +295,7 @@ mod tests {
         let small = Seen {
             bytes: 300,
             bytes_since: 10,
+            dead_bodies: 0,
             surplus: None,
             snapshot: Some(300),
             purged: Some(200),

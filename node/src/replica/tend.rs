@@ -71,9 +71,12 @@ pub async fn tend(replica: Arc<Replica>, router: Arc<Router>, stop: Cancellation
         }
         if wake == Wake::Tick {
             let replicas = router.replicas().len();
-            replica
-                .keeper
-                .look(&replica.raft, &router.storage.space(), replicas);
+            replica.keeper.look(
+                &replica.raft,
+                &replica.machine,
+                &router.storage.space(),
+                replicas,
+            );
         }
         if lead.is_over(leads) {
             tracing::info!(shard = %replica.shard, "lost leadership");

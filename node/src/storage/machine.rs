@@ -194,19 +194,21 @@ impl Core {
         Batch::decode(batch).map_err(|error| unreadable(error.to_string()))
     }
 
-    /// What is to be kept, and the log entries that it refers to. The machine is locked only until its state is
-    /// set aside.
-    fn encode(&self) -> (SnapshotMeta, Bytes, Vec<LogIndex>) {
-        let (meta, point) = {
+    /// What is to be kept, the log entries that it refers to, and the bytes of its bodies. The machine is locked only
+    /// until its state is set aside.
+    fn encode(&self) -> (SnapshotMeta, Bytes, Vec<LogIndex>, u64) {
+        let (meta, body_bytes, point) = {
             let mut machine = self.machine.write();
             let meta = self.applied.lock().meta();
             self.grown.store(0, Ordering::Relaxed);
-            (meta, machine.point())
+            (meta, machine.body_bytes(), machine.point())
         };
-        (meta, point.snapshot().into(), point.entries_with_bodies())
+        let alive = point.entries_with_bodies();
+        (meta, point.snapshot().into(), alive, body_bytes)
     }
 
     fn replace(&self, restored: Machine, meta: &SnapshotMeta) {
+        self.snapshots.refers_to(restored.body_bytes());
         let mut machine = self.machine.write();
         *machine = restored;
         self.grown.store(0, Ordering::Relaxed);
@@ -257,6 +259,7 @@ impl MachineStore {
             }
             None => (empty(shard), Applied::default()),
         };
+        snapshots.refers_to(machine.body_bytes());
         sink.time(machine.now());
         sink.restored(revision(&machine));
         let kept = storage.shared.kept(shard);
@@ -439,7 +442,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let core = Arc::clone(&self.core);
         let encoded = spawn_blocking(move || core.encode());
-        let (meta, bytes, alive) = encoded.await.map_err(io::Error::other)?;
+        let (meta, bytes, alive, body_bytes) = encoded.await.map_err(io::Error::other)?;
         let saved = self
             .core
             .snapshots
@@ -449,6 +452,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 let snapshots = &metrics::get().snapshots;
                 snapshots.built();
                 snapshots.kept(self.core.shard, bytes.len());
+                self.core.snapshots.refers_to(body_bytes);
                 let dead = self.core.kept.snapshot(self.core.shard, &alive);
                 self.core.snapshots.delete(dead).await?;
             }

@@ -103,6 +103,8 @@ pub(crate) struct SnapshotStore {
     sending: Arc<Sending>,
     /// The size of the current one.
     bytes: Arc<AtomicU64>,
+    /// The size of the bodies that it refers to.
+    body_bytes: Arc<AtomicU64>,
     /// Whether the last one could not be written.
     failed: Arc<AtomicBool>,
     /// One snapshot is written at a time: a built one and an installed one may meet.
@@ -118,6 +120,7 @@ impl SnapshotStore {
             claim: Arc::new(claim),
             sending: Arc::default(),
             bytes: Arc::default(),
+            body_bytes: Arc::default(),
             failed: Arc::default(),
             writing: Mutex::new(()),
         }
@@ -180,6 +183,11 @@ impl SnapshotStore {
         Ok(Kept::Yes)
     }
 
+    /// The current snapshot refers to so many bytes of bodies.
+    pub(crate) fn refers_to(&self, bytes: u64) {
+        self.body_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// Deletes what a snapshot does not refer to any more. If a crash comes first, a later snapshot does it.
     pub(crate) async fn delete(&self, ops: Vec<Op>) -> Result<(), io::Error> {
         if ops.is_empty() {
@@ -193,6 +201,7 @@ impl SnapshotStore {
         SnapshotUse {
             sending: Arc::clone(&self.sending),
             bytes: Arc::clone(&self.bytes),
+            body_bytes: Arc::clone(&self.body_bytes),
             failed: Arc::clone(&self.failed),
         }
     }
@@ -288,6 +297,7 @@ fn forget_log(shard: ShardId, last: &LogId) -> [Op; 2] {
 pub struct SnapshotUse {
     sending: Arc<Sending>,
     bytes: Arc<AtomicU64>,
+    body_bytes: Arc<AtomicU64>,
     failed: Arc<AtomicBool>,
 }
 
@@ -302,6 +312,12 @@ impl SnapshotUse {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// The size of the bodies that the current one keeps on disk.
+    #[must_use]
+    pub fn body_bytes(&self) -> u64 {
+        self.body_bytes.load(Ordering::Relaxed)
     }
 
     /// True while no new one should be made, because one is on its way to a follower.

@@ -28,7 +28,7 @@ use super::{ballast::Ballast, budget::Budget, engine::EngineError};
 
 /// How often a write that found no space is retried.
 const RETRY: Duration = Duration::from_millis(200);
-/// How often free space is checked. In this time writes use little of the space below the mark.
+/// How often free space is checked.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// How much space there is.
@@ -143,8 +143,9 @@ impl Space {
         }
     }
 
-    /// Checks again, and creates the ballast if there is space for it beyond the marks.
-    pub(crate) fn look(&self) {
+    /// Checks the marks again. The writer does so at every new segment: a fast disk takes more than lies below them
+    /// between two regular looks.
+    pub(crate) fn check_marks(&self) {
         let free = match measure(&self.dir) {
             Ok((_, free)) => free,
             Err(error) => {
@@ -164,8 +165,13 @@ impl Space {
             (true, false) => tracing::info!(free, "there is disk space again"),
             (false, false) | (true, true) => {}
         }
+    }
+
+    /// Checks again, and creates the ballast if there is space for it beyond the marks.
+    pub(crate) fn look(&self) {
+        self.check_marks();
         let room = self.budget.ample.saturating_add(self.budget.ballast);
-        if !is_low && free >= room && self.level() != Level::Full {
+        if self.free() >= room && self.level() == Level::Ample {
             self.ballast.make();
         }
     }

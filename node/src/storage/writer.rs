@@ -375,6 +375,7 @@ impl Writing {
             self.journal.sync().map_err(sync_failed)?;
             let rotate = || self.journal.rotate().map_err(journal_failed);
             self.space.with_room(Writes::Group, rotate)?;
+            self.space.check_marks();
             self.flusher.begin()?;
         }
         Ok(())

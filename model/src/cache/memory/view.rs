@@ -105,6 +105,12 @@ impl Memory {
         bodies.filter(move |body| body.index > after)
     }
 
+    /// Bytes of the values that are alive, with their keys.
+    #[must_use]
+    pub fn body_bytes(&self) -> u64 {
+        self.index.usage.values().map(|usage| usage.bytes).sum()
+    }
+
     /// The first entry of which a value is alive: what all entries before it brought is dead.
     #[must_use]
     pub fn oldest_body(&self) -> Option<LogIndex> {
