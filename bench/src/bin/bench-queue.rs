@@ -63,11 +63,11 @@ const fn agreed(name: &'static str, goal: Goal) -> Agreed {
 #[command(version)]
 struct Cli {
     /// What to measure: producers:COUNT, each of which waits for its confirm, or rate:PER_SECOND; :BYTES after
-    /// it for messages of another size than 1,024.
+    /// it for messages of another size than 1,024, then :QUEUES for several queues.
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "producers:1,producers:64,producers:512,producers:64:16384,rate:2000"
+        default_value = "producers:1,producers:64,producers:512,producers:64:16384,rate:2000,producers:512:1024:16"
     )]
     scenarios: Vec<Scenario>,
     /// Which services to measure.

@@ -3,13 +3,19 @@
 //!
 //! Invariant: all that was confirmed comes out, or the run fails.
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::Instant};
+use std::{
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use anyhow::Context;
 use lockstep_client::QueueSettings;
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions},
     figure::{Figures, Goal},
+    poll::until,
 };
 
 use super::bulk::Bulk;
@@ -17,6 +23,11 @@ use super::bulk::Bulk;
 /// Of each message: small ones show what is kept beside them.
 const BYTES: usize = 256;
 const QUEUE: &str = "backlog";
+/// What a node may keep on disk of a backlog that is gone, in bytes: its budget for logs.
+const DISK_LEFT_GOAL: f64 = 1024.0 * MIB;
+/// How long it may take to give the rest back.
+const FREE_LIMIT: Duration = Duration::from_secs(20);
+const MIB: f64 = 1024.0 * 1024.0;
 
 /// Leaves so many messages lying in a cluster of its own, and adds what that costs.
 ///
@@ -48,7 +59,7 @@ async fn measure(cluster: &mut Cluster, bulk: &Bulk, figures: &mut Figures) -> a
         "ratio",
         Goal::at_least(0.8),
     );
-    let used = (memory(cluster).await? - empty) / 1024.0 / 1024.0;
+    let used = (memory(cluster).await? - empty) / MIB;
     figures.judge("backlog_memory", used, "MiB", Goal::at_most(64.0));
     let payload = bulk.payload();
     let full = disk(cluster)?;
@@ -71,7 +82,17 @@ async fn measure(cluster: &mut Cluster, bulk: &Bulk, figures: &mut Figures) -> a
         slowest / fastest,
         "ratio",
     );
-    figures.note("backlog_disk_left", disk(cluster)? / full, "ratio");
+    let freed = until("the disk space is back", FREE_LIMIT, || async {
+        match disk(cluster) {
+            Ok(bytes) if bytes <= DISK_LEFT_GOAL => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    // The figure says so if it is not.
+    let _ = freed.await;
+    figures.note("backlog_disk_full", full / MIB, "MiB");
+    let goal = Goal::at_most(DISK_LEFT_GOAL / MIB);
+    figures.judge("backlog_disk_left", disk(cluster)? / MIB, "MiB", goal);
     Ok(())
 }
 

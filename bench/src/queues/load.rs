@@ -75,7 +75,7 @@ struct Seen {
     duplicates: u64,
 }
 
-/// Runs one scenario against one service, on a queue of this name.
+/// Runs one scenario against one service, on queues whose names begin with `queue`.
 ///
 /// # Errors
 /// If a client gets an error, a message does not come out, or what it cost cannot be read.
@@ -86,12 +86,16 @@ pub async fn run<P: Peer>(
     span: Span,
 ) -> anyhow::Result<Measured> {
     let connections = scenario.connections();
-    peer.create(queue, connections).await?;
+    let name = |number| format!("{queue}-{}", number % scenario.queues);
+    for number in 0..scenario.queues {
+        peer.create(&name(number), connections / scenario.queues)
+            .await?;
+    }
     let mut consumers = Vec::with_capacity(connections);
     let mut publishers = Vec::with_capacity(connections);
     for number in 0..connections {
-        consumers.push(peer.consumer(queue, number).await?);
-        publishers.push(peer.publisher(queue, number).await?);
+        consumers.push(peer.consumer(&name(number), number).await?);
+        publishers.push(peer.publisher(&name(number), number).await?);
     }
     let started = Instant::now();
     let begin = started + span.warmup;

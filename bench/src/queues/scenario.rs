@@ -16,13 +16,15 @@ pub const MIN_BYTES: usize = 16;
 const MAX_BYTES: usize = 1 << 19;
 
 /// What is published. Written as `producers:512`, `rate:2000`, or with the bytes of a message
-/// `producers:64:16384`.
+/// `producers:64:16384`, or with the number of queues as well `producers:512:1024:16`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scenario {
     /// Who makes the load.
     pub load: Load,
     /// Of each message.
     pub bytes: usize,
+    /// Over how many queues the load is spread.
+    pub queues: usize,
 }
 
 /// Who makes the load.
@@ -35,19 +37,23 @@ pub enum Load {
 }
 
 impl Scenario {
-    /// Connections that publish; as many consume.
+    /// Connections that publish; as many consume. Every queue has the same number.
     #[must_use]
     pub const fn connections(self) -> usize {
-        match self.load {
+        let least = match self.load {
             Load::Producers(producers) => producers.div_ceil(PRODUCERS_PER_CONNECTION),
             Load::Rate(_) => CONNECTIONS_AT_A_RATE,
-        }
+        };
+        least.next_multiple_of(self.queues)
     }
 
     /// What it is, for people.
     #[must_use]
     pub fn title(self) -> String {
-        let size = size(self.bytes);
+        let size = match self.queues {
+            1 => size(self.bytes),
+            queues => format!("{}, {queues} queues", size(self.bytes)),
+        };
         match self.load {
             Load::Producers(1) => format!("1 producer, {size}"),
             Load::Producers(producers) => format!("{producers} producers, {size}"),
@@ -62,10 +68,10 @@ impl Scenario {
             Load::Producers(producers) => producers.to_string(),
             Load::Rate(rate) => format!("rate_{rate}"),
         };
-        if self.bytes == DEFAULT_BYTES {
-            load
-        } else {
-            format!("{load}_of_{}", self.bytes)
+        match (self.bytes, self.queues) {
+            (DEFAULT_BYTES, 1) => load,
+            (bytes, 1) => format!("{load}_of_{bytes}"),
+            (bytes, queues) => format!("{load}_of_{bytes}_in_{queues}"),
         }
     }
 }
@@ -84,10 +90,10 @@ impl fmt::Display for Scenario {
             Load::Producers(producers) => write!(f, "producers:{producers}")?,
             Load::Rate(rate) => write!(f, "rate:{rate}")?,
         }
-        if self.bytes == DEFAULT_BYTES {
-            Ok(())
-        } else {
-            write!(f, ":{}", self.bytes)
+        match (self.bytes, self.queues) {
+            (DEFAULT_BYTES, 1) => Ok(()),
+            (bytes, 1) => write!(f, ":{bytes}"),
+            (bytes, queues) => write!(f, ":{bytes}:{queues}"),
         }
     }
 }
@@ -109,11 +115,16 @@ impl FromStr for Scenario {
             (Some("rate"), Some(number)) => Some(Load::Rate(number)),
             _ => None,
         };
-        match (load, bytes, parts.next()) {
-            (Some(load), Some(bytes), None) => Ok(Self { load, bytes }),
+        let queues = parts.next().map_or(Some(1), |queues| queues.parse().ok());
+        match (load, bytes, queues, parts.next()) {
+            (Some(load), Some(bytes), Some(queues @ 1..), None) => Ok(Self {
+                load,
+                bytes,
+                queues,
+            }),
             _ => Err(format!(
                 "write producers:COUNT or rate:PER_SECOND, and :BYTES ({MIN_BYTES} to {MAX_BYTES}) after it \
-                 for messages of another size than {DEFAULT_BYTES}"
+                 for messages of another size than {DEFAULT_BYTES}, then :QUEUES for several"
             )),
         }
     }
@@ -125,7 +136,7 @@ mod tests {
 
     #[test]
     fn scenarios_are_read_as_they_are_written() {
-        for text in ["producers:1", "producers:512:16384", "rate:2000"] {
+        for text in ["producers:1", "producers:512:16384", "rate:2000:1024:16"] {
             assert_eq!(text.parse::<Scenario>().unwrap().to_string(), text);
         }
         for text in [
@@ -133,7 +144,7 @@ mod tests {
             "producers:0",
             "rate:x",
             "rate:1:8",
-            "rate:1:99:9",
+            "rate:1:99:0",
         ] {
             assert!(text.parse::<Scenario>().is_err(), "{text}");
         }
