@@ -16,6 +16,7 @@ pub mod definitions;
 pub mod deletion;
 pub mod moves;
 pub mod partition;
+mod peek;
 pub mod publish;
 pub mod receipt;
 pub mod receive;

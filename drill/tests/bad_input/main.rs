@@ -3,6 +3,7 @@
 
 mod cache;
 mod nodes;
+mod queues;
 mod raw;
 mod shapes;
 
@@ -107,7 +108,9 @@ async fn every_rpc_refuses_bad_input_in_words() -> anyhow::Result<()> {
     let options = ClusterOptions {
         nodes: 1,
         founders: 1,
-        ..ClusterOptions::new("test-bad-input").with_shards(2)
+        ..ClusterOptions::new("test-bad-input")
+            .with_shards(2)
+            .with_env("LOCKSTEP_QUEUE_PARTITIONS", 2)
     };
     with_cluster(options, LIMIT, async |cluster| {
         let mut client = cluster.locks(0)?;
@@ -121,6 +124,7 @@ async fn every_rpc_refuses_bad_input_in_words() -> anyhow::Result<()> {
         shapes::check(&mut client, session, &mut findings).await;
         nodes::check(cluster, &mut findings).await?;
         cache::check(cluster, &mut findings).await?;
+        queues::check(cluster, &mut findings).await?;
         streams(&mut client, session, &mut findings).await?;
         wire(cluster, &mut findings).await?;
         still_well(cluster, session).await?;
@@ -526,15 +530,8 @@ async fn wire(cluster: &Cluster, findings: &mut Findings) -> anyhow::Result<()> 
             let answer = raw::call(&client, method, bytes).await?;
             findings.check(&format!("{method} with {what}"), answer, INVALID);
         }
-        let answer = raw::call(&client, method, vec![b'x'; 8 << 20]).await?;
-        let status = answer.err().context("8 MiB were accepted")?;
-        let bounded = matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted);
-        findings.checked += 1;
-        if !bounded {
-            findings
-                .wrong
-                .push(format!("{method} with 8 MiB: {status:?}"));
-        }
+        let answer = raw::call(&client, method, vec![b'x'; 18 << 20]).await?;
+        findings.check(&format!("{method} with 18 MiB"), answer, INVALID);
     }
     // Peers are not to be trusted with bytes either: whatever they are told, the node lives on.
     for method in raw::PEER_METHODS {

@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 22] = [
+pub(crate) const CLIENT_METHODS: [&str; 50] = [
     "/lockstep.lock.v1.LockService/OpenSession",
     "/lockstep.lock.v1.LockService/KeepAlive",
     "/lockstep.lock.v1.LockService/CloseSession",
@@ -33,6 +33,34 @@ pub(crate) const CLIENT_METHODS: [&str; 22] = [
     "/lockstep.cluster.v1.ClusterService/ReplaceNode",
     "/lockstep.cluster.v1.ClusterService/ActivateNode",
     "/lockstep.cluster.v1.ClusterService/TransferLeaders",
+    "/lockstep.queue.v1.QueueService/CreateQueue",
+    "/lockstep.queue.v1.QueueService/UpdateQueue",
+    "/lockstep.queue.v1.QueueService/DeleteQueue",
+    "/lockstep.queue.v1.QueueService/GetQueue",
+    "/lockstep.queue.v1.QueueService/ListQueues",
+    "/lockstep.queue.v1.QueueService/Publish",
+    "/lockstep.queue.v1.QueueService/PublishStream",
+    "/lockstep.queue.v1.QueueService/Consume",
+    "/lockstep.queue.v1.QueueService/Receive",
+    "/lockstep.queue.v1.QueueService/Settle",
+    "/lockstep.queue.v1.QueueService/Peek",
+    "/lockstep.queue.v1.QueueService/Purge",
+    "/lockstep.queue.v1.QueueService/Redrive",
+    "/lockstep.cache.v1.CacheService/CreateNamespace",
+    "/lockstep.cache.v1.CacheService/UpdateNamespace",
+    "/lockstep.cache.v1.CacheService/DeleteNamespace",
+    "/lockstep.cache.v1.CacheService/GetNamespace",
+    "/lockstep.cache.v1.CacheService/ListNamespaces",
+    "/lockstep.cache.v1.CacheService/Get",
+    "/lockstep.cache.v1.CacheService/Put",
+    "/lockstep.cache.v1.CacheService/Delete",
+    "/lockstep.cache.v1.CacheService/Increment",
+    "/lockstep.cache.v1.CacheService/Touch",
+    "/lockstep.cache.v1.CacheService/Execute",
+    "/lockstep.cache.v1.CacheService/ExecuteStream",
+    "/lockstep.cache.v1.CacheService/Scan",
+    "/lockstep.cache.v1.CacheService/Inspect",
+    "/lockstep.cache.v1.CacheService/GetActivity",
 ];
 
 /// What nodes say to each other.

@@ -99,19 +99,21 @@ impl Fault {
         Self::new(Code::PermissionDenied, "PERMISSION_DENIED", words)
     }
 
-    /// The request's bytes are no message of its kind. gRPC libraries call that an internal error,
-    /// which is wrong: the caller can do something about it.
+    /// The request's bytes are no message of its kind, or too many. gRPC libraries give no reason for either, and call
+    /// the first an internal error, which is wrong: the caller can do something about it.
     #[must_use]
     pub fn undecodable(words: &str) -> Option<Self> {
-        /// What tonic says of a message that prost cannot decode.
-        const SIGN: &str = "failed to decode Protobuf message";
-        words.contains(SIGN).then(|| {
-            Self::new(
-                Code::InvalidArgument,
-                "INVALID_ARGUMENT",
-                format!("{words}: encode the request with this version's .proto files"),
-            )
-        })
+        /// What tonic says, and the remedy.
+        const SIGNS: [(&str, &str); 2] = [
+            (
+                "failed to decode Protobuf message",
+                "encode the request with this version's .proto files",
+            ),
+            ("decoded message length too large", "send less at a time"),
+        ];
+        let (_, remedy) = SIGNS.iter().find(|(sign, _)| words.contains(sign))?;
+        let words = format!("{words}: {remedy}");
+        Some(Self::new(Code::InvalidArgument, "INVALID_ARGUMENT", words))
     }
 
     /// This node is not part of a cluster yet, or is stopping.

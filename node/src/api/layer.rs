@@ -183,7 +183,7 @@ fn check_addressee(entry: &Entry, headers: &HeaderMap) -> Result<(), Fault> {
 /// Replaces the answer to bytes that are no message.
 fn blame_the_caller(response: http::Response<Body>) -> http::Response<Body> {
     let fault = Status::from_header_map(response.headers())
-        .filter(|status| status.code() == Code::Internal)
+        .filter(|status| matches!(status.code(), Code::Internal | Code::OutOfRange))
         .and_then(|status| Fault::undecodable(status.message()));
     match fault {
         Some(fault) => Status::from(fault).into_http(),

@@ -439,11 +439,12 @@ async fn execute_all(
 ) {
     use pb::execute_stream_response::Outcome;
     let mut under_way = FuturesUnordered::new();
-    let mut open = true;
+    let (mut open, mut unreadable) = (true, None);
     while open || !under_way.is_empty() {
         tokio::select! {
             request = requests.message(), if open && under_way.len() < MAX_EXECUTING => {
                 let Ok(Some(request)) = request else {
+                    unreadable = request.err().and_then(|status| Fault::undecodable(status.message()));
                     open = false;
                     continue;
                 };
@@ -479,5 +480,8 @@ async fn execute_all(
                 return;
             }
         }
+    }
+    if let Some(fault) = unreadable {
+        let _ = answers.send(Err(fault.into())).await;
     }
 }

@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 
 use super::{
     content, convert,
-    definitions::{Definitions, Queue, is_gone},
+    definitions::{Definitions, Queue, is_gone, look_up},
     telling::{self, is_unknown, queue_reply},
 };
 use crate::{api::error::Fault, metrics, router::Router};
@@ -51,6 +51,19 @@ struct Incoming {
     place: usize,
     message: NewMessage,
     body: Bytes,
+    /// Bytes of its data, without the envelope.
+    length: u32,
+}
+
+impl Incoming {
+    /// The shard cannot tell data from headers, and allows for both; so the data's own limit is checked here.
+    fn too_large(&self, queue: &Queue) -> Option<QueueRefusal> {
+        let (length, limit) = (
+            self.length,
+            convert::max_data_bytes(&queue.record.definition),
+        );
+        (length > limit).then_some(QueueRefusal::TooLarge { length, limit })
+    }
 }
 
 /// Who numbers messages.
@@ -79,7 +92,11 @@ impl Publisher {
         check(&request)?;
         let mut results = Results::new(request.messages.len());
         let all = read(request.messages, producer)?;
-        let queue = queues.find(router, &name).await?;
+        let mut queue = queues.find(router, &name).await?;
+        if all.iter().any(|one| one.too_large(&queue).is_some()) {
+            // The limit may have been raised since this node last looked.
+            queue = queues.remember(router, look_up(router, &name).await?);
+        }
         let turned_away = self.store_all(router, &queue, producer, all, &mut results);
         let Some((turned_away, gone)) = turned_away.await else {
             return results.into_response();
@@ -105,9 +122,16 @@ impl Publisher {
         router: &Router,
         queue: &Queue,
         producer: Option<Producer>,
-        messages: Vec<Incoming>,
+        mut messages: Vec<Incoming>,
         results: &mut Results,
     ) -> Option<(Vec<Incoming>, Fault)> {
+        messages.retain(|one| {
+            let Some(refusal) = one.too_large(queue) else {
+                return true;
+            };
+            results.tell(one, refused(queue.record.queue, refusal));
+            false
+        });
         let groups = self.groups(router, queue, producer, messages).into_iter();
         let storing = groups.map(|(partition, group)| async move {
             let stored = self.store(router, queue, partition, producer, &group).await;
@@ -308,6 +332,7 @@ impl Results {
 fn read(messages: Vec<pb::Message>, producer: Option<Producer>) -> Result<Vec<Incoming>, Fault> {
     let messages = messages.into_iter().enumerate();
     let messages = messages.map(|(place, mut message)| {
+        let length = u32::try_from(message.data.len()).unwrap_or(u32::MAX);
         let (body, bytes) = content::pack(&mut message);
         let message = convert::message(place, &message, body)?;
         if message.number.is_some() && producer.is_none() {
@@ -318,6 +343,7 @@ fn read(messages: Vec<pb::Message>, producer: Option<Producer>) -> Result<Vec<In
             place,
             message,
             body: bytes,
+            length,
         })
     });
     messages.collect()
@@ -356,12 +382,14 @@ fn told(
             sequence: sequence.0,
         }),
         Published::Duplicate => Told::Duplicate(pb::Duplicate {}),
-        Published::Refused(refusal) => {
-            let fault = Fault::from(refusal);
-            metrics::get().queues.refused(queue, fault.reason);
-            Told::Failure(failure(fault))
-        }
+        Published::Refused(refusal) => refused(queue, refusal),
     }
+}
+
+fn refused(queue: QueueId, refusal: QueueRefusal) -> pb::publish_result::Result {
+    let fault = Fault::from(refusal);
+    metrics::get().queues.refused(queue, fault.reason);
+    pb::publish_result::Result::Failure(failure(fault))
 }
 
 /// A fault inside an answer about several things.

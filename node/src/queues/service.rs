@@ -6,30 +6,29 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use lockstep_model::{
-    Answer, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Millis, Query, QueueAnswer,
-    QueueCommand, QueueQuery, QueueReply, Reply, ShardId, ShardTime,
+    Answer, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Millis, Query, QueueCommand, QueueReply,
+    Reply, ShardId, ShardTime,
     meta::{MAX_MANAGER_BYTES, QueueRecord},
     queue::{
         command::MAX_MESSAGES,
         id::{PartitionId, PartitionNumber, QueueId, Sequence},
-        query::{MessageState, MessageView, PartitionView},
+        query::PartitionView,
     },
 };
 use lockstep_proto::queue::v1::{self as pb, queue_service_server::QueueService};
-use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    content, convert,
+    convert,
     definitions::{self, Definitions, Queue, is_gone, view},
     deletion,
-    partition::moved_from,
+    peek::Peek,
     publish::{Publisher, failure},
     receipt::is_any_later,
-    receive::{ENOUGH, MAX_WAIT, Receivers},
+    receive::{MAX_WAIT, Receivers},
     settle::settle,
     stream,
     telling::{self, queue_reply},
@@ -452,11 +451,12 @@ async fn publish_all(
     use futures::{StreamExt as _, stream::FuturesUnordered};
     use pb::publish_stream_response::Outcome;
     let mut under_way = FuturesUnordered::new();
-    let mut open = true;
+    let (mut open, mut unreadable) = (true, None);
     while open || !under_way.is_empty() {
         tokio::select! {
             request = requests.message(), if open && under_way.len() < MAX_PUBLISHING => {
                 let Ok(Some(request)) = request else {
+                    unreadable = request.err().and_then(|status| Fault::undecodable(status.message()));
                     open = false;
                     continue;
                 };
@@ -490,100 +490,7 @@ async fn publish_all(
             }
         }
     }
-}
-
-/// A look at the messages of one partition.
-struct Peek<'a> {
-    router: &'a Router,
-    queue: &'a Queue,
-    number: PartitionNumber,
-    with_data: bool,
-}
-
-impl Peek<'_> {
-    /// Fewer than `limit` if they are large; none only if there are none.
-    async fn messages(
-        &self,
-        mut after: Sequence,
-        limit: u32,
-    ) -> Result<Vec<pb::PeekedMessage>, Fault> {
-        let shard = self.queue.shard_of(self.number);
-        let id = self.queue.record.queue;
-        let now = view(self.router, id, shard).await?.map(|view| view.now);
-        let now = now.unwrap_or_default();
-        let (mut messages, mut bytes) = (Vec::new(), 0);
-        // Those of a page may all be settled before they are read.
-        while messages.is_empty() {
-            let query = Query::Queue(QueueQuery::Peek {
-                partition: PartitionId {
-                    queue: id,
-                    number: self.number,
-                },
-                after,
-                limit,
-            });
-            let Answer::Queue(QueueAnswer::Messages(views)) =
-                self.router.query(shard, query).await?
-            else {
-                break;
-            };
-            let Some(last) = views.last() else { break };
-            after = last.sequence;
-            for view in views {
-                if bytes >= ENOUGH {
-                    break;
-                }
-                if let Some(message) = self.message(shard, &view, now).await? {
-                    bytes += message.encoded_len();
-                    messages.push(message);
-                }
-            }
-        }
-        Ok(messages)
-    }
-
-    /// None if it was settled meanwhile.
-    async fn message(
-        &self,
-        shard: ShardId,
-        view: &MessageView,
-        now: ShardTime,
-    ) -> Result<Option<pb::PeekedMessage>, Fault> {
-        let mut message = pb::Message::default();
-        if self.with_data {
-            let Some(body) = self.router.read_body(shard, &view.body).await? else {
-                return Ok(None);
-            };
-            message = content::unpack(body).unwrap_or_default();
-        }
-        // What is left of both.
-        if let MessageState::Delayed { due } = view.state {
-            message.delay_ms = due.since(now).0;
-        }
-        let left = view.expires.map(|expires| expires.since(now).0.max(1));
-        message.ttl_ms = left.unwrap_or_default();
-        message.key = view
-            .key
-            .as_ref()
-            .map(|key| key.as_str().to_owned())
-            .unwrap_or_default();
-        message.priority = view.priority.get().into();
-        let origin = view.origin.as_ref().map(moved_from);
-        Ok(Some(pb::PeekedMessage {
-            partition: self.number.0,
-            sequence: view.sequence.0,
-            message: Some(message),
-            state: convert::state(view).into(),
-            attempts: view.attempts,
-            age_ms: now.since(view.since).0,
-            origin: origin.map(|origin| pb::Origin {
-                queue: origin.queue_id.to_string(),
-                partition: origin.partition,
-                sequence: origin.sequence,
-                reason: origin.reason,
-                attempts: origin.attempts,
-            }),
-            bytes: view.body.length,
-        }))
+    if let Some(fault) = unreadable {
+        let _ = answers.send(Err(fault.into())).await;
     }
 }

@@ -182,8 +182,8 @@ impl Session<'_> {
                         open = false;
                         self.consumer.hang_up();
                     }
-                    // It was cut off, and may come back.
-                    Err(_) => return Ok(()),
+                    // Either way it keeps its leases, and may come back.
+                    Err(status) => return Fault::undecodable(status.message()).map_or(Ok(()), Err),
                 },
                 Some(done) = self.settling.next() => self.settled(done).await,
                 news = self.consumer.next(), if open => match news {
