@@ -1,7 +1,8 @@
 //! The leader's queue: collects commands into batches and proposes them to the log.
 //!
 //! Invariant: commands enter the log in the order in which they were queued, each gets exactly one
-//! answer, and memory is bounded by [`MAX_QUEUED`] commands and a few batches. Callers are answered
+//! answer, and memory is bounded by [`MAX_QUEUED`] commands, [`MAX_QUEUED_BYTES`] and a few batches.
+//! Callers are answered
 //! where the batch is applied, without a detour over another task.
 
 mod in_flight;
@@ -14,7 +15,7 @@ use lockstep_model::{
 };
 use openraft::errors::ClientWriteError;
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
     task::yield_now,
     time::{MissedTickBehavior, interval},
 };
@@ -37,6 +38,8 @@ use in_flight::{Fill, InFlight};
 
 /// Commands that wait to be batched. Beyond that callers are told to come back.
 const MAX_QUEUED: usize = 8_192;
+/// Bytes of bodies that wait with them: a few of the largest values, and less than a disk takes in a second.
+const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// Commands of callers in one batch. The rest of it is for offers to consumers: without them these would get nothing
 /// while there is much to do.
 const MAX_PROPOSALS: usize = MAX_COMMANDS_PER_BATCH - MAX_OFFERED;
@@ -54,6 +57,8 @@ struct Proposal {
     /// What comes with it, in its order.
     bodies: Vec<Bytes>,
     answer: Answer,
+    /// Its share of [`MAX_QUEUED_BYTES`].
+    _room: OwnedSemaphorePermit,
 }
 
 /// A command that has its place in the log's order.
@@ -73,6 +78,7 @@ impl Enqueued {
 #[derive(Clone)]
 pub struct Proposer {
     queue: mpsc::Sender<Proposal>,
+    room: Arc<Semaphore>,
 }
 
 /// Where a command's answer goes once its batch is applied.
@@ -126,7 +132,8 @@ impl Proposer {
             }
             .run(),
         );
-        Self { queue }
+        let room = Arc::new(Semaphore::new(MAX_QUEUED_BYTES));
+        Self { queue, room }
     }
 
     /// True once the worker has ended, which it does not while there is a handle: it has panicked.
@@ -169,18 +176,22 @@ impl Proposer {
     }
 
     fn enter(&self, command: Command, bodies: Vec<Bytes>) -> Result<Enqueued, RequestError> {
+        let busy = || {
+            metrics::get().refused("shard_queue_full");
+            RequestError::Busy
+        };
+        let bytes = u32::try_from(bodies.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u32::MAX);
+        let room = Arc::clone(&self.room).try_acquire_many_owned(bytes);
         let (answer, answered) = oneshot::channel();
         let proposal = Proposal {
             command,
             bodies,
             answer,
+            _room: room.map_err(|_| busy())?,
         };
         match self.queue.try_send(proposal) {
             Ok(()) => Ok(Enqueued(answered)),
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                metrics::get().refused("shard_queue_full");
-                Err(RequestError::Busy)
-            }
+            Err(mpsc::error::TrySendError::Full(_)) => Err(busy()),
             Err(mpsc::error::TrySendError::Closed(_)) => {
                 Err(RequestError::NotLeader { leader: None })
             }
