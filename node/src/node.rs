@@ -7,6 +7,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::LocalBoxFuture;
 use lockstep_model::meta::{Untold, UntoldNamespace};
 use lockstep_proto::{
     cache::v1::cache_service_server::CacheServiceServer,
@@ -69,7 +70,13 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 ///
 /// # Errors
 /// If it cannot start, or fails while it runs.
-pub async fn run(config: Config, stop: CancellationToken) -> anyhow::Result<()> {
+// Boxed here, or the program that awaits it would compile most of the node a second time.
+#[inline(never)]
+pub fn run(config: Config, stop: CancellationToken) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+    Box::pin(open_and_serve(config, stop))
+}
+
+async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Result<()> {
     let shares = transport::descriptors::claim()?;
     let security = Security::open(&config)?;
     let Some(storage) = opening::open(&config, shares.http, &security.tls, &stop).await? else {
