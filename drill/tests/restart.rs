@@ -125,17 +125,50 @@ async fn an_older_copy_of_a_directory_is_not_used() -> anyhow::Result<()> {
         cluster.wipe(NODE)?;
         copy(&older, &data).await?;
         cluster.spawn(NODE)?;
-        let cluster = &*cluster;
-        until("the node says what is wrong", STEP, || async {
-            let answer = cluster.http(NODE, "/readyz").await;
-            let answer = answer.map_err(|error| format!("{error:#}"))?;
-            match answer.body.contains("is an older copy") {
-                true => Ok(()),
-                false => Err(answer.body),
-            }
-        })
-        .await?;
-        Ok(())
+        says(cluster, NODE, "is an older copy").await?;
+        // Now nobody is there to tell it again.
+        cluster.kill_all().await?;
+        cluster.spawn(NODE)?;
+        says(cluster, NODE, "is an older copy").await
+    })
+    .await
+}
+
+/// Waits until a node gives these words as why it is not ready.
+async fn says(cluster: &Cluster, at: usize, words: &str) -> anyhow::Result<()> {
+    let said = until(format!("the node says {words:?}"), STEP, || async {
+        let answer = cluster.http(at, "/readyz").await;
+        let answer = answer.map_err(|error| format!("{error:#}"))?;
+        match answer.body.contains(words) {
+            true => Ok(()),
+            false => Err(answer.body),
+        }
+    });
+    Ok(said.await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn founders_that_disagree_say_in_what() -> anyhow::Result<()> {
+    for (setting, words) in [
+        (("LOCKSTEP_SHARDS", "3"), "the same shards"),
+        (("LOCKSTEP_NAME", "node-2"), "are both called"),
+    ] {
+        let mut cluster = Cluster::prepare(ClusterOptions::new("test-disagree")).await?;
+        cluster.spawn_with(2, &[setting])?;
+        cluster.spawn_all()?;
+        says(&cluster, 0, words).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_another_ones_directory_says_whom_it_misses() -> anyhow::Result<()> {
+    with_cluster(ClusterOptions::new("test-swap"), LIMIT, async |cluster| {
+        cluster.kill_all().await?;
+        cluster.wipe(1)?;
+        copy(&cluster.data_dir(2)?, &cluster.data_dir(1)?).await?;
+        cluster.spawn(1)?;
+        says(cluster, 1, "were swapped").await
     })
     .await
 }

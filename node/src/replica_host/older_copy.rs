@@ -4,7 +4,7 @@
 //!
 //! Leaders know how far each follower's log reached when it last answered. A node that starts asks them, and compares.
 //! Who leads nothing, or has restarted since, knows nothing: so this finds a copy while the rest of the cluster goes on,
-//! and not after all nodes were down.
+//! and not after all nodes were down. A node that was found out once remembers it.
 //!
 //! Invariant: a directory that has all that was acknowledged from it is never taken for a copy.
 
@@ -44,6 +44,23 @@ impl Acknowledged {
 
 /// Says what is wrong with the directory and what to do, if it is an older copy.
 pub(super) async fn find(router: &Router, storage: &Arc<Storage>) -> Option<String> {
+    // The verdict is of one member: it binds neither a node that joins anew nor a recovered cluster.
+    let directory = router.directory();
+    let record = format!("older-copy.{}.{}", directory.cluster, directory.me);
+    match storage.get_meta(&record) {
+        Ok(None) => {}
+        Ok(Some(why)) => return Some(String::from_utf8_lossy(&why).into_owned()),
+        Err(error) => return Some(error.to_string()),
+    }
+    let why = compare(router, storage).await?;
+    if let Err(error) = storage.put_meta(&record, why.as_bytes()).await {
+        tracing::error!(%error, "cannot record that the data directory is an older copy");
+    }
+    Some(why)
+}
+
+/// The same, by what the other nodes know now.
+async fn compare(router: &Router, storage: &Arc<Storage>) -> Option<String> {
     let directory = router.directory();
     let others = directory.nodes().into_iter();
     let others = others.filter(|record| record.node != directory.me);
