@@ -237,6 +237,7 @@ impl Worker {
             if !more {
                 return;
             }
+            gathered.top_up(&mut self.queued);
             metrics::get().batch(gathered.proposals.len());
             self.propose(std::mem::take(&mut gathered), &in_flight)
                 .await;
@@ -341,8 +342,8 @@ impl Gathered {
         Fill::of(self.proposals.len(), self.is_full())
     }
 
-    /// Waits for a first command, lets the tasks run that are about to bring more, and takes what is there then. False
-    /// if there will be none. It may be dropped before its end, and asked again.
+    /// Waits for a first command, and lets the tasks run that are about to bring more. False if there will be none.
+    /// It may be dropped before its end, and asked again.
     async fn take_from(&mut self, queued: &mut mpsc::Receiver<Proposal>) -> bool {
         if self.proposals.is_empty() {
             let Some(first) = queued.recv().await else {
@@ -351,12 +352,16 @@ impl Gathered {
             self.add(first);
         }
         yield_now().await;
+        true
+    }
+
+    /// Takes what is there now.
+    fn top_up(&mut self, queued: &mut mpsc::Receiver<Proposal>) {
         while !self.is_full()
             && let Ok(next) = queued.try_recv()
         {
             self.add(next);
         }
-        true
     }
 }
 
