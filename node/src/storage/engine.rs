@@ -363,6 +363,8 @@ fn family_options(family: Family, log_buffer: usize, cache: &Cache) -> Options {
     let mut options = table_file_options();
     options.set_block_based_table_factory(&table);
     options.set_target_file_size_base(TABLE_BUFFERS * log_buffer as u64);
+    // A compaction needs as much free space as it reads, and has to fit below the mark of a nearly full disk.
+    options.set_max_compaction_bytes(LEVEL_BUFFERS * log_buffer as u64);
     options.set_max_bytes_for_level_base(LEVEL_BUFFERS * log_buffer as u64);
     options.set_write_buffer_size(match family {
         Family::Log => log_buffer,
