@@ -132,8 +132,9 @@ impl Figures {
 }
 
 impl Shards {
-    fn register(&self, registry: &mut Registry) {
-        for (name, help, gauge) in [
+    /// Each gauge with its name and its help.
+    const fn all(&self) -> [(&'static str, &'static str, &ShardGauge); 12] {
+        [
             ("raft_term", "The replica's Raft term", &self.term),
             (
                 "raft_leader",
@@ -182,12 +183,20 @@ impl Shards {
                 "Waits of the shard that were given up to break deadlocks, so far",
                 &self.deadlocks,
             ),
-        ] {
+        ]
+    }
+
+    fn register(&self, registry: &mut Registry) {
+        for (name, help, gauge) in self.all() {
             registry.register(name, help, gauge.clone());
         }
     }
 
     fn look_up(&self, router: &Router) {
+        // A replica that has moved away reports nothing.
+        for (.., gauge) in self.all() {
+            gauge.clear();
+        }
         for replica in router.replicas() {
             let shard = Shard {
                 shard: replica.shard.0,

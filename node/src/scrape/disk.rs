@@ -60,6 +60,7 @@ impl Disk {
             Level::Full => 2,
         });
         self.budget.set(space.budget().log);
+        self.log.clear();
         for replica in router.map(Router::replicas).unwrap_or_default() {
             let shard = Shard {
                 shard: replica.shard.0,
