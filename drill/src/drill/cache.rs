@@ -84,6 +84,16 @@ pub enum CachePolicy {
     Through,
 }
 
+impl From<CachePolicy> for pb::WritePolicy {
+    fn from(policy: CachePolicy) -> Self {
+        match policy {
+            CachePolicy::Back => Self::Back,
+            CachePolicy::BackLocal => Self::BackLocal,
+            CachePolicy::Through => Self::Through,
+        }
+    }
+}
+
 /// What is lost.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
@@ -120,16 +130,11 @@ pub async fn cache(
     let mut cluster = Cluster::start(cluster).await?;
     let endpoints = cluster.endpoints().into_iter().take(FOUNDERS);
     let endpoints: Vec<String> = endpoints.collect();
-    let write_policy = match policy {
-        CachePolicy::Back => pb::WritePolicy::Back,
-        CachePolicy::BackLocal => pb::WritePolicy::BackLocal,
-        CachePolicy::Through => pb::WritePolicy::Through,
-    };
     let load = CacheLoad::start(
         &endpoints,
         "drill",
         options.clients,
-        write_policy,
+        policy.into(),
         rng.random(),
     )
     .await?;

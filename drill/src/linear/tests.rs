@@ -116,7 +116,8 @@ fn honest(rng: &mut StdRng, clients: u64, count: u64) -> Vec<Span<Deed>> {
         let effect = 100 * (at + clients);
         let begun = effect - rng.random_range(0..50 * clients);
         let ended = effect + rng.random_range(1..50 * clients);
-        let is_known = matches!(deed, Deed::Get(_)) || !rng.random_ratio(1, 200);
+        // Each unknown outcome doubles the search for an order that does not exist, so their number is bounded.
+        let is_known = matches!(deed, Deed::Get(_)) || at % 500 != 250;
         spans.push(if is_known {
             span(begun, ended, deed)
         } else {
