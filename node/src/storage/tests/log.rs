@@ -266,7 +266,7 @@ async fn what_must_be_durable_is_synced_before_it_is_acknowledged() {
     log.save_committed(Some(id(1, 1))).await.unwrap();
     log.purge(id(1, 0)).await.unwrap();
     storage.shared.writer.barrier().await.unwrap();
-    synced("a commit mark and a purge", 0);
+    synced("a purge, after which segments may go", 1);
 }
 
 #[tokio::test]
