@@ -138,7 +138,12 @@ async fn the_console_does_what_its_caller_may() -> anyhow::Result<()> {
         .await?;
         let file = file.display().to_string();
         let create = ["--token-file", &file, "queue", "create", "orders/1"];
-        cluster.lockstepctl(&create).await?;
+        // Each node reads the tokens in its own time.
+        until("the queue is created", LIMIT, || async {
+            let created = cluster.lockstepctl(&create).await;
+            created.map_err(|error| error.to_string())
+        })
+        .await?;
 
         let (status, refused) = ask(cluster, GET_STATUS, orders, &none).await?;
         ensure!(status == 403, "{refused}");

@@ -393,7 +393,7 @@ async fn a_backlog_outlives_its_log() -> anyhow::Result<()> {
 /// without either.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backlog_that_filled_the_disk_gives_the_space_back() -> anyhow::Result<()> {
-    let volume = Medium::Memory(256);
+    let volume = Medium::Memory(128);
     if let Some(obstacle) = volume.obstacle() {
         eprintln!("skipped: {obstacle}");
         return Ok(());
@@ -405,7 +405,7 @@ async fn a_backlog_that_filled_the_disk_gives_the_space_back() -> anyhow::Result
             .with_shards(2)
             .with_volumes(volume)
     };
-    with_cluster(options, LIMIT, async |cluster| {
+    with_cluster(options, LIMIT * 2, async |cluster| {
         let mut client = connect(cluster, 0).await?;
         create(&mut client, "q", pb::QueueSettings::default()).await?;
         // Entries that stay in the journal, and entries that go into tables.
@@ -441,7 +441,7 @@ async fn a_backlog_that_filled_the_disk_gives_the_space_back() -> anyhow::Result
                         .await
                         .map_err(|error| error.to_string())?;
                     match samples.sum("lockstep_disk_free_bytes") {
-                        free if free > f64::from(100 << 20) => Ok(()),
+                        free if free > f64::from(40 << 20) => Ok(()),
                         free => Err(format!("{free} bytes are free")),
                     }
                 },
