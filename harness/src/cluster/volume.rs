@@ -78,6 +78,10 @@ impl Volume {
     pub(super) fn cut_power(&self) -> anyhow::Result<()> {
         run("xfs_io", &["-x", "-c", "shutdown"], &[&self.0])?;
         run("umount", &[], &[&self.0])?;
+        // A container that started meanwhile may keep the dead file system alive; mounting its file would find it again.
+        let (image, copy) = (image(&self.0), self.0.with_extension("copy"));
+        run("cp", &["--sparse=always"], &[&image, &copy])?;
+        fs::rename(copy, image)?;
         mount_image(&self.0)
     }
 
