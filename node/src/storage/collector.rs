@@ -8,7 +8,7 @@
 //! has them, so no crash brings such a place back.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     sync::Arc,
     thread::{self, JoinHandle},
@@ -65,6 +65,7 @@ impl Collector {
             garbage: Arc::clone(&garbage),
             relocator,
             unflushed: 0,
+            unreadable: BTreeSet::new(),
         };
         let thread = thread::Builder::new()
             .name("storage-collect".to_owned())
@@ -109,6 +110,8 @@ struct Collecting {
     relocator: Relocator,
     /// Bytes in tables whose deletion may not be flushed yet.
     unflushed: u64,
+    /// Segments that could not be emptied. They stay until nothing in them is needed.
+    unreadable: BTreeSet<Generation>,
 }
 
 impl Collecting {
@@ -137,14 +140,16 @@ impl Collecting {
         for (family, from, to) in deleted {
             self.unflushed += self.records.engine.table_bytes(*family, from, to)?;
         }
-        let (unused, used): (Vec<_>, Vec<_>) = self
+        let (unused, mut used): (Vec<_>, Vec<_>) = self
             .count()?
             .into_iter()
             .partition(|(_, usage)| usage.needed == 0);
         let pause = (begun.elapsed() * REST).max(PAUSE);
         for (segment, _) in unused {
             self.records.segments.retire(segment)?;
+            self.unreadable.remove(&segment);
         }
+        used.retain(|(segment, _)| !self.unreadable.contains(segment));
         let segment = self.space.budget().segment;
         let sparse = match level {
             Level::Ample => sparse(used, SPARE_SEGMENTS * segment, MAX_EMPTIED),
@@ -193,7 +198,7 @@ impl Collecting {
     }
 
     /// Has what is needed of these segments written again. Records keep their checksums, so damage stays visible.
-    fn empty(&self, segments: &[Generation]) -> io::Result<()> {
+    fn empty(&mut self, segments: &[Generation]) -> io::Result<()> {
         let mut needed = Vec::new();
         self.scan(|key, place| {
             if segments.contains(&place.segment) {
@@ -203,7 +208,15 @@ impl Collecting {
         let (mut piece, mut bytes) = (Vec::new(), 0);
         for (key, from) in needed {
             // Only this thread retires segments, so its places stay valid between pins.
-            let value = self.records.segments.pin().read(from)?;
+            let value = match self.records.segments.pin().read(from) {
+                Ok(value) => value,
+                Err(error) => {
+                    if self.unreadable.insert(from.segment) {
+                        tracing::error!(%error, segment = from.segment.number, "cannot read a log entry in the journal: check the disk");
+                    }
+                    continue;
+                }
+            };
             bytes += value.len();
             piece.push(Relocated { key, from, value });
             if bytes >= PIECE_BYTES {
@@ -211,7 +224,7 @@ impl Collecting {
                 bytes = 0;
             }
         }
-        Ok(self.relocator.relocate(piece)?)
+        self.relocator.relocate(piece)
     }
 }
 

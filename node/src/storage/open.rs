@@ -28,9 +28,8 @@ use super::{
 };
 
 /// The layout of all of it: column families, keys, journal. A node opens only this one. Layout 1 had
-/// RocksDB's log instead of a journal, layout 2 segments without a salt, layout 3 no entries that stay in
-/// segments.
-const FORMAT: u32 = 4;
+/// RocksDB's log instead of a journal, layout 2 segments without a salt.
+const FORMAT: u32 = 3;
 /// The storage could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {

@@ -15,7 +15,7 @@ use std::{
     io,
     sync::Arc,
     thread::{self, JoinHandle},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
@@ -39,6 +39,8 @@ use crate::crash::{self, Point};
 const QUEUE_REQUESTS: usize = 1_024;
 /// Most bytes in one group: bounds how long the first of it waits for the last.
 const MAX_GROUP_BYTES: usize = 4 << 20;
+/// How long the collector waits for the writer, which on a full disk may in turn wait for what the collector frees.
+const RELOCATION_LIMIT: Duration = Duration::from_secs(10);
 
 /// When a write is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,24 +96,21 @@ pub(crate) struct Relocated {
 pub(crate) struct Relocator(mpsc::WeakSender<Message>);
 
 impl Relocator {
-    /// Writes again those entries that are still where they were read. Blocks until they are durable.
-    pub(crate) fn relocate(&self, entries: Vec<Relocated>) -> Result<(), WriteFailed> {
-        let (done, told) = answer();
+    /// Writes again those entries that are still where they were read. Blocks until they are durable, or fails after
+    /// [`RELOCATION_LIMIT`]; they may then still be written.
+    pub(crate) fn relocate(&self, entries: Vec<Relocated>) -> io::Result<()> {
+        let (tell, told) = std::sync::mpsc::sync_channel(1);
+        let done: Done = Box::new(move |result| {
+            // The collector may have given up.
+            let _ = tell.send(result);
+        });
         let queue = self.0.upgrade().ok_or(WriteFailed::Stopped)?;
-        let sent = queue.blocking_send(Message::Relocate(entries, done));
-        sent.map_err(|_| WriteFailed::Stopped)?;
-        told.blocking_recv().unwrap_or(Err(WriteFailed::Stopped))
+        let sent = queue.try_send(Message::Relocate(entries, done));
+        sent.map_err(|refused| io::Error::other(refused.to_string()))?;
+        Ok(told
+            .recv_timeout(RELOCATION_LIMIT)
+            .map_err(io::Error::other)??)
     }
-}
-
-/// Both ends of the answer to a request.
-fn answer() -> (Done, oneshot::Receiver<Result<(), WriteFailed>>) {
-    let (done, told) = oneshot::channel();
-    let done = Box::new(move |result| {
-        // A caller that has gone away does not want to know.
-        let _ = done.send(result);
-    });
-    (done, told)
 }
 
 enum Message {
@@ -177,7 +176,11 @@ impl Writer {
         ops: Vec<Op>,
         durability: Durability,
     ) -> Result<(), WriteFailed> {
-        let (done, told) = answer();
+        let (done, told) = oneshot::channel();
+        let done: Done = Box::new(move |result| {
+            // A caller that has gone away does not want to know.
+            let _ = done.send(result);
+        });
         self.submit(Request {
             ops,
             durability,
