@@ -48,6 +48,7 @@ mod open;
 mod place_record;
 mod purged_record;
 mod reach_record;
+mod recent_entries;
 mod record;
 mod records;
 mod sending;

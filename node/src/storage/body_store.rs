@@ -16,6 +16,7 @@ use super::{
     kept_entries::KeptEntries,
     log_entry,
     log_reader::ShardLog,
+    recent_entries::RecentEntries,
     record::Problem,
     records::{ReadError, Records, shard_range},
     tail::Found,
@@ -36,11 +37,16 @@ const PIECE_BYTES: usize = 8 << 20;
 pub struct BodyStore {
     log: Arc<ShardLog>,
     kept: Arc<KeptEntries>,
+    recent: Arc<RecentEntries>,
 }
 
 impl BodyStore {
-    pub(crate) const fn new(log: Arc<ShardLog>, kept: Arc<KeptEntries>) -> Self {
-        Self { log, kept }
+    pub(crate) fn new(log: Arc<ShardLog>, kept: Arc<KeptEntries>) -> Self {
+        Self {
+            log,
+            kept,
+            recent: Arc::default(),
+        }
     }
 
     /// The content of the entry that has a body, to be asked for it and its neighbours; none if it is gone.
@@ -48,9 +54,16 @@ impl BodyStore {
     /// # Errors
     /// If it is damaged, or cannot be read.
     pub async fn content(&self, body: &BodyRef) -> Result<Option<BatchBytes>, io::Error> {
-        let entry = self.entry(body.index.0).await?;
+        let LogIndex(index) = body.index;
+        if let Some(content) = self.recent.get(index) {
+            return Ok(Some(content));
+        }
+        let entry = self.entry(index).await?;
         Ok(entry.and_then(|entry| match entry.payload {
-            Payload::Normal(content) => Some(content),
+            Payload::Normal(content) => {
+                self.recent.add(index, content.clone());
+                Some(content)
+            }
             Payload::Blank | Payload::Membership(_) => None,
         }))
     }
