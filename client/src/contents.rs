@@ -24,10 +24,11 @@ pub struct Content(Piece);
 
 #[derive(Clone, Debug, PartialEq)]
 enum Piece {
-    /// A queue, without its dead-letter queue, which may not be there yet.
+    /// A queue, without its dead-letter queue, which may not be there yet, and without limits, which its messages may
+    /// exceed.
     Queue(CreateQueueRequest),
-    /// The dead-letter queue of a queue, and no other setting.
-    DeadLetters(UpdateQueueRequest),
+    /// What a queue was created without; follows its messages.
+    Settings(UpdateQueueRequest),
     Messages(PublishRequest),
     Namespace(CreateNamespaceRequest),
     Values(ExecuteRequest),
@@ -62,7 +63,7 @@ pub enum ContentError {
 /// How the bytes of each kind begin. None changes its meaning.
 mod tag {
     pub(super) const QUEUE: u8 = 1;
-    pub(super) const DEAD_LETTERS: u8 = 2;
+    pub(super) const SETTINGS: u8 = 2;
     pub(super) const MESSAGES: u8 = 3;
     pub(super) const NAMESPACE: u8 = 4;
     pub(super) const VALUES: u8 = 5;
@@ -74,7 +75,7 @@ impl Content {
     pub const fn kind(&self) -> ContentKind {
         match &self.0 {
             Piece::Queue(_) => ContentKind::Queue,
-            Piece::DeadLetters(_) => ContentKind::Setting,
+            Piece::Settings(_) => ContentKind::Setting,
             Piece::Messages(request) => ContentKind::Messages(request.messages.len() as u64),
             Piece::Namespace(_) => ContentKind::Namespace,
             Piece::Values(request) => ContentKind::Values(request.operations.len() as u64),
@@ -86,7 +87,7 @@ impl Content {
     pub fn encode(&self) -> Vec<u8> {
         let (tag, bytes) = match &self.0 {
             Piece::Queue(request) => (tag::QUEUE, request.encode_to_vec()),
-            Piece::DeadLetters(request) => (tag::DEAD_LETTERS, request.encode_to_vec()),
+            Piece::Settings(request) => (tag::SETTINGS, request.encode_to_vec()),
             Piece::Messages(request) => (tag::MESSAGES, request.encode_to_vec()),
             Piece::Namespace(request) => (tag::NAMESPACE, request.encode_to_vec()),
             Piece::Values(request) => (tag::VALUES, request.encode_to_vec()),
@@ -107,7 +108,7 @@ impl Content {
             .ok_or_else(|| unreadable("it is empty"))?;
         let piece = match *tag {
             tag::QUEUE => CreateQueueRequest::decode(bytes).map(Piece::Queue),
-            tag::DEAD_LETTERS => UpdateQueueRequest::decode(bytes).map(Piece::DeadLetters),
+            tag::SETTINGS => UpdateQueueRequest::decode(bytes).map(Piece::Settings),
             tag::MESSAGES => PublishRequest::decode(bytes).map(Piece::Messages),
             tag::NAMESPACE => CreateNamespaceRequest::decode(bytes).map(Piece::Namespace),
             tag::VALUES => ExecuteRequest::decode(bytes).map(Piece::Values),
@@ -130,7 +131,7 @@ mod tests {
                 name: name.clone(),
                 ..CreateQueueRequest::default()
             }),
-            Piece::DeadLetters(UpdateQueueRequest {
+            Piece::Settings(UpdateQueueRequest {
                 name: name.clone(),
                 ..UpdateQueueRequest::default()
             }),

@@ -15,6 +15,7 @@ lockstepctl queue update orders --dead-letter-queue failed
 seq 500 | lockstepctl queue publish orders --key customer-17
 echo later | lockstepctl queue publish orders --delay 1h
 lockstepctl queue consume orders --count 100
+lockstepctl queue update orders --max-length 77 --overflow drop-oldest
 lockstepctl cache ns create sessions
 lockstepctl cache put sessions alice blue
 lockstepctl cache put sessions bob red --ttl 1h
@@ -45,6 +46,7 @@ async fn queues_and_the_cache_come_back_once() -> anyhow::Result<()> {
         for words in [
             "with 401 messages and 2 cached keys",
             "failed",
+            "77",
             "blue",
             "red",
         ] {

@@ -42,30 +42,27 @@ impl Client {
     ) -> Result<Vec<String>, E> {
         let queues = self.queues_held().await?;
         for queue in &queues {
-            let mut settings = queue.settings.clone().unwrap_or_default();
-            settings.dead_letter_queue.clear();
+            let settings = QueueSettings {
+                dead_letter_queue: String::new(),
+                max_length: 0,
+                max_bytes: 0,
+                max_message_bytes: 0,
+                ..queue.settings.clone().unwrap_or_default()
+            };
             take(Content(Piece::Queue(CreateQueueRequest {
                 name: queue.name.clone(),
                 settings: Some(settings),
                 manager: String::new(),
             })))?;
         }
-        for queue in &queues {
-            let settings = queue.settings.clone().unwrap_or_default();
-            if !settings.dead_letter_queue.is_empty() {
-                let settings = QueueSettings {
-                    dead_letter_queue: settings.dead_letter_queue,
-                    ..QueueSettings::default()
-                };
-                take(Content(Piece::DeadLetters(UpdateQueueRequest {
-                    name: queue.name.clone(),
-                    settings: Some(settings),
-                    ..UpdateQueueRequest::default()
-                })))?;
-            }
-        }
         for queue in queues {
+            let settings = Content(Piece::Settings(UpdateQueueRequest {
+                name: queue.name.clone(),
+                settings: queue.settings.clone(),
+                ..UpdateQueueRequest::default()
+            }));
             self.read_messages(queue, &mut take).await?;
+            take(settings)?;
         }
         let mut left_out = Vec::new();
         for Namespace { name, settings, .. } in self.namespaces_held().await? {

@@ -1,6 +1,7 @@
 //! Brings back what a backup holds.
 //!
-//! Invariant: what is there already stays as it is: settings of queues and namespaces, and values of keys.
+//! Invariant: what is there already stays as it is: settings of queues and namespaces, and values of keys. A queue
+//! only gains the dead-letter queue and the limits that it lacks.
 
 use std::panic;
 
@@ -21,6 +22,7 @@ use crate::{
     error::{Disposition, Reason, RequestError, ServerError},
     millis::millis,
     placement::Key,
+    queues::QueueSettings,
 };
 
 /// How long messages are tried: enough for several elections.
@@ -42,11 +44,19 @@ impl Client {
                 let there = [Reason::QueueExists, Reason::QueueManaged];
                 Ok(unless(created.await.map(|_| ()), &there)?)
             }
-            Piece::DeadLetters(request) => {
-                let settings = request.settings.unwrap_or_default();
+            Piece::Settings(request) => {
+                let settings = QueueSettings::from(request.settings.unwrap_or_default());
                 let queues = self.queues();
                 let changed = queues.change(&request.name, |present| {
-                    present.dead_letter_queue = Some(settings.dead_letter_queue.clone());
+                    if present.dead_letter_queue.is_none() {
+                        present
+                            .dead_letter_queue
+                            .clone_from(&settings.dead_letter_queue);
+                    }
+                    present.max_length = present.max_length.or(settings.max_length);
+                    present.max_bytes = present.max_bytes.or(settings.max_bytes);
+                    present.max_message_bytes =
+                        present.max_message_bytes.min(settings.max_message_bytes);
                 });
                 let managed = [Reason::QueueManaged];
                 Ok(unless(changed.await.map(|_| ()), &managed)?)
