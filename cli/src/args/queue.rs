@@ -124,7 +124,7 @@ pub(crate) struct SettingOptions {
     /// What happens to a message for which there is no room [default: reject]
     #[arg(long, value_name = "WHAT")]
     pub(crate) overflow: Option<OverflowOption>,
-    /// Largest message, with its headers [default: the cluster's, usually 1048576]
+    /// Largest message; headers count beyond their first KiB [default: the cluster's, usually 1048576]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_message_bytes: Option<u32>,
     /// How long the ids of messages are remembered, at most 24h [default: 5m]

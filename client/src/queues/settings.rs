@@ -39,7 +39,7 @@ pub struct QueueSettings {
     pub max_bytes: Option<u64>,
     /// What happens to a message for which there is no room. Default: its publisher is refused.
     pub overflow: Overflow,
-    /// Largest message in bytes, with its headers: at most 1 MiB, which is the default.
+    /// Largest message in bytes: at most 1 MiB, which is the default. Headers count beyond their first KiB.
     pub max_message_bytes: u32,
     /// How long the ids of messages are remembered: at most a day, default 5 min.
     pub id_window: Duration,

@@ -35,6 +35,7 @@ pub(crate) async fn check(cluster: &Cluster, findings: &mut Findings) -> anyhow:
         let queue = client.create_queue(brief).await?.into_inner().queue;
         let settings = queue.and_then(|queue| queue.settings).context("settings")?;
         ensure!(settings.partitions == 2, "not the cluster's default");
+        client.create_queue(creation(name, |_| {})).await?;
     }
     names(&endpoint, &mut client, findings).await?;
     definitions(&mut client, findings).await;
@@ -189,7 +190,11 @@ async fn definitions(client: &mut Client, findings: &mut Findings) {
     let orphan = creation("new", |of| of.dead_letter_queue = "unknown".to_owned());
     for (what, request, expected) in [
         ("a queue without a name", creation("", |_| {}), INVALID),
-        ("other settings", creation("q", |_| {}), exists),
+        (
+            "other settings",
+            creation("q", |of| of.partitions = 3),
+            exists,
+        ),
         ("an unknown dead-letter queue", orphan, NOT_FOUND),
     ] {
         findings.check(what, client.create_queue(request).await, expected);

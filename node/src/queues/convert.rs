@@ -11,8 +11,8 @@ use lockstep_model::{
         Definition, Overflow,
         command::{MAX_SPAN, NewMessage, Settlement},
         definition::{
-            DEFAULT_ID_WINDOW, MAX_BYTES, MAX_ID_WINDOW, MAX_IN_FLIGHT, MAX_LENGTH,
-            MAX_MAX_DELIVERIES, MAX_PARTITIONS, MAX_VISIBILITY, MIN_VISIBILITY,
+            DEFAULT_ID_WINDOW, DEFAULT_MESSAGE_BYTES, MAX_BYTES, MAX_ID_WINDOW, MAX_IN_FLIGHT,
+            MAX_LENGTH, MAX_MAX_DELIVERIES, MAX_PARTITIONS, MAX_VISIBILITY, MIN_VISIBILITY,
         },
         id::{MessageId, MessagePriority, OrderingKey, ProducerSequence, QueueId, QueueName},
         query::{MessageState, MessageView, PartitionView},
@@ -124,10 +124,27 @@ pub const fn defaults_of_update(
     settings: &pb::QueueSettings,
 ) -> QueueDefaults {
     defaults.partitions = present.partitions;
-    if settings.max_message_bytes == max_data_bytes(present) {
+    if settings.max_message_bytes != 0 && settings.max_message_bytes <= max_data_bytes(present) {
         defaults.max_message_bytes = settings.max_message_bytes;
     }
     defaults
+}
+
+/// The defaults for creating a queue that exists: what the settings leave open is as it is.
+#[must_use]
+pub const fn defaults_of_repetition(
+    present: &Definition,
+    settings: &pb::QueueSettings,
+) -> QueueDefaults {
+    QueueDefaults {
+        partitions: present.partitions,
+        visibility: present.visibility,
+        max_deliveries: present.max_deliveries,
+        max_message_bytes: match settings.max_message_bytes {
+            0 => max_data_bytes(present),
+            _ => DEFAULT_MESSAGE_BYTES,
+        },
+    }
 }
 
 /// The most data that a message of this queue may have.

@@ -114,6 +114,11 @@ impl QueueServer {
         if expected.is_some() {
             let present = definitions::look_up(&router, &name).await?.definition;
             defaults = convert::defaults_of_update(defaults, &present, &settings);
+        } else if manager.is_empty()
+            && let Ok(present) = definitions::look_up(&router, &name).await
+        {
+            // Programs declare their queues at every start, also after the cluster's defaults have changed.
+            defaults = convert::defaults_of_repetition(&present.definition, &settings);
         }
         let definition = convert::definition(&settings, defaults, dead_letter_id)?;
         let command = MetaCommand::DefineQueue {
