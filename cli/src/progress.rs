@@ -3,7 +3,13 @@
 //! Invariant: it appears only if standard error is a terminal, uses one line, and leaves nothing
 //! behind.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::{
+    io::{self, IsTerminal as _, Write as _},
+    pin::pin,
+    time::Duration,
+};
+
+use tokio::time::timeout;
 
 /// Cells of the bar.
 const CELLS: u32 = 24;
@@ -59,6 +65,18 @@ impl Drop for Progress {
         if self.drawn {
             self.draw("");
         }
+    }
+}
+
+/// Shows for how long one call has lasted, from its first second on.
+pub(crate) async fn timed<T>(words: &str, call: impl Future<Output = T>) -> T {
+    let (mut call, mut progress, mut seconds) = (pin!(call), Progress::new(), 0_u64);
+    loop {
+        if let Ok(done) = timeout(Duration::from_secs(1), &mut call).await {
+            return done;
+        }
+        seconds += 1;
+        progress.tell(&format!("{words}: {seconds} s"));
     }
 }
 

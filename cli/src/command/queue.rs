@@ -13,6 +13,7 @@ use crate::{
     args::{Format, OverflowOption, QueueAction, SettingOptions},
     exit::{self, Failure},
     output::Output,
+    progress::timed,
     row::{self, QueueMessages, QueueRemoved},
     table::printable,
 };
@@ -57,11 +58,11 @@ pub(crate) async fn act(
             limit,
         } => show::peek(client, &name, partition, after, limit, output).await?,
         QueueAction::Purge { name } => {
-            let messages = queues.purge(&name).await?;
+            let messages = timed("purging", queues.purge(&name)).await?;
             counted(&name, messages, "messages were dropped from", output)?;
         }
         QueueAction::Redrive { name } => {
-            let messages = queues.redrive(&name).await?;
+            let messages = timed("redriving", queues.redrive(&name)).await?;
             counted(&name, messages, "dead messages get another chance:", output)?;
         }
         QueueAction::Rm { name, if_empty } => {

@@ -26,6 +26,8 @@ use crate::{metrics, replica::Replica, router::Router};
 
 /// Queues with series of their own, the first by name: with four partitions each has some 60 of them.
 const MAX_NAMED: u32 = 200;
+/// Partitions of such a queue with series of their own; the others of a shard are added up.
+const MAX_NUMBERED: u32 = 16;
 /// How long the meta shard may take to say which these are; beyond, the last ones stay.
 const NAMES_LIMIT: Duration = Duration::from_millis(500);
 
@@ -34,6 +36,7 @@ const NAMES_LIMIT: Duration = Duration::from_millis(500);
 struct Place {
     queue: String,
     shard: u32,
+    partition: String,
 }
 
 /// Where messages stand.
@@ -41,6 +44,7 @@ struct Place {
 struct Standing {
     queue: String,
     shard: u32,
+    partition: String,
     state: &'static str,
 }
 
@@ -49,6 +53,7 @@ struct Standing {
 struct Loss {
     queue: String,
     shard: u32,
+    partition: String,
     reason: &'static str,
 }
 
@@ -154,9 +159,16 @@ impl Queues {
             if replica.leads() {
                 each_queue(&replica, |view| {
                     for partition in &view.partitions {
+                        let number = partition.partition.number.0;
+                        let is_numbered = number < MAX_NUMBERED && names.contains_key(&view.queue);
                         let place = Place {
                             queue: name(view.queue),
                             shard: replica.shard.0,
+                            partition: if is_numbered {
+                                number.to_string()
+                            } else {
+                                String::new()
+                            },
                         };
                         self.add(&place, partition);
                         let now = replica.time.now();
@@ -206,6 +218,7 @@ impl Queues {
             let standing = Standing {
                 queue: place.queue.clone(),
                 shard: place.shard,
+                partition: place.partition.clone(),
                 state,
             };
             self.messages.get_or_create(&standing).inc_by(count);
@@ -229,6 +242,7 @@ impl Queues {
             let loss = Loss {
                 queue: place.queue.clone(),
                 shard: place.shard,
+                partition: place.partition.clone(),
                 reason,
             };
             self.dropped.get_or_create(&loss).inc_by(count);
