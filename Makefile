@@ -164,7 +164,7 @@ bench-queue: build ## Measure queues beside JetStream's and RabbitMQ's, about 9 
 		PATH="$$PATH:$(PEERS)/usr/lib/erlang/bin" '$(BIN)/bench-queue' $(ARGS)
 
 # Debian's Redis is fetched where there is none; where that fails, Lockstep is measured alone.
-bench-cache: build ## Measure the cache beside Redis, about 4 minutes; figures: bench/results/ (ARGS)
+bench-cache: build ## Measure the cache beside Redis, about 6 minutes; figures: bench/results/ (ARGS)
 	@LOCKSTEP_REDIS="$$(bench/peer redis '$(PEERS)')" '$(BIN)/bench-cache' $(ARGS)
 
 bench-state: build ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")

@@ -7,6 +7,7 @@ mod activity;
 mod entry;
 mod error;
 mod namespaces;
+mod near;
 pub(crate) mod pipe;
 mod write;
 
@@ -17,6 +18,7 @@ use lockstep_proto::cache::v1::{
     self as wire, InspectRequest, ScanRequest, cache_service_client::CacheServiceClient,
     operation::Operation as Work, operation_result::Result as Answer,
 };
+use tokio::task::coop::consume_budget;
 use tonic::Status;
 
 pub use self::{
@@ -26,9 +28,10 @@ pub use self::{
     namespaces::{
         Namespace, NamespaceInfo, NamespaceSettings, Namespaces, Redis, RedisStatus, WritePolicy,
     },
+    near::NearCacheStats,
     write::{Delete, Increment, Put},
 };
-use self::{pipe::odd_answer, write::operation};
+use self::{near::Near, pipe::odd_answer, write::operation};
 use crate::{channels::Way, client::Client, error::RequestError, placement::Key, view::Page};
 
 /// The keys of one namespace; created by [`Client::cache`]. Cheap to clone.
@@ -39,6 +42,7 @@ use crate::{channels::Way, client::Client, error::RequestError, placement::Key, 
 pub struct Cache {
     client: Client,
     namespace: Arc<str>,
+    near: Option<Arc<Near>>,
 }
 
 impl Client {
@@ -47,18 +51,44 @@ impl Client {
         Cache {
             client: self.clone(),
             namespace: namespace.into(),
+            near: None,
         }
     }
 }
 
 impl Cache {
+    /// Keeps up to `capacity` bytes of what is read in this process, and answers from there without the network.
+    /// Reads still see the latest value: a writer waits until the copy is dropped, for 420 ms at most.
+    ///
+    /// Clones share the near cache, so make it once. Where the namespace refuses near caches, all reads go to a node.
+    /// Must be called within a tokio runtime.
+    #[must_use]
+    pub fn with_near_cache(mut self, capacity: usize) -> Self {
+        let near = Near::start(self.client.clone(), Arc::clone(&self.namespace), capacity);
+        self.near = Some(Arc::new(near));
+        self
+    }
+
+    /// What the near cache did, and has; all zero without one.
+    #[must_use]
+    pub fn near_cache_stats(&self) -> NearCacheStats {
+        self.near.as_deref().map(Near::stats).unwrap_or_default()
+    }
+
     /// The value of a key, with its version; `None` if it has none.
     ///
     /// # Errors
     /// If the key is too long, there is no such namespace, or no node answers.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<CacheEntry>, CacheError> {
+        if let Some(hit) = self.hit(key.as_ref()) {
+            // A loop of hits must not starve the task that renews the lease.
+            consume_budget().await;
+            return Ok(hit);
+        }
         let get = get(key.as_ref())?;
-        entry(self.execute(get).await?)
+        let found = entry(self.execute(get).await?)?;
+        self.missed(key.as_ref(), found.as_ref());
+        Ok(found)
     }
 
     /// The values of several keys, in their order. Each is read by itself.
@@ -71,8 +101,34 @@ impl Cache {
     ) -> Result<Vec<Option<CacheEntry>>, CacheError> {
         let keys = keys.into_iter().map(|key| get(key.as_ref()));
         let gets: Vec<_> = keys.collect::<Result<_, _>>()?;
-        let answers = self.execute_all(gets).await?;
-        answers.into_iter().map(entry).collect()
+        let (mut found, mut places, mut misses) = (Vec::new(), Vec::new(), Vec::new());
+        found.resize(gets.len(), None);
+        for (place, get) in found.iter_mut().zip(gets) {
+            if let Some(hit) = self.hit(&get.key) {
+                *place = hit;
+            } else {
+                places.push((place, get.key.clone()));
+                misses.push(get);
+            }
+        }
+        consume_budget().await;
+        let answers = self.execute_all(misses).await?;
+        for ((place, key), answer) in places.into_iter().zip(answers) {
+            *place = entry(answer)?;
+            self.missed(&key, place.as_ref());
+        }
+        Ok(found)
+    }
+
+    /// What a key holds, if the near cache knows.
+    fn hit(&self, key: &[u8]) -> Option<Option<CacheEntry>> {
+        self.near.as_ref()?.hit(key)
+    }
+
+    fn missed(&self, key: &[u8], found: Option<&CacheEntry>) {
+        if let Some(near) = &self.near {
+            near.missed(key, found);
+        }
     }
 
     /// Gives a key a value. Awaiting it resolves once the write is acknowledged:

@@ -31,6 +31,11 @@ impl LeaseTime {
         ))
     }
 
+    /// In whole milliseconds since the machine was started.
+    pub(crate) fn millis(self) -> u64 {
+        u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX)
+    }
+
     /// How long until then; zero if it has passed.
     pub(crate) fn left(self) -> Duration {
         self - Self::now()

@@ -97,8 +97,8 @@ pub use self::{
     barrier::BarrierRequest,
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheKeyInfo, CacheLine, CacheRow, Delete,
-        Increment, LineState, Namespace, NamespaceInfo, NamespaceSettings, Namespaces, Put, Redis,
-        RedisStatus, WritePolicy, Written,
+        Increment, LineState, Namespace, NamespaceInfo, NamespaceSettings, Namespaces,
+        NearCacheStats, Put, Redis, RedisStatus, WritePolicy, Written,
     },
     client::{Client, Release},
     config::ClientConfig,

@@ -6,6 +6,7 @@
 mod client;
 pub mod key;
 mod ledger;
+mod near;
 
 use std::{sync::Arc, time::Duration};
 
@@ -71,6 +72,7 @@ pub struct Whereabouts {
 pub struct CacheLoad {
     ledger: Arc<Ledger>,
     nodes: Nodes,
+    near: near::NearCaches,
     stop: CancellationToken,
     clients: JoinSet<anyhow::Result<()>>,
 }
@@ -105,12 +107,16 @@ impl CacheLoad {
         }
         let mut load = Self {
             ledger: Arc::new(Ledger::new()),
+            near: near::NearCaches::connect(endpoints, namespace).await,
             nodes,
             stop: CancellationToken::new(),
             clients: JoinSet::new(),
         };
-        for _ in 0..clients.max(1) {
-            let client = client::User::new(&load.nodes, &load.ledger, rng.random());
+        for nth in 0..clients.max(1) {
+            let mut client = client::User::new(&load.nodes, &load.ledger, rng.random());
+            if nth % 2 == 1 {
+                client.near = load.near.clone();
+            }
             load.clients.spawn(client.run(load.stop.clone()));
         }
         Ok(load)
@@ -120,6 +126,12 @@ impl CacheLoad {
     #[must_use]
     pub fn ledger(&self) -> &Arc<Ledger> {
         &self.ledger
+    }
+
+    /// Reads that near caches have answered so far: every second client reads through one.
+    #[must_use]
+    pub fn near_hits(&self) -> u64 {
+        self.near.hits()
     }
 
     /// Who has a hot key, as some node says.

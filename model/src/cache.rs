@@ -8,7 +8,8 @@
 //! An *agent* is a node's cache controller: a [`line::Line`] for each key that it has, and a
 //! [`lease::Link`] to each home. The *home* of a shard's keys is the node that leads the shard: it
 //! remembers who has which line ([`home::Home`]), and has what owners write committed to the shard's log.
-//! The *memory* is the state that the log leads to.
+//! The *memory* is the state that the log leads to. An agent lends copies of its lines to near caches in
+//! clients ([`lender::Lender`]).
 //!
 //! # Protocol
 //! MESI, in which the home does one operation of a key at a time (as in the home-serialized protocols of
@@ -38,6 +39,7 @@ pub mod flush;
 pub mod home;
 pub mod id;
 pub mod lease;
+pub mod lender;
 pub mod line;
 pub mod memory;
 pub mod message;

@@ -4,11 +4,13 @@
 //! shard (`lease`); `execute` hands operations to it (`here`), or to the agent where the home is (`through`). An
 //! `uplink` connects the agent with the homes on one node. `home` decides who has which line, where a shard is led,
 //! and `downlinks` are the ways back to the agents; it speaks with the `redis` behind a namespace. `namespaces` remembers what people have defined, and `definitions`
-//! looks it up.
+//! looks it up. Near caches `borrow` lines, and are the agent's `children`.
 //!
 //! Invariant: nothing here decides about a line but the model, and nothing changes what keys hold but the log.
 
 pub mod agent;
+pub mod borrow;
+pub mod children;
 pub mod convert;
 pub mod counts;
 pub mod definitions;
@@ -33,7 +35,7 @@ use std::{sync::Arc, time::Duration};
 
 use lockstep_model::{
     Millis, NodeId, ShardId,
-    cache::{id::BootTime, lease::Timing},
+    cache::{id::BootTime, lease::Timing, lender::CHILD_LEASE},
 };
 
 use self::{agent::Agent, downlink::Downlinks, home::Homes, namespaces::Namespaces};
@@ -42,6 +44,8 @@ use self::{agent::Agent, downlink::Downlinks, home::Homes, namespaces::Namespace
 const AGENT_LEASE: Millis = Millis(2_000);
 /// How long an agent may owe the answer to a recall: a busy one answers within milliseconds.
 const PATIENCE: Millis = Millis(500);
+// An agent that waits for a paused near cache keeps its lease.
+const _: () = assert!(Timing::surely(CHILD_LEASE).0 < PATIENCE.0);
 
 /// See the module.
 pub struct Cache {

@@ -455,6 +455,7 @@ fn the_reasons_of_errors_are_documented() {
             "node/src/locks/",
             "node/src/queues/consumer/",
             "node/src/queues/deletion.rs",
+            "node/src/cache/borrow.rs",
             "node/src/cache/convert.rs",
             "node/src/cache/redis/error.rs",
             "node/src/entry.rs",

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use clap::Parser;
 use lockstep_bench::{
     cache::{
-        load,
+        load, probe,
         report::{self, Book},
         scenario::Scenario,
         store::{
@@ -22,12 +22,13 @@ use lockstep_bench::{
     report::Agreed,
 };
 use lockstep_harness::{
+    cluster::ClusterOptions,
     console::say,
     figure::{Figures, Goal},
 };
 
 /// What was agreed.
-const GOALS: [Agreed; 6] = [
+const GOALS: [Agreed; 8] = [
     agreed("back_reads_1_nodes_1_read_p50", Goal::at_most(150.0)),
     agreed(
         "back_reads_64_nodes_3_server_cpu_over_one_node",
@@ -49,6 +50,11 @@ const GOALS: [Agreed; 6] = [
         "local_writes_64_nodes_1_entries_per_write",
         Goal::at_most(0.02),
     ),
+    agreed("back_hot_64_nodes_1_entries_per_write", Goal::at_most(0.1)),
+    agreed(
+        "local_hot_64_nodes_1_entries_per_write",
+        Goal::at_most(0.02),
+    ),
 ];
 
 const fn agreed(name: &'static str, goal: Goal) -> Agreed {
@@ -63,13 +69,13 @@ const fn agreed(name: &'static str, goal: Goal) -> Agreed {
 #[derive(Parser)]
 #[command(version)]
 struct Cli {
-    /// What to measure, as MIX:CLIENTS/NODES: reads, writes (of 16 keys), mix95 or mix50 (zipf). With @RATE so
-    /// many requests are due a second, whether or not earlier ones are answered.
+    /// What to measure, as MIX:CLIENTS/NODES: reads, writes (of 16 keys), hot (writes of one), mix95 or mix50 (zipf).
+    /// With @RATE so many requests are due a second, whether or not earlier ones are answered.
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "reads:1/1,reads:64/1,reads:64/3,writes:64/1,writes:64/3,mix95:64/3,mix50:64/3,\
-                         mix95:64/3@2000"
+                         mix95:64/3@2000,hot:64/1"
     )]
     scenarios: Vec<Scenario>,
     /// How long each measurement takes, in seconds.
@@ -81,6 +87,9 @@ struct Cli {
     /// How long the load runs before each, in seconds.
     #[arg(long, default_value_t = 1)]
     warmup: u64,
+    /// With how many keys memory is measured, and a cache of 64 MiB overfilled; 0 leaves both out.
+    #[arg(long, default_value_t = 300_000)]
+    keys: u32,
     /// Chooses the keys.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -120,12 +129,18 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     ));
     say(book.table());
     book.add_figures(&mut figures, &GOALS);
+    probe::near_hits(Duration::from_secs(cli.seconds), &mut figures).await?;
+    if cli.keys > 0 {
+        figures.set("keys", cli.keys);
+        probe::line_memory(cli.keys, &mut figures).await?;
+        probe::small_cache(cli.keys, &mut figures).await?;
+    }
     figures.publish()?;
     Ok(())
 }
 
 async fn measure_lockstep(cli: &Cli, round: usize, book: &mut Book) -> anyhow::Result<()> {
-    let mut lockstep = Lockstep::start().await?;
+    let mut lockstep = Lockstep::start(ClusterOptions::new("bench-cache")).await?;
     for policy in Policy::ALL {
         if let Err(error) = measure(cli, round, &lockstep.namespace(policy), book).await {
             return Err(lockstep.explain(error));

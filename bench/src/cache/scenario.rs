@@ -37,6 +37,8 @@ pub enum Mix {
     Reads,
     /// Only to write, and all the same few keys.
     Writes,
+    /// Only to write, and all one key.
+    Hot,
     /// 95 reads to 5 writes, some keys far more often than others.
     Mostly,
     /// As many reads as writes, some keys far more often than others.
@@ -61,12 +63,19 @@ pub struct Keys {
 }
 
 impl Mix {
-    const ALL: [Self; 4] = [Self::Reads, Self::Writes, Self::Mostly, Self::Half];
+    const ALL: [Self; 5] = [
+        Self::Reads,
+        Self::Writes,
+        Self::Hot,
+        Self::Mostly,
+        Self::Half,
+    ];
 
     const fn name(self) -> &'static str {
         match self {
             Self::Reads => "reads",
             Self::Writes => "writes",
+            Self::Hot => "hot",
             Self::Mostly => "mix95",
             Self::Half => "mix50",
         }
@@ -78,6 +87,7 @@ impl Mix {
         match self {
             Self::Reads => "reads",
             Self::Writes => "writes of 16 keys",
+            Self::Hot => "writes of one key",
             Self::Mostly => "95 reads : 5 writes, zipf",
             Self::Half => "50 reads : 50 writes, zipf",
         }
@@ -89,6 +99,7 @@ impl Mix {
         let (reads, count, skew) = match self {
             Self::Reads => (1.0, READ_KEYS, 0.0),
             Self::Writes => (0.0, HOT_KEYS, 0.0),
+            Self::Hot => (0.0, 1, 0.0),
             Self::Mostly => (0.95, MIXED_KEYS, SKEW),
             Self::Half => (0.5, MIXED_KEYS, SKEW),
         };
@@ -164,7 +175,7 @@ impl FromStr for Scenario {
                 rate,
             })
         };
-        let help = "write MIX:CLIENTS/NODES or MIX:CLIENTS/NODES@RATE; MIX is reads, writes, mix95 or mix50, and \
+        let help = "write MIX:CLIENTS/NODES or MIX:CLIENTS/NODES@RATE; MIX is reads, writes, hot, mix95 or mix50, and \
                     NODES 1 to 3";
         parse().ok_or_else(|| help.to_owned())
     }

@@ -10,7 +10,7 @@ use std::future::Future;
 use crate::usage::ProcessId;
 
 /// Bytes of each value.
-const VALUE: [u8; 100] = [b'v'; 100];
+pub(super) const VALUE: [u8; 100] = [b'v'; 100];
 
 /// A cache that runs on this machine.
 pub trait Store {

@@ -194,6 +194,10 @@ pub(crate) struct NamespaceOptions {
     /// Most bytes of keys and values in each shard; 0 for no limit [default: 0]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_bytes: Option<u64>,
+    /// Whether clients may keep copies in their own processes. One that hangs delays a writer by up to 420ms
+    /// [default: true]
+    #[arg(long, value_name = "BOOL")]
+    pub(crate) near_cache: Option<bool>,
     /// A Redis behind the namespace, redis://[USER@]HOST[:PORT][/DATABASE] or with TLS rediss://..., as the nodes
     /// reach it: keys that the cluster does not have are read from it, and what changes is written to it
     /// [default: none]

@@ -156,6 +156,7 @@ pub(crate) struct Settings {
     pub(crate) default_ttl_ms: Option<u64>,
     pub(crate) max_value_bytes: u32,
     pub(crate) max_bytes: Option<u64>,
+    pub(crate) near_cache: bool,
     /// The URL of the Redis behind it.
     pub(crate) redis: Option<String>,
 }
@@ -310,6 +311,7 @@ impl From<&NamespaceSettings> for Settings {
             default_ttl_ms: settings.default_ttl.map(millis),
             max_value_bytes: settings.max_value_bytes,
             max_bytes: settings.max_bytes,
+            near_cache: settings.near_cache,
             redis: settings.redis.as_ref().map(|redis| redis.url.clone()),
         }
     }

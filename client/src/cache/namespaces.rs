@@ -98,6 +98,8 @@ pub struct NamespaceSettings {
     pub max_bytes: Option<u64>,
     /// What is behind the namespace, from its beginning to its end. Default none.
     pub redis: Option<Redis>,
+    /// Whether clients may have near caches ([`crate::Cache::with_near_cache`]). Default true.
+    pub near_cache: bool,
 }
 
 /// Who writes a key, and when that is acknowledged.
@@ -132,6 +134,7 @@ impl Default for NamespaceSettings {
             max_value_bytes: DEFAULT_VALUE_BYTES,
             max_bytes: None,
             redis: None,
+            near_cache: true,
         }
     }
 }
@@ -315,6 +318,7 @@ impl From<&NamespaceSettings> for wire::NamespaceSettings {
             default_ttl_ms: settings.default_ttl.map_or(0, to_millis),
             max_value_bytes: settings.max_value_bytes,
             max_bytes: settings.max_bytes.unwrap_or_default(),
+            no_near_cache: !settings.near_cache,
             redis: settings.redis.as_ref().map(|redis| wire::Redis {
                 url: redis.url.clone(),
                 password: redis.password.clone().unwrap_or_default(),
@@ -343,6 +347,7 @@ impl From<wire::NamespaceSettings> for NamespaceSettings {
                 bytes => bytes,
             },
             max_bytes: (settings.max_bytes > 0).then_some(settings.max_bytes),
+            near_cache: !settings.no_near_cache,
             redis: settings.redis.map(|redis| Redis {
                 url: redis.url,
                 password: Some(redis.password).filter(|password| !password.is_empty()),
@@ -375,6 +380,7 @@ mod tests {
             },
             default_ttl: Some(Duration::from_secs(60)),
             max_bytes: Some(7),
+            near_cache: false,
             ..NamespaceSettings::default()
         };
         let sent = wire::NamespaceSettings::from(&settings);

@@ -17,7 +17,7 @@ use lockstep_proto::cache::v1::{
 };
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Notify, Semaphore, mpsc, oneshot},
+    sync::{Notify, Semaphore, mpsc, oneshot, watch},
     task::AbortHandle,
     time::{sleep, timeout},
 };
@@ -59,6 +59,8 @@ struct Shared {
     wake: Notify,
     /// Bytes that may still be given to it.
     room: Arc<Semaphore>,
+    /// The node that the latest stream leads to.
+    node: watch::Sender<Option<Address>>,
     limit: Duration,
 }
 
@@ -89,6 +91,7 @@ impl Pipe {
             outbox: Mutex::new(Outbox::new(rand::random(), limit)),
             wake: Notify::new(),
             room: Arc::new(Semaphore::new(ROOM_BYTES)),
+            node: watch::Sender::new(None),
             limit,
         });
         let task = Task {
@@ -102,6 +105,11 @@ impl Pipe {
             shared,
             task: tokio::spawn(task.run()).abort_handle(),
         }
+    }
+
+    /// The node that operations go to, and that so has their keys.
+    pub(super) fn watch_node(&self) -> watch::Receiver<Option<Address>> {
+        self.shared.node.subscribe()
     }
 
     /// Gives it an operation, once there is room.
@@ -226,6 +234,7 @@ impl Task {
             match self.open(cluster).await {
                 Ok(link) => {
                     let address = link.address.clone();
+                    self.shared.node.send_replace(Some(address.clone()));
                     let words = self.serve(link).await;
                     tracing::debug!(node = %address, words, "a stream of the cache ended");
                     self.shared.outbox.lock().lost(&words);

@@ -162,6 +162,8 @@ reasons! {
     NamespaceBeingDeleted = "NAMESPACE_BEING_DELETED" => Retry,
     /// The namespace has as many bytes as it may have.
     NamespaceFull = "NAMESPACE_FULL" => Final,
+    /// The namespace refuses near caches.
+    NearCacheOff = "NEAR_CACHE_OFF" => Final,
     /// Only the Redis behind the namespace knows the key, and does not answer.
     RedisUnreachable = "REDIS_UNREACHABLE" => Final,
     /// The Redis behind the namespace refuses the user or the password.

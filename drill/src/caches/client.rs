@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use super::{HOT, Ledger, Nodes, key::Deed, ledger::KeyName};
+use super::{HOT, Ledger, Nodes, key::Deed, ledger::KeyName, near::NearCaches};
 use crate::{history::Moment, linear::Span};
 
 /// Most operations at one node before another's turn.
@@ -28,6 +28,8 @@ const MAX_THINKING_MS: u64 = 20;
 
 pub(super) struct User {
     nodes: Nodes,
+    /// What it reads through; empty if it asks the nodes.
+    pub(super) near: NearCaches,
     ledger: Arc<Ledger>,
     rng: StdRng,
     id: u64,
@@ -55,6 +57,7 @@ impl User {
         let mut rng = StdRng::seed_from_u64(seed);
         Self {
             nodes: nodes.clone(),
+            near: NearCaches::default(),
             ledger: Arc::clone(ledger),
             id: rng.random::<u64>().max(1),
             serial: 0,
@@ -154,6 +157,11 @@ impl User {
     }
 
     async fn ask(&self, key: KeyName, deed: Deed, is_repeat: bool) -> anyhow::Result<Told> {
+        if let (Deed::Get(_), Some(near)) = (deed, self.near.get(self.at)) {
+            return Ok(near.get(key.bytes()).await.map_or(Told::Again, |found| {
+                Told::Done(Deed::Get(found.map(|entry| number(&entry.value))))
+            }));
+        }
         let mut client = self.nodes.get(self.at)?;
         let (namespace, key) = (self.nodes.namespace.clone(), key.bytes());
         let identity = Some(pb::Identity {

@@ -158,8 +158,9 @@ pub async fn cache(
             silence.as_secs_f64()
         ));
     }
-    let summary = load.finish(rng).await?;
     let mut figures = Figures::new("drill-cache");
+    figures.note("near_hits", load.near_hits() as f64, "count");
+    let summary = load.finish(rng).await?;
     figures.set("seed", options.seed);
     figures.set("fault", format!("{fault:?}"));
     figures.set("policy", format!("{policy:?}"));

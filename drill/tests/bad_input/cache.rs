@@ -45,6 +45,7 @@ pub(crate) async fn check(cluster: &Cluster, findings: &mut Findings) -> anyhow:
     writes(&mut client, findings).await;
     questions(&mut client, findings).await;
     batches(&mut client, findings).await?;
+    loans(&mut client, findings).await?;
     largest(&mut client).await
 }
 
@@ -358,6 +359,32 @@ async fn batches(client: &mut Client, findings: &mut Findings) -> anyhow::Result
         good == [2].into() && bad == [1, 3].into(),
         "{good:?} {bad:?}"
     );
+    Ok(())
+}
+
+async fn loans(client: &mut Client, findings: &mut Findings) -> anyhow::Result<()> {
+    let settings = pb::NamespaceSettings {
+        no_near_cache: true,
+        ..pb::NamespaceSettings::default()
+    };
+    client.create_namespace(create("far", settings)).await?;
+    let off = Expected(Code::FailedPrecondition, "NEAR_CACHE_OFF");
+    for (what, namespace, keys, expected) in [
+        ("no namespace", "", vec![], INVALID),
+        ("an unknown namespace", "unheard-of", vec![], NOT_FOUND),
+        ("a namespace that refuses it", "far", vec![], off),
+        ("an empty key", "small", vec![Bytes::new()], INVALID),
+        ("257 keys", "small", vec!["k".into(); 257], INVALID),
+    ] {
+        let request = pb::BorrowRequest {
+            namespace: namespace.to_owned(),
+            keys,
+            ..pb::BorrowRequest::default()
+        };
+        let answers = client.borrow(tokio_stream::once(request)).await?;
+        let answer = answers.into_inner().message().await;
+        findings.check(&format!("Borrow with {what}"), answer, expected);
+    }
     Ok(())
 }
 

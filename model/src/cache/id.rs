@@ -44,6 +44,14 @@ number! {
     Change(u64)
 }
 number! {
+    /// A near cache, for as long as its stream to an agent lasts: the agent's own handle, never sent.
+    ChildId(u64)
+}
+number! {
+    /// The number of a copy that an agent has lent to a near cache: ascending.
+    LoanNumber(u64)
+}
+number! {
     /// How a caller waits at its agent: the server's own handle, never sent.
     CallId(u64)
 }

@@ -15,6 +15,7 @@
 //! Whoever uses it keeps lines in any map, and hands each event of a key to [`Line::step`]. Reads that
 //! need nothing else take the short way, [`Line::hit`].
 
+mod lent;
 mod task;
 mod writes;
 
@@ -27,6 +28,7 @@ use super::{
     message::{LineToAgent, LineToHome, Mode},
     operation::{Call, CallReply, Outcome},
 };
+use lent::Lent;
 use task::Task;
 use writes::Writes;
 
@@ -66,7 +68,7 @@ pub enum LineEvent {
     LeaseChanged,
     /// What was acknowledged before it was committed is sent now.
     Flush,
-    /// Its room is needed. A line that is busy stays.
+    /// Its room is needed. A line that is busy stays; one that is lent wants its copies back first.
     Evict,
 }
 
@@ -89,6 +91,8 @@ pub struct Line {
     calls: Vec<Task>,
     /// Set where writes were lost with the lease: the versions that the key has if nobody else has written since.
     own: Option<[Version; 2]>,
+    /// Set while near caches may have copies.
+    lent: Option<Lent>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -358,6 +362,10 @@ impl Line {
     }
 
     fn recall(&mut self, grant: GrantNumber, may_read: bool, effects: &mut Vec<LineEffect>) {
+        if self.is_lent() && !may_read && self.grant() == Some(grant) {
+            self.lent = Some(Lent::Recalled);
+            return;
+        }
         match &mut self.state {
             State::Owned {
                 grant: present,
@@ -432,7 +440,8 @@ impl Line {
     }
 
     fn evict(&mut self, effects: &mut Vec<LineEffect>) {
-        if self.is_busy() {
+        self.lent = self.lent.map(|lent| lent.max(Lent::Evicting));
+        if self.is_busy() || self.is_lent() {
             return;
         }
         if let Some(grant) = self.grant() {
@@ -456,7 +465,8 @@ impl Line {
         }
         self.calls.extend(calls);
         self.go_on(effects);
-        if !self.calls.is_empty() {
+        // Asking gives the line up.
+        if !self.calls.is_empty() && !self.is_lent() {
             self.ask(access, effects);
         }
     }
@@ -489,6 +499,7 @@ impl Line {
         }
         let (reply, is_write) = match task.evaluate(access.now, content) {
             Outcome::Answered(reply) => (reply, false),
+            Outcome::Changes(_) if self.lent.is_some() => return Some(task),
             Outcome::Changes(change) => {
                 let writes = writes.get_or_insert_default();
                 let grant = (access.link.term(), grant);

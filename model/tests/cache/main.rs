@@ -10,6 +10,8 @@ mod memory;
 #[cfg(test)]
 mod naive;
 #[cfg(test)]
+mod near;
+#[cfg(test)]
 mod redis;
 #[cfg(test)]
 mod repeats;

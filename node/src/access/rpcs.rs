@@ -90,6 +90,7 @@ const CACHE: Methods = &[
     ("Touch", Use, In(&["namespace"])),
     ("Execute", Read, ByHandler),
     ("ExecuteStream", Read, ByHandler),
+    ("Borrow", Read, ByHandler),
     ("Scan", Read, In(&["namespace"])),
     ("Inspect", Read, In(&["namespace"])),
     ("GetActivity", Read, Nothing),

@@ -3,6 +3,7 @@
 //! Invariants: a value is shown only if its line's lease was still open after the line was read; the bytes of lines,
 //! and of calls that wait, are bounded.
 
+mod lending;
 mod write_back;
 
 use std::{
@@ -35,6 +36,7 @@ use tokio::{
 };
 
 use super::{
+    children::Children,
     counts::{Counts, Holding},
     lease::{Lease, NoRoom},
     letter::Letter,
@@ -65,6 +67,8 @@ pub struct Agent {
     pub timing: Timing,
     /// What it did.
     pub counts: Counts,
+    /// The near caches that borrow its lines.
+    pub children: Children,
     leases: BTreeMap<ShardId, Lease>,
     segments: Box<[RwLock<Segment>]>,
     hasher: RandomState,
@@ -201,6 +205,7 @@ impl Agent {
             wanted: Notify::new(),
             timing,
             counts: Counts::default(),
+            children: Children::default(),
             leases: shards.map(|shard| (shard, Lease::new(shard))).collect(),
             segments: (0..SEGMENTS).map(|_| RwLock::default()).collect(),
             hasher: RandomState::new(),
@@ -454,7 +459,10 @@ impl Agent {
         };
         let (effects, is_busy) = match slot {
             Some(slot) => {
-                let effects = slot.line.step(&mut access, event);
+                let mut effects = slot.line.step(&mut access, event);
+                if slot.line.wants_back() {
+                    effects.extend(self.reclaim(slot, &mut access));
+                }
                 slot.count(&self.room);
                 if let Policy::Local(delay) = policy
                     && slot.line.has_unsent()
@@ -487,11 +495,15 @@ impl Agent {
     }
 
     /// Gives up lines that nobody has read lately, if all take too much.
-    fn make_room(&self, segment: &mut Segment) {
+    fn make_room(self: &Arc<Self>, segment: &mut Segment) {
         if !self.room.is_short() {
             return;
         }
-        for mut slot in segment.make_room(&self.room, |key| self.hash_of(key)) {
+        let (gone, lent) = segment.make_room(&self.room, |key| self.hash_of(key));
+        for key in lent {
+            self.step(segment, self.hash_of(&key), &key, None, LineEvent::Evict);
+        }
+        for mut slot in gone {
             let Some(lease) = self.leases.get(&slot.shard) else {
                 continue;
             };

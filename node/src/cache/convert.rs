@@ -121,6 +121,7 @@ pub fn definition(
             bytes => bytes,
         },
         max_bytes: or(settings.max_bytes, MAX_BYTES),
+        near_cache: !settings.no_near_cache,
         ..Definition::default()
     })
 }
@@ -202,6 +203,7 @@ pub fn namespace(record: &NamespaceRecord) -> pb::Namespace {
             MAX_BYTES => 0,
             bytes => bytes,
         },
+        no_near_cache: !definition.near_cache,
         redis: definition.redis.as_ref().map(|redis| pb::Redis {
             url: redis.url.as_str().to_owned(),
             password: String::new(),

@@ -1,7 +1,7 @@
 //! The lines of an agent, in segments that are locked apart.
 //!
 //! Invariants: each line is once in its segment's table, and once in the order in which lines are looked at to
-//! make room; a line that is busy stays; and what lines take is counted whenever one changes.
+//! make room; a line that is busy or lent stays; and what lines take is counted whenever one changes.
 //!
 //! Room is made as by a clock: the hand passes lines in the order in which they came, and takes those that nobody has
 //! read since it passed last. So a read only sets a mark, and needs no lock for itself.
@@ -60,6 +60,8 @@ pub struct Slot {
     pub policy: Policy,
     /// True while it is to be flushed.
     pub is_to_flush: bool,
+    /// True while a timer waits for the end of its loans.
+    pub is_to_reclaim: bool,
     /// Read since the hand passed last.
     used: AtomicBool,
     /// What it was counted with.
@@ -172,6 +174,7 @@ impl Segment {
             line: Line::default(),
             policy: Policy::default(),
             is_to_flush: false,
+            is_to_reclaim: false,
             used: AtomicBool::new(true),
             bytes: 0,
         };
@@ -181,9 +184,14 @@ impl Segment {
             .insert_unique(hash, Box::new(slot), |slot| hasher(&slot.key));
     }
 
-    /// Lines that may go, if there is not enough room: taken out of the table, to be told so.
-    pub fn make_room(&mut self, room: &Room, hasher: impl Fn(&CacheKey) -> u64) -> Vec<Box<Slot>> {
-        let mut gone = Vec::new();
+    /// Lines that may go, if there is not enough room: taken out of the table, to be told so. And those that
+    /// are next, once near caches have returned their copies.
+    pub fn make_room(
+        &mut self,
+        room: &Room,
+        hasher: impl Fn(&CacheKey) -> u64,
+    ) -> (Vec<Box<Slot>>, Vec<CacheKey>) {
+        let (mut gone, mut lent) = (Vec::new(), Vec::new());
         for _ in 0..LOOKS.min(self.clock.len()) {
             if !room.is_short() {
                 break;
@@ -198,11 +206,18 @@ impl Segment {
                 self.clock.push_back(key);
                 continue;
             }
+            if slot.line.is_lent() {
+                lent.push(key);
+                continue;
+            }
             let (slot, _) = found.remove();
             room.used.fetch_sub(slot.bytes, Ordering::Relaxed);
             gone.push(slot);
         }
-        gone
+        for key in lent.iter().rev() {
+            self.clock.push_front(key.clone());
+        }
+        (gone, lent)
     }
 
     /// All lines.

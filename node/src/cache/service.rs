@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
+    borrow::Borrower,
     convert::{self, failure},
     definitions,
     execute::{execute, execute_one},
@@ -168,6 +169,7 @@ fn mismatch() -> Status {
 
 #[tonic::async_trait]
 impl CacheService for CacheServer {
+    type BorrowStream = ReceiverStream<Result<pb::BorrowResponse, Status>>;
     type ExecuteStreamStream = ReceiverStream<Result<pb::ExecuteStreamResponse, Status>>;
 
     async fn create_namespace(
@@ -379,6 +381,20 @@ impl CacheService for CacheServer {
         let requests = request.into_inner();
         let serving = execute_all(router, access, opened, requests, answers, stop);
         tokio::spawn(serving);
+        Ok(Response::new(ReceiverStream::new(outgoing)))
+    }
+
+    async fn borrow(
+        &self,
+        request: Request<Streaming<pb::BorrowRequest>>,
+    ) -> Result<Response<Self::BorrowStream>, Status> {
+        let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
+        let borrower = Borrower {
+            access: Access::of(&request)?,
+            router: self.entry.router()?,
+            answers,
+        };
+        tokio::spawn(borrower.serve(request.into_inner(), self.stop.clone()));
         Ok(Response::new(ReceiverStream::new(outgoing)))
     }
 

@@ -311,6 +311,12 @@ impl Uplink {
         renewals: Vec<Renewal>,
         patience: Duration,
     ) -> Answered {
+        let children = &self.router.cache.agent.children;
+        for (shard, renewal) in shards.iter().zip(&renewals) {
+            children
+                .outwait(|lender| lender.clear_for(now(), *shard, renewal.lease))
+                .await;
+        }
         let answers = leases
             .renew(&self.router, &shards, &renewals, patience)
             .await;

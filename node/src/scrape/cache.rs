@@ -37,6 +37,9 @@ pub(super) struct Cache {
     write_backs: Gauge<u64, AtomicU64>,
     evictions: Gauge<u64, AtomicU64>,
     bytes: Gauge<u64, AtomicU64>,
+    near_caches: Gauge<u64, AtomicU64>,
+    near_copies: Gauge<u64, AtomicU64>,
+    near_recalls: Gauge<u64, AtomicU64>,
     redis_up: BehindGauge,
     redis_unsaved: BehindGauge,
 }
@@ -73,6 +76,21 @@ impl Cache {
                 "Lines that made room for others so far",
                 &self.evictions,
             ),
+            (
+                "cache_near_caches",
+                "Near caches that borrow from this node",
+                &self.near_caches,
+            ),
+            (
+                "cache_near_copies",
+                "Copies that near caches have of this node's lines",
+                &self.near_copies,
+            ),
+            (
+                "cache_near_recalls",
+                "Copies that were recalled from near caches so far",
+                &self.near_recalls,
+            ),
         ] {
             registry.register(name, help, gauge.clone());
         }
@@ -104,6 +122,10 @@ impl Cache {
             gauge.get_or_create(&State { state }).set(value);
         }
         self.bytes.set(holding.bytes);
+        let lending = agent.children.lending();
+        self.near_caches.set(lending.children);
+        self.near_copies.set(lending.copies);
+        self.near_recalls.set(lending.recalls);
         // What this node does not lead any more is gone.
         self.redis_up.clear();
         self.redis_unsaved.clear();

@@ -106,6 +106,7 @@ fn settings(definition: &Definition) -> NamespaceSettings {
         max_value_bytes: u32::try_from(definition.max_value_bytes).unwrap_or(u32::MAX),
         max_bytes: definition.max_bytes.unwrap_or(0),
         redis: None,
+        no_near_cache: false,
     }
 }
 

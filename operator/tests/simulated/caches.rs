@@ -38,6 +38,7 @@ const UNUSED: &str = "the operator has no business with keys";
 
 #[tonic::async_trait]
 impl CacheService for Door {
+    type BorrowStream = Empty<Result<pb::BorrowResponse, Status>>;
     type ExecuteStreamStream = Empty<Result<pb::ExecuteStreamResponse, Status>>;
 
     async fn create_namespace(
@@ -147,6 +148,13 @@ impl CacheService for Door {
         &self,
         _: Request<Streaming<pb::ExecuteStreamRequest>>,
     ) -> Result<Response<Self::ExecuteStreamStream>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
+    async fn borrow(
+        &self,
+        _: Request<Streaming<pb::BorrowRequest>>,
+    ) -> Result<Response<Self::BorrowStream>, Status> {
         Err(Status::unimplemented(UNUSED))
     }
 

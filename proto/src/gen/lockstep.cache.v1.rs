@@ -21,6 +21,9 @@ pub struct NamespaceSettings {
     /// to it. A namespace is created with one, or never has one.
     #[prost(message, optional, tag = "6")]
     pub redis: ::core::option::Option<Redis>,
+    /// Refuse near caches, so that no client can delay a writer.
+    #[prost(bool, tag = "7")]
+    pub no_near_cache: bool,
 }
 /// Redis is a server that the nodes reach.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -457,6 +460,65 @@ pub mod execute_stream_response {
         #[prost(message, tag = "3")]
         Failure(super::Failure),
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BorrowRequest {
+    /// Only that of the stream's first message counts.
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// Up to 256 copies that the client has dropped: after a recall, or to make room.
+    #[prost(message, repeated, tag = "2")]
+    pub returned: ::prost::alloc::vec::Vec<Loan>,
+    /// Up to 256 keys to borrow. Read each at this node first: it silently skips a key that it does not have, that is
+    /// being written, or whose value is over 256 KiB.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Asks for a lease: the present time in milliseconds, by a clock that keeps counting while the machine sleeps.
+    #[prost(uint64, optional, tag = "4")]
+    pub renew_at_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BorrowResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<BorrowEvent>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BorrowEvent {
+    #[prost(oneof = "borrow_event::Event", tags = "1, 2, 3")]
+    pub event: ::core::option::Option<borrow_event::Event>,
+}
+/// Nested message and enum types in `BorrowEvent`.
+pub mod borrow_event {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Event {
+        /// Keep this copy.
+        #[prost(message, tag = "1")]
+        Lent(super::LentCopy),
+        /// Drop this copy, then return it. A writer may be waiting.
+        #[prost(message, tag = "2")]
+        Recalled(super::Loan),
+        /// The lease lasts until this time, by the clock of `renew_at_ms`.
+        #[prost(uint64, tag = "3")]
+        LeasedUntilMs(u64),
+    }
+}
+/// Loan names one copy of a key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Loan {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LentCopy {
+    #[prost(message, optional, tag = "1")]
+    pub loan: ::core::option::Option<Loan>,
+    /// Unset if the key has none.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "3")]
+    pub version: ::core::option::Option<Version>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScanRequest {
@@ -1049,6 +1111,32 @@ pub mod cache_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
+        /// Feeds a near cache: the node lends copies of keys that it has, and recalls them before they change. Apply the
+        /// events in order, read copies only while the lease lasts, and drop all of them when the stream ends.
+        pub async fn borrow(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::BorrowRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BorrowResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.cache.v1.CacheService/Borrow",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "Borrow"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Reads the keys that begin with a prefix, in the order of their bytes, paged. Each key is read by itself.
         pub async fn scan(
             &mut self,
@@ -1225,6 +1313,18 @@ pub mod cache_service_server {
             tonic::Response<Self::ExecuteStreamStream>,
             tonic::Status,
         >;
+        /// Server streaming response type for the Borrow method.
+        type BorrowStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BorrowResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Feeds a near cache: the node lends copies of keys that it has, and recalls them before they change. Apply the
+        /// events in order, read copies only while the lease lasts, and drop all of them when the stream ends.
+        async fn borrow(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::BorrowRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::BorrowStream>, tonic::Status>;
         /// Reads the keys that begin with a prefix, in the order of their bytes, paged. Each key is read by itself.
         async fn scan(
             &self,
@@ -1845,6 +1945,54 @@ pub mod cache_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExecuteStreamSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.cache.v1.CacheService/Borrow" => {
+                    #[allow(non_camel_case_types)]
+                    struct BorrowSvc<T: CacheService>(pub Arc<T>);
+                    impl<
+                        T: CacheService,
+                    > tonic::server::StreamingService<super::BorrowRequest>
+                    for BorrowSvc<T> {
+                        type Response = super::BorrowResponse;
+                        type ResponseStream = T::BorrowStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::BorrowRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CacheService>::borrow(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BorrowSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -102,7 +102,12 @@ const NODE: Crate = Crate {
         // The services.
         &["locks", "queues"],
         &["cache/convert", "cache/renewal", "cache/definitions"],
-        &["cache/here", "cache/inspect", "cache/uplink"],
+        &[
+            "cache/borrow",
+            "cache/here",
+            "cache/inspect",
+            "cache/uplink",
+        ],
         &["cache/scan", "cache/through"],
         &["cache/execute"],
         &["cache/service"],

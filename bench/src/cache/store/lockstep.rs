@@ -14,6 +14,9 @@ use crate::{
     usage::{ProcessId, children},
 };
 
+/// Bytes of a near cache: room for all keys of a scenario.
+const NEAR_BYTES: usize = 64 << 20;
+
 /// A cluster for a benchmark.
 pub struct Lockstep {
     cluster: Cluster,
@@ -31,17 +34,21 @@ pub enum Policy {
     Local,
     /// By the leader of a key's shard.
     Through,
+    /// As `Back`, and read through a near cache.
+    Near,
 }
 
 /// The keys that are written in one way.
 pub struct Namespace<'a> {
     lockstep: &'a Lockstep,
     policy: Policy,
+    /// One for each node.
+    caches: Vec<Cache>,
 }
 
 impl Policy {
     /// All of them.
-    pub const ALL: [Self; 3] = [Self::Back, Self::Local, Self::Through];
+    pub const ALL: [Self; 4] = [Self::Back, Self::Local, Self::Through, Self::Near];
 
     /// Its name in tables and figures.
     #[must_use]
@@ -50,12 +57,13 @@ impl Policy {
             Self::Back => "back",
             Self::Local => "local",
             Self::Through => "through",
+            Self::Near => "near",
         }
     }
 
     const fn settings(self) -> WritePolicy {
         match self {
-            Self::Back => WritePolicy::Back,
+            Self::Back | Self::Near => WritePolicy::Back,
             Self::Local => WritePolicy::BackLocal {
                 delay: WritePolicy::DEFAULT_DELAY,
             },
@@ -69,10 +77,10 @@ impl Lockstep {
     ///
     /// # Errors
     /// If the cluster does not come up.
-    pub async fn start() -> anyhow::Result<Self> {
+    pub async fn start(options: ClusterOptions) -> anyhow::Result<Self> {
         let options = ClusterOptions {
             own_group: true,
-            ..ClusterOptions::new("bench-cache")
+            ..options
         };
         let before = children()?;
         let cluster = Cluster::start(options).await?;
@@ -113,11 +121,22 @@ impl Lockstep {
 
     /// The keys that are written in one way.
     #[must_use]
-    pub const fn namespace(&self, policy: Policy) -> Namespace<'_> {
+    pub fn namespace(&self, policy: Policy) -> Namespace<'_> {
+        let caches = self.clients.iter().map(|client| match policy {
+            Policy::Back | Policy::Local | Policy::Through => client.cache(policy.name()),
+            Policy::Near => client.cache(policy.name()).with_near_cache(NEAR_BYTES),
+        });
         Namespace {
             lockstep: self,
             policy,
+            caches: caches.collect(),
         }
+    }
+
+    /// The nodes.
+    #[must_use]
+    pub const fn cluster(&self) -> &Cluster {
+        &self.cluster
     }
 
     /// Adds to an error where the servers' logs are, and keeps them.
@@ -135,7 +154,7 @@ impl Store for Namespace<'_> {
 
     fn guarantees(&self) -> &'static str {
         match self.policy {
-            Policy::Back | Policy::Through => {
+            Policy::Back | Policy::Through | Policy::Near => {
                 "loses nothing with 1 of 3 nodes; reads are the latest"
             }
             Policy::Local => "loses 100 ms of writes with a node; reads are the latest",
@@ -143,8 +162,7 @@ impl Store for Namespace<'_> {
     }
 
     fn client(&self, connection: usize) -> anyhow::Result<Cache> {
-        let client = self.lockstep.clients.get(connection);
-        Ok(client.context("no such node")?.cache(self.policy.name()))
+        self.caches.get(connection).cloned().context("no such node")
     }
 
     fn servers(&self) -> &[ProcessId] {

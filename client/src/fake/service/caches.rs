@@ -87,6 +87,7 @@ impl Node {
 
 #[tonic::async_trait]
 impl CacheService for Node {
+    type BorrowStream = ReceiverStream<Result<cache::BorrowResponse, Status>>;
     type ExecuteStreamStream = ReceiverStream<Result<ExecuteStreamResponse, Status>>;
 
     async fn create_namespace(
@@ -271,6 +272,13 @@ impl CacheService for Node {
     }
 
     async fn get(&self, _: tonic::Request<cache::GetRequest>) -> Answered<cache::GetResponse> {
+        not_faked()
+    }
+
+    async fn borrow(
+        &self,
+        _: tonic::Request<Streaming<cache::BorrowRequest>>,
+    ) -> Answered<Self::BorrowStream> {
         not_faked()
     }
 

@@ -39,12 +39,14 @@ impl Agent {
         });
     }
 
-    /// From now on nothing is acknowledged before it is committed; and what was is committed now.
+    /// From now on nothing is acknowledged before it is committed; and what was is committed now. Near caches
+    /// return their copies.
     ///
     /// # Errors
     /// If a home does not answer.
     pub async fn stop(self: &Arc<Self>) -> Result<(), CallError> {
         self.is_stopping.store(true, Ordering::Relaxed);
+        self.children.outwait(|lender| lender.close(now())).await;
         self.write_back(None).await
     }
 

@@ -1,0 +1,140 @@
+//! What is measured of Lockstep alone: hits of a near cache, memory, and many keys through a small cache.
+//!
+//! Invariant: each probe has a cluster of its own, so that none uses memory that another has freed.
+
+use std::{
+    hint::black_box,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use lockstep_client::CacheError;
+use lockstep_harness::{
+    cluster::{Cluster, ClusterOptions},
+    figure::{Figures, Goal},
+};
+
+use super::store::{
+    Store as _, VALUE,
+    lockstep::{Lockstep, Policy},
+};
+
+/// Keys that a near cache is read from.
+const NEAR_KEYS: u32 = 1_000;
+/// Keys of one request.
+const BATCH: usize = 500;
+/// Requests under way.
+const AT_ONCE: usize = 4;
+/// The small cache, in MiB.
+const SMALL_MIB: u32 = 64;
+/// A cache that evicts nothing, in MiB.
+const AMPLE_MIB: u32 = 1 << 20;
+/// A node samples its memory once a second.
+const SAMPLING: Duration = Duration::from_millis(1_100);
+const CAPACITY: &str = "LOCKSTEP_CACHE_CAPACITY_MIB";
+
+type Key = [u8; 16];
+
+fn key(nth: u32) -> Key {
+    u128::from(nth).to_be_bytes()
+}
+
+/// Reads a near cache from one thread, with nothing else in the loop.
+///
+/// # Errors
+/// If the cluster does not answer.
+pub async fn near_hits(span: Duration, figures: &mut Figures) -> anyhow::Result<()> {
+    let lockstep = Lockstep::start(ClusterOptions::new("bench-near")).await?;
+    let cache = lockstep.namespace(Policy::Near).client(0)?;
+    cache
+        .put_many((0..NEAR_KEYS).map(|nth| (key(nth), &VALUE[..])))
+        .await?;
+    cache.get_many((0..NEAR_KEYS).map(key)).await?;
+    let began = Instant::now();
+    while began.elapsed() < span {
+        for nth in 0..NEAR_KEYS {
+            black_box(cache.get(key(nth)).await?);
+        }
+    }
+    let rate = cache.near_cache_stats().hits as f64 / began.elapsed().as_secs_f64();
+    figures.judge("near_hits_one_core", rate, "ops/s", Goal::at_least(5e6));
+    Ok(())
+}
+
+/// Reads keys without values at a node that is not their home: one grows by the lines, the other by its directory.
+///
+/// # Errors
+/// If the cluster does not answer, or the home moves.
+pub async fn line_memory(keys: u32, figures: &mut Figures) -> anyhow::Result<()> {
+    let options = ClusterOptions::new("bench-lines").with_shards(1);
+    let lockstep = Lockstep::start(options.with_env(CAPACITY, AMPLE_MIB)).await?;
+    let cluster = lockstep.cluster();
+    cluster
+        .wait_settled("the leaders are placed", cluster.size())
+        .await?;
+    let home = cluster.leader_of(1).await.context("no home")?;
+    let agent = (home + 1) % cluster.size();
+    let cache = lockstep.namespace(Policy::Back).client(agent)?;
+    let before = (
+        resident(cluster, agent).await?,
+        resident(cluster, home).await?,
+    );
+    in_batches(keys, async |keys| cache.get_many(keys).await.map(drop)).await?;
+    ensure!(
+        cluster.leader_of(1).await == Some(home),
+        "the home has moved"
+    );
+    let line = (resident(cluster, agent).await? - before.0) / f64::from(keys);
+    figures.judge("memory_per_line", line, "bytes", Goal::at_most(160.0));
+    let entry = (resident(cluster, home).await? - before.1) / f64::from(keys);
+    figures.note("memory_per_line_at_home", entry, "bytes");
+    Ok(())
+}
+
+/// Writes keys of 16 shards through one node's small cache.
+///
+/// # Errors
+/// If the cluster does not answer.
+pub async fn small_cache(keys: u32, figures: &mut Figures) -> anyhow::Result<()> {
+    let options = ClusterOptions::new("bench-small").with_shards(16);
+    let lockstep = Lockstep::start(options.with_env(CAPACITY, SMALL_MIB)).await?;
+    let cluster = lockstep.cluster();
+    let cache = lockstep.namespace(Policy::Back).client(0)?;
+    let (before, began) = (resident(cluster, 1).await?, Instant::now());
+    in_batches(keys, async |keys| {
+        cache
+            .put_many(keys.into_iter().map(|key| (key, &VALUE[..])))
+            .await
+    })
+    .await?;
+    let rate = f64::from(keys) / began.elapsed().as_secs_f64();
+    figures.note("small_cache_writes", rate, "ops/s");
+    let metrics = cluster.metrics(0).await?;
+    let mib = metrics.sum("lockstep_cache_size_bytes") / f64::from(1 << 20);
+    figures.note("small_cache_size", mib, "MiB");
+    figures.note(
+        "small_cache_evictions",
+        metrics.sum("lockstep_cache_evictions"),
+        "count",
+    );
+    // This node has every row, and no line. Its part of the directory and its storage's buffers count too.
+    let row = (resident(cluster, 1).await? - before) / f64::from(keys);
+    figures.note("small_cache_memory_per_row", row, "bytes");
+    Ok(())
+}
+
+async fn in_batches(
+    keys: u32,
+    work: impl AsyncFn(Vec<Key>) -> Result<(), CacheError>,
+) -> Result<(), CacheError> {
+    let batches = stream::iter(0..keys).map(key).chunks(BATCH).map(Ok);
+    batches
+        .try_for_each_concurrent(AT_ONCE, |keys| work(keys))
+        .await
+}
+
+async fn resident(cluster: &Cluster, at: usize) -> anyhow::Result<f64> {
+    tokio::time::sleep(SAMPLING).await;
+    Ok(cluster.metrics(at).await?.sum("lockstep_memory_used_bytes"))
+}
