@@ -118,7 +118,7 @@ async fn a_hit_is_the_latest_value_under_every_policy() -> anyhow::Result<()> {
                 writer.put(KEY, value).await?;
                 warm(near, Some(value)).await?;
             }
-            near.touch(KEY, Duration::from_secs(3)).await?;
+            near.touch(KEY, Duration::from_secs(6)).await?;
             warm(near, Some("c")).await?;
             until("the value expires", SOON, || async {
                 let found = stage.other.get(KEY).await;
@@ -186,8 +186,8 @@ async fn a_copy_does_not_outlive_the_lease_of_its_node() -> anyhow::Result<()> {
         stage.overwrite(&stage.other, "a restart").await?;
         cluster.wait_all_ready().await?;
         stage.hang().await?;
-        let written = stage.overwrite(&stage.other, "an orderly stop");
-        tokio::try_join!(cluster.terminate(0), written)?;
+        cluster.terminate(0).await?;
+        stage.overwrite(&stage.other, "an orderly stop").await?;
         Ok(())
     })
     .await

@@ -65,6 +65,8 @@ struct Loans {
     /// The agent's lease that they were made under.
     lease: LeaseNumber,
     out: BTreeMap<(CacheKey, ChildId), Loan>,
+    /// Once all are recalled: when the last one ends. Every renewal asks, and must not walk them each time.
+    all_due: Option<StillLent>,
 }
 
 #[derive(Debug)]
@@ -159,6 +161,7 @@ impl Lender {
         let number = self.last_loan.next();
         self.last_loan = number;
         self.count += 1;
+        loans.all_due = None;
         loans.lease = link.lease();
         loans.out.insert(place, Loan { number, due: None });
         let lent = News::Lent(key.clone(), number, value, content.version);
@@ -235,7 +238,10 @@ impl Lender {
         shard: ShardId,
         key: Option<&CacheKey>,
     ) -> Option<StillLent> {
-        let out = &mut self.shards.get_mut(&shard)?.out;
+        let Loans { out, all_due, .. } = self.shards.get_mut(&shard)?;
+        if key.is_none() && !out.is_empty() && all_due.is_some_and(|due| now < due.0) {
+            return *all_due;
+        }
         let loans = match key {
             Some(key) => out.range_mut((key.clone(), ChildId(0))..=(key.clone(), self.last_child)),
             None => out.range_mut(..),
@@ -256,6 +262,9 @@ impl Lender {
         self.count -= over.len();
         for place in over {
             out.remove(&place);
+        }
+        if key.is_none() {
+            *all_due = still;
         }
         still
     }

@@ -3,7 +3,7 @@
 //! Invariant: rights and the namespace are checked after a copy or a lease is decided and before it is sent. The agent
 //! hears of a deletion before its own lease is renewed, so no child's lease reaches beyond the deletion's answer.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
@@ -27,6 +27,10 @@ use crate::{
 
 /// Most events in one message: with the largest values, it stays below gRPC's usual limit of 4 MiB.
 const MAX_EVENTS: usize = 15;
+/// Messages that wait for the connection: few, because they hold values that no capacity counts.
+pub(super) const MESSAGES_AHEAD: usize = 4;
+/// A stream that is not read for so long is ended. Its lease is long over.
+const UNREAD: Duration = Duration::from_secs(5);
 
 /// A near cache's stream, at this end.
 pub(super) struct Borrower {
@@ -39,9 +43,17 @@ impl Borrower {
     /// Serves the stream to its end.
     pub(super) async fn serve(
         self,
-        requests: Streaming<pb::BorrowRequest>,
+        mut requests: Streaming<pb::BorrowRequest>,
         stop: CancellationToken,
     ) {
+        // Only a client with the right to it takes a child's place.
+        let Some(Ok(Some(first))) = stop.run_until_cancelled(requests.message()).await else {
+            return;
+        };
+        let namespace = match self.admit(&first.namespace).await {
+            Ok(namespace) => namespace,
+            Err(fault) => return self.end(Err(fault)),
+        };
         let agent = Arc::clone(&self.router.cache.agent);
         let Some((child, news)) = agent.children.adopt() else {
             let words =
@@ -50,7 +62,7 @@ impl Borrower {
             return self.end(Err(fault.retriable()));
         };
         let ended = tokio::select! {
-            ended = self.exchange(child, requests, news) => ended,
+            ended = self.exchange(child, namespace, first, requests, news) => ended,
             () = stop.cancelled() => Ok(()),
         };
         self.end(ended);
@@ -67,13 +79,11 @@ impl Borrower {
     async fn exchange(
         &self,
         child: ChildId,
+        namespace: NamespaceId,
+        first: pb::BorrowRequest,
         mut requests: Streaming<pb::BorrowRequest>,
         mut news: mpsc::UnboundedReceiver<News>,
     ) -> Result<(), Fault> {
-        let Ok(Some(first)) = requests.message().await else {
-            return Ok(());
-        };
-        let namespace = self.admit(&first.namespace).await?;
         self.carry_out(child, namespace, &first)?;
         let mut batch = Vec::new();
         loop {
@@ -85,7 +95,7 @@ impl Borrower {
                         return Err(CacheRefusal::NamespaceGone { namespace }.into());
                     }
                     let events = batch.drain(..).map(event).collect();
-                    if self.answers.send(Ok(pb::BorrowResponse { events })).await.is_err() {
+                    if self.answers.send_timeout(Ok(pb::BorrowResponse { events }), UNREAD).await.is_err() {
                         return Ok(());
                     }
                 }

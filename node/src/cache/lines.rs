@@ -202,7 +202,10 @@ impl Segment {
             let found = self.table.find_entry(hasher(&key), |slot| slot.key == key);
             let Ok(found) = found else { continue };
             let slot = found.get();
-            if slot.line.is_busy() || slot.used.swap(false, Ordering::Relaxed) {
+            if slot.line.is_busy()
+                || slot.line.wants_back()
+                || slot.used.swap(false, Ordering::Relaxed)
+            {
                 self.clock.push_back(key);
                 continue;
             }

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    borrow::Borrower,
+    borrow::{Borrower, MESSAGES_AHEAD},
     convert::{self, failure},
     definitions,
     execute::{execute, execute_one},
@@ -388,7 +388,7 @@ impl CacheService for CacheServer {
         &self,
         request: Request<Streaming<pb::BorrowRequest>>,
     ) -> Result<Response<Self::BorrowStream>, Status> {
-        let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
+        let (answers, outgoing) = mpsc::channel(MESSAGES_AHEAD);
         let borrower = Borrower {
             access: Access::of(&request)?,
             router: self.entry.router()?,
