@@ -14,7 +14,6 @@ pub mod action;
 mod calm;
 pub mod client;
 pub mod mistake;
-pub mod piece;
 pub mod property;
 pub mod setting;
 pub mod store;
@@ -57,14 +56,14 @@ impl Coherence {
         }
     }
 
-    /// Settings without and with mistakes that take seconds.
+    /// The settings that take least time, and all mistakes.
     #[must_use]
     pub fn small() -> Vec<Self> {
-        let settings = Setting::small().into_iter().chain(Setting::planted_small());
+        let settings = Setting::small().into_iter().chain(Setting::planted());
         settings.map(Self::new).collect()
     }
 
-    /// All of them. Some have very many states.
+    /// All settings, and all mistakes.
     #[must_use]
     pub fn all() -> Vec<Self> {
         let settings = Setting::all().into_iter().chain(Setting::planted());
@@ -134,7 +133,9 @@ impl Model for Coherence {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        vec![World::new(self)]
+        let mut opening = self.setting.opening.iter();
+        let opened = opening.try_fold(World::new(self), |world, action| world.next(self, action));
+        opened.into_iter().collect()
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
@@ -202,6 +203,10 @@ impl Model for Coherence {
                 })
             }
         }));
+        // The search for a mistake would spend most of its time on the others.
+        if let Some(mistake) = self.setting.mistake {
+            properties.retain(|property| property.name == mistake.breaks());
+        }
         properties
     }
 }

@@ -1,7 +1,6 @@
 //! `lockstep-check`: explores all scenarios, then has each planted mistake found, and prints what came
 //! of it. With `--quick`: the scenarios within smaller bounds, and all mistakes. With names of
-//! scenarios as arguments: only those, and the mistakes that are planted in them. Larger settings of the
-//! cache are explored only by name.
+//! scenarios as arguments: only those, and the mistakes that are planted in them.
 //!
 //! It exits with 0 if every property held, every event was seen and every mistake was found, with 1 if
 //! not, and with 2 if it does not know a name.
@@ -20,6 +19,7 @@ use lockstep_check::{
     cache::Coherence,
     group::Group,
     locks::scenario::Scenario,
+    queue::Queueing,
     run::{Report, Subject, check, counterexample},
 };
 
@@ -68,15 +68,18 @@ enum Job {
     Cluster(Scenario),
     /// The members of a shard.
     Members(Group),
+    /// A queue, its producer and its consumers.
+    Queue(Queueing),
     /// The cache.
     Cache(Coherence),
 }
 
 impl Job {
-    const fn name(&self) -> &'static str {
+    fn name(&self) -> &'static str {
         match self {
             Self::Cluster(scenario) => scenario.name,
             Self::Members(_) => Group::NAME,
+            Self::Queue(queue) => queue.name(),
             Self::Cache(cache) => cache.setting.name,
         }
     }
@@ -85,21 +88,17 @@ impl Job {
 /// What the arguments ask for; none if one of them is not known.
 fn jobs(arguments: impl Iterator<Item = String>) -> Option<Vec<Job>> {
     let (options, names): (Vec<_>, Vec<_>) = arguments.partition(|word| word.starts_with('-'));
-    let sound = if options.is_empty() {
-        Scenario::all()
+    let (sound, queues, caches) = if options.is_empty() {
+        (Scenario::all(), Queueing::all(), Coherence::all())
     } else {
-        Scenario::small()
-    };
-    let caches = if names.is_empty() {
-        Coherence::small()
-    } else {
-        Coherence::all()
+        (Scenario::small(), Queueing::small(), Coherence::small())
     };
     let planted = Scenario::planted();
     let scenarios = sound.into_iter().chain(planted);
     let mut jobs: Vec<Job> = scenarios.map(Job::Cluster).collect();
     jobs.push(Job::Members(Group::sound()));
     jobs.extend(Group::planted().into_iter().map(Job::Members));
+    jobs.extend(queues.into_iter().map(Job::Queue));
     jobs.extend(caches.into_iter().map(Job::Cache));
     let is_known = |name: &String| jobs.iter().any(|job| job.name() == name);
     if options.iter().any(|option| option != "--quick") || !names.iter().all(is_known) {
@@ -121,6 +120,7 @@ fn work(jobs: Vec<Job>) -> Sum {
                     match job {
                         Job::Cluster(scenario) => judge(&scenario, &sum),
                         Job::Members(group) => judge(&group, &sum),
+                        Job::Queue(queue) => judge(&queue, &sum),
                         Job::Cache(cache) => judge(&cache, &sum),
                     }
                 }

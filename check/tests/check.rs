@@ -6,7 +6,8 @@ use lockstep_check::{
     cache::Coherence,
     group::Group,
     locks::scenario::Scenario,
-    run::{Subject as _, check, counterexample},
+    queue::Queueing,
+    run::{Subject, check, counterexample},
 };
 
 #[test]
@@ -51,15 +52,25 @@ fn every_planted_bug_is_found_by_the_property_that_it_breaks() {
 
 #[test]
 fn the_cache_is_coherent_and_mistakes_around_it_are_found() {
-    for cache in Coherence::small() {
-        let name = cache.name();
-        if let Some((mistake, breaks)) = cache.planted() {
-            let path = counterexample(&cache, breaks);
+    hold_unless_planted(Coherence::small());
+}
+
+#[test]
+fn queues_lose_nothing_and_mistakes_around_them_are_found() {
+    hold_unless_planted(Queueing::small());
+}
+
+#[cfg(test)]
+fn hold_unless_planted(subjects: Vec<impl Subject>) {
+    for subject in subjects {
+        let name = subject.name();
+        if let Some((mistake, breaks)) = subject.planted() {
+            let path = counterexample(&subject, breaks);
             let path = path.unwrap_or_else(|| panic!("{mistake} in {name}: not found"));
             println!("{mistake} in {name}: {} steps", path.len());
             continue;
         }
-        let report = check(&cache);
+        let report = check(&subject);
         let broken: Vec<_> = report.broken().collect();
         assert!(broken.is_empty(), "{name}: {broken:#?}");
         println!(

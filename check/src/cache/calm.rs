@@ -32,6 +32,7 @@ impl World {
         if is_on_its_way || !self.is_busy() {
             return true;
         }
+        let model = &model.quick();
         let mut calm = self.clone();
         calm.left = Faults {
             passes: u8::MAX,

@@ -10,7 +10,7 @@ use lockstep_model::{
     cache::{id::BootTime, lease::Timing},
 };
 
-use super::{client::Plan, mistake::Mistake, world::Mark};
+use super::{action::Action, client::Plan, mistake::Mistake, world::Mark};
 
 /// Keys, of which most settings use one.
 pub const KEYS: usize = 2;
@@ -36,12 +36,16 @@ pub struct Setting {
     pub evicts: bool,
     /// True if requests for leases travel like other messages; else they are answered at once.
     pub slow_leases: bool,
+    /// True if agents renew their leases although they neither have nor want a line.
+    pub renews_idle: bool,
     /// True if what goes over one connection arrives in order, as it does with gRPC. The protocol does not need it.
     pub in_order: bool,
     /// True if all agents have their first lease.
     pub begins_admitted: bool,
     /// The node whose agent has the first key already.
     pub owner: Option<usize>,
+    /// What happens first, in this order.
+    pub opening: &'static [Action],
     /// An agent that answers no recall.
     pub deaf: Option<NodeId>,
     /// What has to happen in some state.

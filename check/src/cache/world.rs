@@ -23,10 +23,10 @@ use lockstep_model::{
 use super::{
     Coherence,
     client::{self, Client, Deed, Wait},
-    piece::Piece,
     setting::{Faults, KEYS, Policy},
     store::{Count, Store},
 };
+use crate::piece::Piece;
 pub use agent::Agent;
 pub use home::Site;
 
@@ -175,7 +175,7 @@ impl World {
             // Nobody that is judged.
             let call = client::call(model.setting.clients.len(), 0, 0, Deed::Read(0));
             world.line(model, owner, 0, LineEvent::Call(call));
-            world.settle(model);
+            world.settle(&model.quick());
         }
         world
     }

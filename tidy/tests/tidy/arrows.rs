@@ -236,7 +236,7 @@ const OPERATOR: Crate = Crate {
 
 const CHECK: Crate = Crate {
     src: "check/src/",
-    layers: &[&["run"], &["cache", "group", "locks"]],
+    layers: &[&["piece", "run"], &["cache", "group", "locks", "queue"]],
 };
 
 const CRATES: &[Crate] = &[

@@ -2,9 +2,12 @@
 
 use super::{
     Faults, Pace, Setting,
-    sound::{COMPANY, CONNECTIONS, DEAF, EXPIRY, LEASES, NEW_HOME, NONE, REPEATS, SHARING},
+    sound::{
+        COMPANY, CONNECTIONS, DEAF, EXPIRY, LEASES, NEW_HOME, NONE, REPEATS, SHARING, SUCCESSION,
+    },
 };
 use crate::cache::{
+    action::Action,
     client::{Deed, Plan},
     mistake::Mistake,
 };
@@ -27,7 +30,21 @@ const TWO_HOMES: Setting = Setting {
         ..NONE
     },
     owner: None,
-    pace: Pace::Lease,
+    ..SUCCESSION
+};
+
+/// Only the second agent has heard of the new home.
+const DIVIDED: Setting = Setting {
+    opening: &[Action::Elect(false), Action::Join(1)],
+    ..SUCCESSION
+};
+
+/// Another home, and no lease runs out.
+const TIMELESS: Setting = Setting {
+    faults: Faults {
+        elections: 1,
+        ..NONE
+    },
     ..NEW_HOME
 };
 
@@ -42,10 +59,10 @@ impl Setting {
     #[must_use]
     pub fn planted() -> Vec<Self> {
         let planted = [
-            (Mistake::LeasePerPair, NEW_HOME),
-            (Mistake::WaitsOneLease, NEW_HOME),
+            (Mistake::LeasePerPair, DIVIDED),
+            (Mistake::WaitsOneLease, SUCCESSION),
             (Mistake::ForgetsAgents, NEW_HOME),
-            (Mistake::BeginsTooSoon, NEW_HOME),
+            (Mistake::BeginsTooSoon, TIMELESS),
             (Mistake::NoLeaseAtHome, CONNECTIONS),
             (Mistake::FastClock, AT_EDGES),
             (Mistake::CountsFromAnswer, LEASES),
@@ -65,27 +82,5 @@ impl Setting {
             ..setting
         };
         planted.into_iter().map(with).collect()
-    }
-    /// Those that show within seconds.
-    #[must_use]
-    pub fn planted_small() -> Vec<Self> {
-        let mut planted = Self::planted();
-        planted.retain(|setting| {
-            matches!(
-                setting.mistake,
-                Some(
-                    Mistake::NoLeaseAtHome
-                        | Mistake::FastClock
-                        | Mistake::ShownLate
-                        | Mistake::ReadsPending
-                        | Mistake::AnswersEarly
-                        | Mistake::YieldsEarly
-                        | Mistake::GrantsEarly
-                        | Mistake::SkipsConfirm
-                        | Mistake::DropsAnswers
-                )
-            )
-        });
-        planted
     }
 }

@@ -4,6 +4,7 @@ use lockstep_model::NodeId;
 
 use super::{Faults, Pace, Policy, Setting};
 use crate::cache::{
+    action::Action,
     client::{
         Deed::{Add, Raise, Read},
         Plan,
@@ -33,9 +34,11 @@ pub(super) const PLAIN: Setting = Setting {
     pace: Pace::Lease,
     evicts: false,
     slow_leases: false,
+    renews_idle: true,
     in_order: true,
     begins_admitted: true,
     owner: None,
+    opening: &[],
     deaf: None,
     shows: &[],
     mistake: None,
@@ -100,13 +103,26 @@ pub(super) const NEW_HOME: Setting = Setting {
     about: "another home begins, and the one before goes on for a while",
     clients: &[second(&[Add(0)])],
     faults: Faults {
-        passes: 5,
+        passes: 3,
         elections: 1,
         ..NONE
     },
+    renews_idle: false,
     owner: Some(0),
-    pace: Pace::Edges,
     ..PLAIN
+};
+
+/// Five passes are the whole wait. The election comes first, or there would be too many states.
+pub(super) const SUCCESSION: Setting = Setting {
+    name: "cache_succession",
+    about: "a new home waits out the leases that the one before still renews",
+    faults: Faults {
+        passes: 5,
+        ..NEW_HOME.faults
+    },
+    pace: Pace::Edges,
+    opening: &[Action::Elect(false)],
+    ..NEW_HOME
 };
 
 pub(super) const DEATHS: Setting = Setting {
@@ -152,11 +168,12 @@ pub(super) const THROUGH: Setting = Setting {
     policy: Policy::Through,
     clients: &[first(&[Add(0)])],
     faults: Faults {
-        passes: 2,
+        passes: 1,
         elections: 1,
         repeats: 1,
         ..NONE
     },
+    renews_idle: false,
     owner: Some(1),
     ..PLAIN
 };
@@ -172,11 +189,12 @@ pub(super) const EVICTION: Setting = Setting {
 
 pub(super) const LEASES: Setting = Setting {
     name: "cache_leases",
-    about: "requests for leases are delayed, doubled and late",
+    about: "requests for leases and their answers come late",
     clients: &[second(&[Add(0)])],
     faults: Faults { passes: 2, ..NONE },
     pace: Pace::Edges,
     slow_leases: true,
+    renews_idle: false,
     owner: Some(0),
     ..PLAIN
 };
@@ -186,6 +204,7 @@ pub(super) const EXPIRY: Setting = Setting {
     about: "a value is due while it is written",
     clients: &[first(&[Add(0), Add(0)]), second(&[Read(0)])],
     faults: Faults {
+        cuts: 1,
         expiries: 2,
         ..NONE
     },
@@ -197,7 +216,9 @@ pub(super) const DEAF: Setting = Setting {
     name: "cache_deaf",
     about: "an agent renews its lease and answers no recall",
     nodes: 3,
-    clients: &[first(&[Add(0)]), second(&[Read(0)]), third(&[Read(0)])],
+    clients: &[first(&[Add(0)]), second(&[Read(0)])],
+    owner: Some(2),
+    renews_idle: false,
     faults: Faults { passes: 2, ..NONE },
     pace: Pace::Edges,
     deaf: Some(NodeId(3)),
@@ -228,6 +249,7 @@ impl Setting {
             COMPANY,
             CONNECTIONS,
             NEW_HOME,
+            SUCCESSION,
             DEATHS,
             REPEATS,
             LOCAL,
@@ -243,6 +265,8 @@ impl Setting {
     /// Those that take seconds.
     #[must_use]
     pub fn small() -> Vec<Self> {
-        vec![SHARING, LOCAL]
+        vec![
+            SHARING, NEW_HOME, SUCCESSION, REPEATS, LOCAL, EVICTION, EXPIRY,
+        ]
     }
 }

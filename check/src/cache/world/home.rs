@@ -12,7 +12,10 @@ use lockstep_model::{
 };
 
 use super::{Mark, Message, World, Wrong};
-use crate::cache::{Coherence, mistake::Mistake, piece::Piece};
+use crate::{
+    cache::{Coherence, mistake::Mistake},
+    piece::Piece,
+};
 
 /// A leader of the keys' shard.
 #[derive(Clone, Debug, Hash)]

@@ -6,8 +6,8 @@ use lockstep_model::cache::{
     home::HomeEvent,
     id::{AgentId, LeaseNumber, RequestNumber},
     lease::Link,
-    line::{Line, LineEvent},
-    message::{LineToAgent, ToAgent},
+    line::{Line, LineEvent, Mesi},
+    message::{LineToAgent, ToAgent, ToHome},
 };
 
 use super::{Agent, Message, World};
@@ -16,10 +16,10 @@ use crate::cache::{
     action::Action,
     client::{self, Deed, Wait},
     mistake::Mistake,
-    piece::Piece,
     setting::{KEYS, Policy},
     store::Count,
 };
+use crate::piece::Piece;
 
 impl World {
     /// Everything that may happen next, and more: what changes nothing is no step.
@@ -39,9 +39,11 @@ impl World {
                 actions.push(Action::Apply(Arc::clone(proposal), true));
             }
         }
-        for at in 0..self.agents.len() {
+        for (at, agent) in self.agents.iter().enumerate() {
+            if self.may_renew(model, agent) {
+                actions.push(Action::Renew(at));
+            }
             actions.extend([
-                Action::Renew(at),
                 Action::Join(at),
                 Action::Cut(at),
                 Action::Crash(at),
@@ -57,6 +59,27 @@ impl World {
         }
         actions.extend((0..KEYS).map(Action::Expire));
         actions.push(Action::Pass);
+    }
+
+    /// One request for each lease and moment is on its way: copies of it would queue up without end.
+    fn may_renew(&self, model: &Coherence, agent: &Agent) -> bool {
+        let next = (agent.id, agent.link.lease(), agent.time(model, self.now));
+        let is_next = |message: &Arc<Message>| match &**message {
+            Message::ToHome {
+                from: id,
+                message: ToHome::Renew(renewal),
+                ..
+            }
+            | Message::ToAgent {
+                to: id,
+                message: ToAgent::Renewed(renewal),
+                ..
+            } => (*id, renewal.lease, renewal.sent) == next,
+            Message::ToHome { .. } | Message::ToAgent { .. } => false,
+        };
+        let has_line = (0..KEYS).any(|key| agent.mesi(model, self.now, key) != Mesi::Invalid);
+        let wants = model.setting.renews_idle || has_line || agent.lines.iter().any(Line::is_busy);
+        wants && !self.sent.iter().any(is_next)
     }
 
     /// What becomes of this state; none if it cannot happen.
