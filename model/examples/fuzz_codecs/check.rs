@@ -8,16 +8,23 @@ use std::{
 };
 
 use lockstep_model::{
-    Answer, Batch, Command, DecodeError, LogIndex, Machine, Query, Reply, codec::FORMAT_VERSION,
+    Answer, Batch, Command, DecodeError, LogIndex, Machine, Outcome, Query, Reply, Timestamp,
+    cache::{
+        id::CacheKey,
+        message::{LineToAgent, LineToHome},
+    },
+    codec::{Decode, Encode, FORMAT_VERSION, decode_versioned, encode_versioned},
 };
 use proptest::{prelude::*, test_runner::TestRng};
 
-use crate::small_world::SmallWorld;
+use crate::{cache_messages, small_world::SmallWorld};
 
 /// One input in so many keeps a wrong version, or a wrong checksum: they end most checks at once.
 const IMPLAUSIBLE_ONE_IN: u32 = 32;
 /// Batches that a restored machine is given.
-const BATCHES_AFTER_RESTORE: usize = 3;
+const BATCHES_AFTER_RESTORE: usize = 9;
+/// Where batches stand in the log: after whatever entry a damaged snapshot names.
+const INDEX: LogIndex = LogIndex(u64::MAX);
 /// A checksum's length.
 const CHECKSUM: usize = size_of::<u32>();
 
@@ -30,16 +37,22 @@ pub(crate) enum Format {
     Query,
     Answer,
     Snapshot,
+    /// From an agent of the cache to a home.
+    ToHome,
+    /// The other way.
+    ToAgent,
 }
 
 impl Format {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Batch,
         Self::Command,
         Self::Reply,
         Self::Query,
         Self::Answer,
         Self::Snapshot,
+        Self::ToHome,
+        Self::ToAgent,
     ];
 
     pub(crate) fn draw(rng: &mut TestRng) -> Self {
@@ -125,6 +138,9 @@ fn caught<T>(what: &str, act: impl FnOnce() -> Result<T, String>) -> Result<T, S
 /// What an input came to.
 enum Decoded {
     Batch(Batch),
+    Command(Command),
+    ToHome((CacheKey, LineToHome)),
+    ToAgent(LineToAgent),
     Query(Query),
     Machine(Box<Machine>),
     /// Nothing that anything can be done with.
@@ -132,8 +148,8 @@ enum Decoded {
 }
 
 impl Decoded {
-    /// A batch is applied and a query asked where there are sessions and locks; a restored machine
-    /// goes on with a few batches.
+    /// A batch is applied and a query asked in the small world; a restored machine goes on with a few
+    /// of both. Whatever they send or propose in turn can be decoded.
     fn use_on(self, world: &mut SmallWorld, rng: &mut TestRng) -> Result<(), String> {
         match self {
             Self::Batch(batch) => {
@@ -141,16 +157,28 @@ impl Decoded {
                 apply(&mut machine, batch)?;
                 sound(&machine)
             }
-            Self::Query(query) => {
-                let answer = world.machine().query(&query);
-                match Answer::decode(&answer.encode()) {
-                    Ok(decoded) if decoded == answer => Ok(()),
-                    other => Err(format!("its answer {answer:?} decodes to {other:?}")),
-                }
+            Self::Command(command) => {
+                readable(&command)?;
+                let batch = Batch {
+                    at: world.machine().now(),
+                    wall: Timestamp(0),
+                    commands: vec![command],
+                };
+                Self::Batch(batch).use_on(world, rng)
             }
+            Self::ToHome((key, message)) => {
+                let mut proposed = cache_messages::tell_home(&key, message).into_iter();
+                proposed.try_for_each(|command| Self::Command(command).use_on(world, rng))
+            }
+            Self::ToAgent(message) => cache_messages::tell_line(message)
+                .iter()
+                .try_for_each(readable),
+            Self::Query(query) => readable(&world.machine().query(&query)),
             Self::Machine(mut machine) => {
                 for _ in 0..BATCHES_AFTER_RESTORE {
-                    apply(&mut machine, world.batch(rng))?;
+                    readable(&machine.query(&world.query()))?;
+                    let batch = world.batch_for(&machine, rng);
+                    apply(&mut machine, batch)?;
                 }
                 sound(&machine)
             }
@@ -161,11 +189,24 @@ impl Decoded {
 
 fn apply(machine: &mut Machine, batch: Batch) -> Result<(), String> {
     let commands = batch.commands.len();
-    let outcomes = machine.apply(LogIndex(1), batch).outcomes.len();
-    if outcomes == commands {
-        Ok(())
-    } else {
-        Err(format!("{outcomes} outcomes of {commands} commands"))
+    let outcomes = machine.apply(INDEX, batch).outcomes;
+    if outcomes.len() != commands {
+        return Err(format!(
+            "{} outcomes of {commands} commands",
+            outcomes.len()
+        ));
+    }
+    outcomes.iter().try_for_each(|outcome| match outcome {
+        Outcome::Done(reply) => readable(reply),
+        Outcome::Pending => Ok(()),
+    })
+}
+
+/// Another node reads it as it was meant.
+fn readable<T: Encode + Decode + PartialEq + Debug>(value: &T) -> Result<(), String> {
+    match decode_versioned::<T>(&encode_versioned(value)) {
+        Ok(decoded) if decoded == *value => Ok(()),
+        other => Err(format!("it led to {value:?}, which decodes to {other:?}")),
     }
 }
 
@@ -184,13 +225,18 @@ fn decode(format: Format, input: &[u8]) -> Result<Option<Decoded>, String> {
     Ok(match format {
         Format::Batch => round_trip(input, Batch::decode, Batch::encode)?.map(Decoded::Batch),
         Format::Command => {
-            round_trip(input, Command::decode, Command::encode)?.map(|_| Decoded::Value)
+            round_trip(input, Command::decode, Command::encode)?.map(Decoded::Command)
         }
         Format::Reply => round_trip(input, Reply::decode, Reply::encode)?.map(|_| Decoded::Value),
         Format::Query => round_trip(input, Query::decode, Query::encode)?.map(Decoded::Query),
         Format::Answer => {
             round_trip(input, Answer::decode, Answer::encode)?.map(|_| Decoded::Value)
         }
+        Format::ToHome => {
+            round_trip(input, decode_versioned, encode_versioned)?.map(Decoded::ToHome)
+        }
+        Format::ToAgent => round_trip(input, decode_versioned, encode_versioned)?
+            .map(|(_, message): (CacheKey, _)| Decoded::ToAgent(message)),
         Format::Snapshot => round_trip(input, restore, |machine| machine.0.snapshot())?
             .map(|machine| Decoded::Machine(Box::new(machine.0))),
     })

@@ -2,17 +2,13 @@
 //!
 //! Invariant: bounded; a new input takes the place of a random old one.
 
+use lockstep_model::{Command, codec::encode_versioned};
 use proptest::{
     prelude::*,
-    strategy::ValueTree,
     test_runner::{TestRng, TestRunner},
 };
 
-use crate::{
-    arbitrary,
-    check::Format,
-    small_world::{SmallWorld, founded},
-};
+use crate::{arbitrary, cache_messages, check::Format, services::value, small_world::SmallWorld};
 
 /// Inputs kept for each format.
 const MAX_KEPT: usize = 512;
@@ -63,42 +59,38 @@ impl Corpus {
     }
 }
 
-/// A valid encoding.
+/// A valid encoding: of something that fits the small world, or of any value.
 pub(crate) fn generate(
     format: Format,
     runner: &mut TestRunner,
     world: &mut SmallWorld,
     rng: &mut TestRng,
 ) -> Vec<u8> {
-    match format {
-        Format::Batch if rng.random() => world.batch(rng).encode(),
-        Format::Batch => value(&arbitrary::batch(), runner)
-            .map(|it| it.encode())
-            .unwrap_or_default(),
-        Format::Command => value(&arbitrary::command(), runner)
-            .map(|it| it.encode())
-            .unwrap_or_default(),
-        Format::Reply => value(&arbitrary::reply(), runner)
-            .map(|it| it.encode())
-            .unwrap_or_default(),
-        Format::Query => value(&arbitrary::query(), runner)
-            .map(|it| it.encode())
-            .unwrap_or_default(),
-        Format::Answer => value(&arbitrary::answer(), runner)
-            .map(|it| it.encode())
-            .unwrap_or_default(),
-        Format::Snapshot if rng.random_ratio(1, 8) => founded(rng).snapshot(),
+    let fits: bool = rng.random();
+    let encoded = match format {
+        Format::Batch if fits => Some(world.batch(rng).encode()),
+        Format::Batch => value(&arbitrary::batch(), runner).map(|it| it.encode()),
+        Format::Command if fits => world.batch(rng).commands.first().map(Command::encode),
+        Format::Command => value(&arbitrary::command(), runner).map(|it| it.encode()),
+        Format::Reply if fits => world.step(rng).map(|it| it.encode()),
+        Format::Reply => value(&arbitrary::reply(), runner).map(|it| it.encode()),
+        Format::Query if fits => Some(world.query().encode()),
+        Format::Query => value(&arbitrary::query(), runner).map(|it| it.encode()),
+        Format::Answer if fits => {
+            let query = world.query();
+            Some(world.machine().query(&query).encode())
+        }
+        Format::Answer => value(&arbitrary::answer(), runner).map(|it| it.encode()),
+        Format::ToHome => value(&cache_messages::to_home(), runner).map(|it| encode_versioned(&it)),
+        Format::ToAgent => {
+            value(&cache_messages::to_agent(), runner).map(|it| encode_versioned(&it))
+        }
         Format::Snapshot => {
             for _ in 0..rng.random_range(1..=MAX_STEPS) {
                 world.step(rng);
             }
-            world.machine().snapshot()
+            Some(world.machine().snapshot())
         }
-    }
-}
-
-/// A value of a strategy; none if it refuses to give one, which none here does.
-fn value<S: Strategy>(strategy: &S, runner: &mut TestRunner) -> Option<S::Value> {
-    let tree = strategy.new_tree(runner).ok()?;
-    Some(tree.current())
+    };
+    encoded.unwrap_or_default()
 }

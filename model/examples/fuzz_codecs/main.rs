@@ -3,11 +3,14 @@
 //! Valid values are generated, encoded, damaged and decoded. Whatever comes in: nothing panics; what
 //! is decoded encodes to the very bytes that it was read from, so that no input claims more
 //! elements than it has bytes; and a machine that was restored, or was given a decoded batch or
-//! query, goes on. On the first violation the input is printed as hex, and the program exits with 1.
+//! query, goes on, as do the cache's home and line after a decoded message.
+//! On the first violation the input is printed as hex, and the program exits with 1.
 
+mod cache_messages;
 mod check;
 mod corpus;
 mod mutate;
+mod services;
 mod small_world;
 
 #[allow(
@@ -16,6 +19,12 @@ mod small_world;
 )]
 #[path = "../../tests/suite/arbitrary.rs"]
 mod arbitrary;
+#[allow(
+    clippy::unwrap_used,
+    reason = "the generators of the tests, which know what they generate"
+)]
+#[path = "../../tests/queue/commands.rs"]
+mod queue_commands;
 
 use std::{
     env, fs,
@@ -178,7 +187,7 @@ fn fuzz(seed: u64, thread: u64, end: Instant, counts: &Counts) -> Option<Violati
     let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
     let mut runner = TestRunner::new_with_rng(Config::default(), rng.clone());
     let mut corpus = Corpus::new();
-    let mut world = SmallWorld::new();
+    let mut world = SmallWorld::new(&mut rng);
     while !counts.stop.load(Ordering::Relaxed) && Instant::now() < end {
         let format = Format::draw(&mut rng);
         let is_new = rng.random_ratio(1, GENERATE_ONE_IN) || corpus.is_empty(format);

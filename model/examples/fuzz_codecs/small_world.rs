@@ -1,5 +1,5 @@
-//! A data shard in which a few sessions contend for a few locks: where snapshots come from, and
-//! what decoded batches are tried on.
+//! A shard with a few locks, queues or cached keys, or the meta shard: where snapshots, replies and
+//! answers come from, and what decoded batches are tried on.
 //!
 //! Invariant: only its own batches are ever applied to it, and it begins anew before it grows large.
 
@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use lockstep_model::{
     Applied, Batch, ClusterId, Command, Effect, LockCommand, LockName, LockRefusal, LockReply,
-    LogIndex, Machine, MetaCommand, Millis, NodeId, Outcome, Owner, Priority, Refusal, Reply,
-    Serial, SessionCommand, SessionId, ShardId, ShardTime, Timestamp, TouchNumber, Value,
+    LogIndex, Machine, MetaCommand, Millis, NodeId, Outcome, Owner, Priority, Query, Refusal,
+    Reply, Serial, SessionCommand, SessionId, ShardId, ShardTime, Timestamp, TouchNumber, Value,
     locks::{
         command::{GiveBack, LockSpec},
         mode::Mode,
@@ -22,6 +22,8 @@ use lockstep_model::{
 };
 use proptest::{prelude::*, test_runner::TestRng};
 
+use crate::services::Services;
+
 const SESSIONS: u64 = 5;
 const LOCKS: u8 = 5;
 /// Most commands in one of its batches.
@@ -31,7 +33,35 @@ const MAX_BATCHES: u32 = 400;
 /// Grants that are remembered, for releasing them.
 const MAX_GRANTS: usize = 64;
 
+/// What its commands are about. Mostly one thing: damage to a small snapshot hits each field more often.
+#[derive(Clone, Copy, PartialEq)]
+enum Theme {
+    Locks,
+    Queues,
+    Cache,
+    Meta,
+    Mixed,
+}
+
+impl Theme {
+    const OF_DATA: [Self; 3] = [Self::Locks, Self::Queues, Self::Cache];
+    const ALL: [Self; 5] = [
+        Self::Locks,
+        Self::Queues,
+        Self::Cache,
+        Self::Meta,
+        Self::Mixed,
+    ];
+
+    fn draw(themes: &[Self], rng: &mut TestRng) -> Self {
+        let chosen = themes.get(rng.random_range(0..themes.len()));
+        chosen.copied().unwrap_or(Self::Locks)
+    }
+}
+
 pub(crate) struct SmallWorld {
+    theme: Theme,
+    services: Services,
     machine: Machine,
     at: ShardTime,
     last_serial: u64,
@@ -40,9 +70,16 @@ pub(crate) struct SmallWorld {
 }
 
 impl SmallWorld {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(rng: &mut TestRng) -> Self {
+        let theme = Theme::draw(&Theme::ALL, rng);
         Self {
-            machine: Machine::new_data(ShardId(1)),
+            theme,
+            services: Services::new(rng.clone()),
+            machine: if theme == Theme::Meta {
+                founded(rng)
+            } else {
+                Machine::new_data(ShardId(1))
+            },
             at: ShardTime(1_000_000),
             last_serial: 0,
             grants: Vec::new(),
@@ -54,17 +91,27 @@ impl SmallWorld {
         &self.machine
     }
 
-    /// Applies a batch of its own.
-    pub(crate) fn step(&mut self, rng: &mut TestRng) {
+    /// A query that fits.
+    pub(crate) fn query(&mut self) -> Query {
+        self.services.query()
+    }
+
+    /// Applies a batch of its own, and gives one of the replies.
+    pub(crate) fn step(&mut self, rng: &mut TestRng) -> Option<Reply> {
         if self.batches >= MAX_BATCHES {
-            *self = Self::new();
+            *self = Self::new(rng);
         }
         self.batches += 1;
+        self.at = self.at.plus(Millis(rng.random_range(0..2_000)));
         let batch = self.batch(rng);
         let sessions: Vec<Option<SessionId>> = batch.commands.iter().map(asker).collect();
         let Applied {
             outcomes, effects, ..
-        } = self.machine.apply(LogIndex(1), batch);
+        } = self.machine.apply(LogIndex(self.batches.into()), batch);
+        let reply = outcomes.iter().find_map(|outcome| match outcome {
+            Outcome::Done(reply) => Some(reply.clone()),
+            Outcome::Pending => None,
+        });
         for (outcome, session) in outcomes.into_iter().zip(sessions) {
             if let (Outcome::Done(reply), Some(session)) = (outcome, session) {
                 self.learn(session, reply);
@@ -75,16 +122,30 @@ impl SmallWorld {
                 self.learn(session, reply);
             }
         }
+        reply
     }
 
     /// A batch that fits: most of its commands do something.
     pub(crate) fn batch(&mut self, rng: &mut TestRng) -> Batch {
-        self.at = self.at.plus(Millis(rng.random_range(0..2_000)));
+        self.batch_of(self.theme, rng)
+    }
+
+    /// A batch for another machine, whatever that holds.
+    pub(crate) fn batch_for(&mut self, machine: &Machine, rng: &mut TestRng) -> Batch {
+        match machine {
+            Machine::Meta(_) => self.batch_of(Theme::Meta, rng),
+            Machine::Data(_) => self.batch_of(Theme::Mixed, rng),
+        }
+    }
+
+    fn batch_of(&mut self, theme: Theme, rng: &mut TestRng) -> Batch {
         let count = rng.random_range(1..=MAX_COMMANDS);
         Batch {
             at: self.at,
             wall: wall(self.at),
-            commands: (0..count).map(|_| self.command(rng)).collect(),
+            commands: (0..count)
+                .filter_map(|_| self.command(theme, rng))
+                .collect(),
         }
     }
 
@@ -97,7 +158,17 @@ impl SmallWorld {
         }
     }
 
-    fn command(&mut self, rng: &mut TestRng) -> Command {
+    fn command(&mut self, theme: Theme, rng: &mut TestRng) -> Option<Command> {
+        match theme {
+            Theme::Locks => Some(self.lock_command(rng)),
+            Theme::Queues => self.services.queue_command(),
+            Theme::Cache => self.services.cache_command(&self.machine),
+            Theme::Meta => self.services.meta_command(),
+            Theme::Mixed => self.command(Theme::draw(&Theme::OF_DATA, rng), rng),
+        }
+    }
+
+    fn lock_command(&mut self, rng: &mut TestRng) -> Command {
         let session = SessionId(rng.random_range(1..=SESSIONS));
         match rng.random_range(0..16_u8) {
             0 => Command::Session(SessionCommand::Open {
@@ -280,7 +351,7 @@ fn wait(rng: &mut TestRng) -> Wait {
 }
 
 /// A meta shard of a cluster of one to nine nodes.
-pub(crate) fn founded(rng: &mut TestRng) -> Machine {
+fn founded(rng: &mut TestRng) -> Machine {
     let count = rng.random_range(1..10_u64);
     let nodes: Vec<NodeRecord> = (1..=count)
         .map(|number| NodeRecord {

@@ -7,6 +7,8 @@
 )]
 
 #[cfg(test)]
+mod commands;
+#[cfg(test)]
 mod history;
 #[cfg(test)]
 mod naive;

@@ -254,7 +254,7 @@ fn node_ids(count: std::ops::Range<usize>) -> impl Strategy<Value = Vec<NodeId>>
     vec((1..u64::MAX).prop_map(NodeId), count)
 }
 
-fn meta_command() -> impl Strategy<Value = MetaCommand> {
+pub(crate) fn meta_command() -> impl Strategy<Value = MetaCommand> {
     prop_oneof![
         (
             any::<[u8; 16]>(),

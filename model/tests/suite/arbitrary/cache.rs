@@ -105,7 +105,7 @@ pub(crate) fn ttl() -> impl Strategy<Value = Ttl> {
     ]
 }
 
-fn command() -> impl Strategy<Value = CacheCommand> {
+pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
     let agent = || {
         (number(), number()).prop_map(|(node, incarnation)| AgentId {
             node: NodeId(node),
