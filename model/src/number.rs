@@ -2,6 +2,10 @@
 //!
 //! Invariant: one is encoded as the number in it.
 
+/// No counter gets as far. A snapshot with a higher one is refused: at the end of its range, a counter would give the
+/// same number twice.
+pub(crate) const LAST_COUNT: u64 = u64::MAX >> 2;
+
 /// Makes such a type, with the number after each, and its encoding.
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {

@@ -200,7 +200,8 @@ impl Decode for Shard {
                 what: "a pending request that waits nowhere",
             });
         }
-        let (queues, cache) = (Decode::decode_from(input)?, Decode::decode_from(input)?);
+        let queues = Queues::decode_from(input)?.resume_at(kernel.now())?;
+        let cache = Decode::decode_from(input)?;
         Ok(Self {
             kernel,
             locks,

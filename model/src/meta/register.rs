@@ -13,6 +13,7 @@ use std::{collections::BTreeMap, ops::Bound};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader},
     name::Name,
+    number::LAST_COUNT,
     page::{MAX_PAGE, Page},
 };
 
@@ -207,6 +208,12 @@ impl<R: Defined> Decode for Register<R> {
             untold: Decode::decode_from(input)?,
             names: BTreeMap::new(),
         };
+        let highest = R::raise(R::Id::default(), LAST_COUNT);
+        if register.last > highest || register.revision > LAST_COUNT {
+            return Err(DecodeError::Inconsistent {
+                what: "a register has counted further than any can",
+            });
+        }
         for (id, record) in &register.records {
             let is_sound = *id == record.id()
                 && *id <= register.last

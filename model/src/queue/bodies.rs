@@ -183,6 +183,14 @@ impl Bodies {
         Some(LogIndex(first.index))
     }
 
+    /// The last message that has a place, alive or not, and when it came. The next one is written relative to it.
+    pub(crate) fn last(&self) -> Option<(Sequence, ShardTime)> {
+        let (at, block) = self.groups.last_key_value()?.1.last_key_value()?;
+        let span = block.spans().last()?;
+        let sequence = Sequence(at * BLOCK + (span.offset + span.count - 1));
+        Some((sequence, ShardTime(span.since)))
+    }
+
     fn blocks(&self) -> impl Iterator<Item = (u64, &Block)> {
         let blocks = self.groups.values().flat_map(|group| group.iter());
         blocks.map(|(at, block)| (*at, &**block))

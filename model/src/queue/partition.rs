@@ -12,11 +12,9 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
+    number::LAST_COUNT,
     sequence_set::SequenceSet,
 };
-
-/// No counter gets as far: see the snapshot of a shard's locks.
-const LAST_COUNT: u64 = u64::MAX >> 2;
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
@@ -68,6 +66,14 @@ pub struct Totals {
     pub delivered: u64,
     /// Tries that failed, or whose lease ran out.
     pub failed: u64,
+}
+
+impl Totals {
+    fn highest(&self) -> u64 {
+        let ends = [self.acked, self.expired, self.purged, self.dropped];
+        let others = [self.published, self.moved, self.delivered, self.failed];
+        ends.into_iter().chain(others).fold(0, u64::max)
+    }
 }
 
 fields!(Totals {
@@ -191,6 +197,7 @@ impl Decode for Partition {
         check_bounds("last consumer", last_consumer.0, 0, LAST_COUNT)?;
         check_bounds("last producer", last_producer.0, 0, LAST_COUNT)?;
         check_bounds("last move", last_move.0, 0, LAST_COUNT)?;
+        check_bounds("a total", partition.totals.highest(), 0, LAST_COUNT)?;
         Ok(partition)
     }
 }

@@ -14,7 +14,11 @@ use super::{
     row::{MessageAt, Standing, State},
     window::Numberer,
 };
-use crate::codec::{Decode, DecodeError, Encode, Reader};
+use crate::{
+    codec::{Decode, DecodeError, Encode, Reader},
+    id::ShardTime,
+    number::LAST_COUNT,
+};
 
 impl Encode for Known {
     fn encode_into(&self, out: &mut Vec<u8>) {
@@ -90,6 +94,18 @@ impl Queues {
         }
     }
 
+    /// Restored queues go on at the time of their shard. What comes next has to be the latest in its partition.
+    pub(crate) fn resume_at(mut self, now: ShardTime) -> Result<Self, DecodeError> {
+        for (_, core) in &self.partitions {
+            let last = core.bodies.last();
+            if last.is_some_and(|(sequence, since)| sequence > core.last_sequence || since > now) {
+                return wrong("the place of a message that is yet to come");
+            }
+        }
+        self.entry.at = now;
+        Ok(self)
+    }
+
     fn restore_partitions(&mut self) -> Result<(), DecodeError> {
         if self
             .definitions
@@ -119,7 +135,7 @@ impl Queues {
             let Some(partition) = self.partitions.get_mut(id) else {
                 return wrong("a consumer of no partition");
             };
-            if *epoch > partition.last_consumer || consumer.next.0 == 0 {
+            if *epoch > partition.last_consumer || !(1..=LAST_COUNT).contains(&consumer.next.0) {
                 return wrong("a consumer that never came");
             }
             partition.counts.consumers += 1;

@@ -9,6 +9,8 @@
 #[cfg(test)]
 mod commands;
 #[cfg(test)]
+mod damage;
+#[cfg(test)]
 mod history;
 #[cfg(test)]
 mod naive;

@@ -16,12 +16,12 @@ use lockstep_model::{
     },
 };
 
-const HERE: PartitionId = PartitionId {
+pub(crate) const HERE: PartitionId = PartitionId {
     queue: QueueId(1),
     number: PartitionNumber(0),
 };
 
-fn definition() -> Definition {
+pub(crate) fn definition() -> Definition {
     Definition {
         partitions: 1,
         hosted: [PartitionNumber(0)].into(),
@@ -145,7 +145,7 @@ fn delivered(effects: Vec<QueueEffect>) -> Vec<Delivery> {
     deliveries.flatten().collect()
 }
 
-fn plain() -> NewMessage {
+pub(crate) fn plain() -> NewMessage {
     NewMessage {
         body: Body {
             length: 1,

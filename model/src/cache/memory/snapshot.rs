@@ -6,7 +6,8 @@
 use super::{Due, Known, Memory, define::AT_ONCE};
 use crate::{
     cache::id::{AgentId, Version},
-    codec::{Decode, DecodeError, Encode, Reader, fields},
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
+    number::LAST_COUNT,
 };
 
 fields!(Known {
@@ -61,6 +62,7 @@ impl Decode for Memory {
             last_change: Decode::decode_from(input)?,
             ..Self::default()
         };
+        check_bounds("last change", memory.last_change.0, 0, LAST_COUNT)?;
         memory.restore_index()?;
         Ok(memory)
     }
