@@ -283,7 +283,7 @@ impl Writing {
         for Relocated { key, from, value } in entries {
             match self.engine.get(Family::Log, &key) {
                 Ok(Some(present)) if *present == place_record::encode(&key, from) => {
-                    ops.push(Op::Put(Family::Log, key, value))
+                    ops.push(Op::Put(Family::Log, key, value));
                 }
                 Ok(_) => {}
                 Err(error) => return done(Err(error.into())),
