@@ -76,6 +76,36 @@ services:
     mem_limit: 256m
     pids_limit: 256
 
+  # A Redis to put behind namespaces of the cache: docker compose --profile redis up -d
+  redis:
+    <<: *hardened
+    profiles: [redis]
+    image: ${LOCKSTEP_REDIS_IMAGE:-redis:7.2-bookworm}
+    user: redis
+    restart: unless-stopped
+    # The password is in no argument and no variable; as a hash it needs no quoting.
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        password=$$(cat /run/secrets/redis-password)
+        : "$${password:?the secret redis-password is empty}"
+        exec redis-server - <<SETTINGS
+        user default on #$$(printf %s "$$password" | sha256sum | cut -c 1-64) ~* &* +@all
+        dir /data
+        appendonly yes
+        maxmemory-policy noeviction
+        SETTINGS
+    healthcheck:
+      test: REDISCLI_AUTH=$$(cat /run/secrets/redis-password) redis-cli ping | grep -q PONG
+      interval: 5s
+    secrets: [redis-password]
+    volumes:
+      - redis:/data
+    cpus: 1
+    mem_limit: ${LOCKSTEP_MEMORY:-1g}
+    pids_limit: 256
+
 networks:
   # `docker network disconnect distributed_net lockstep-node-1` cuts a node off; `connect` heals.
   distributed_net:
@@ -84,8 +114,12 @@ networks:
 
 volumes:
   data: {}
+  redis: {}
 
 secrets:
   # Secret settings, and those without a variable: a file in the nodes' format.
   settings:
     file: ${LOCKSTEP_SETTINGS:-./settings.toml}
+  # Only the profile redis needs it. There is no default password: you create this file.
+  redis-password:
+    file: ${LOCKSTEP_REDIS_PASSWORD_FILE:-./secrets/redis-password}
