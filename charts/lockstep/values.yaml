@@ -5,6 +5,8 @@ image:
   repository: ghcr.io/lockstep-dev/lockstep-operator
   # The chart's appVersion, if empty.
   tag: ""
+  # Pins the image, whatever the tag says: sha256:...
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -13,6 +15,8 @@ nodeImage:
   repository: ghcr.io/lockstep-dev/lockstep-node
   # The chart's appVersion, if empty.
   tag: ""
+  # Pins the image, whatever the tag says: sha256:...
+  digest: ""
 
 # Nodes and volumes of all machines are read in any case, to know which machine is away.
 # Namespaces whose clusters are kept: none named means all of them, by a ClusterRole. Named ones get a
@@ -23,6 +27,25 @@ serviceAccount:
   # The release's name, if empty.
   name: ""
   annotations: {}
+
+rbac:
+  # Adds clusters, queues and caches to the roles view, edit and admin of Kubernetes. Whoever may edit a SyncCluster can
+  # run any pod in its namespace, as edit and admin can already.
+  aggregate: true
+
+# User and group are 65532 unless you name others here, or OpenShift assigns them.
+podSecurityContext:
+  runAsNonRoot: true
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+
+# More environment variables of the operator, as in a container's `env`.
+extraEnv: []
 
 resources:
   requests:

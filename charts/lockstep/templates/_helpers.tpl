@@ -6,6 +6,11 @@
 {{ .Values.serviceAccount.name | default (include "lockstep.name" .) }}
 {{- end }}
 
+{{/* The reference of an image: takes its values and the chart. */}}
+{{- define "lockstep.image" -}}
+{{ .image.repository }}:{{ .image.tag | default .chart.AppVersion }}{{ with .image.digest }}@{{ . }}{{ end }}
+{{- end }}
+
 {{- define "lockstep.selector" -}}
 app.kubernetes.io/name: lockstep-operator
 app.kubernetes.io/instance: {{ .Release.Name }}

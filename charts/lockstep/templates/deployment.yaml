@@ -25,18 +25,12 @@ spec:
       priorityClassName: {{ . }}
       {{- end }}
       terminationGracePeriodSeconds: 30
-      securityContext:
-        runAsNonRoot: true
-        {{- /* OpenShift assigns each namespace its own users. */}}
-        {{- if not (.Capabilities.APIVersions.Has "security.openshift.io/v1") }}
-        runAsUser: 65532
-        runAsGroup: 65532
-        {{- end }}
-        seccompProfile:
-          type: RuntimeDefault
+      {{- /* OpenShift assigns each namespace its own users. */}}
+      {{- $user := ternary (dict) (dict "runAsUser" 65532 "runAsGroup" 65532) (.Capabilities.APIVersions.Has "security.openshift.io/v1") }}
+      securityContext: {{- toYaml (mergeOverwrite $user (.Values.podSecurityContext | default dict)) | nindent 8 }}
       containers:
         - name: operator
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: {{ include "lockstep.image" (dict "image" .Values.image "chart" .Chart) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [run]
           env:
@@ -51,7 +45,7 @@ spec:
             - name: LOCKSTEP_OPERATOR_LEASE
               value: {{ include "lockstep.name" . }}
             - name: LOCKSTEP_OPERATOR_NODE_IMAGE
-              value: "{{ .Values.nodeImage.repository }}:{{ .Values.nodeImage.tag | default .Chart.AppVersion }}"
+              value: {{ include "lockstep.image" (dict "image" .Values.nodeImage "chart" .Chart) | quote }}
             - name: LOCKSTEP_OPERATOR_NAMESPACES
               value: {{ join "," .Values.watchNamespaces | quote }}
             - name: LOCKSTEP_OPERATOR_LOG
@@ -62,6 +56,7 @@ spec:
             - name: OTEL_EXPORTER_OTLP_ENDPOINT
               value: {{ . | quote }}
             {{- end }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - name: http
               containerPort: 7403
@@ -78,11 +73,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
