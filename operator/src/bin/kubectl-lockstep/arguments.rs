@@ -1,18 +1,23 @@
 //! The command line.
 //!
 //! Invariant: from the first word that is not an option of this program, everything belongs to
-//! lockstepctl.
+//! lockstepctl, unless that word is one of the plugin's own commands.
 
 use std::{ffi::OsString, path::PathBuf};
 
-use clap::Parser;
+use clap::{Parser, Subcommand, ValueEnum};
+use lockstep_operator::cluster::ports::HTTP_PORT;
+
+/// The end of the help.
+const OWN: &str =
+    "The plugin's own commands: hibernate on|off, restart, logs, console. Each has --help.";
 
 /// Runs lockstepctl on a cluster, found by its SyncCluster, through the Kubernetes API server.
 ///
 /// All that follows the options below is for lockstepctl: kubectl lockstep status --watch. Needed are
 /// the rights to list SyncClusters and pods and to create pods/portforward.
 #[derive(Debug, Parser)]
-#[command(name = "kubectl-lockstep", bin_name = "kubectl lockstep", version)]
+#[command(name = "kubectl-lockstep", bin_name = "kubectl lockstep", version, after_help = OWN)]
 pub(crate) struct Arguments {
     /// The cluster's namespace [default: the context's]
     #[arg(long, short, value_name = "NAMESPACE")]
@@ -44,6 +49,48 @@ pub(crate) struct Arguments {
     pub(crate) command: Vec<OsString>,
 }
 
+impl Arguments {
+    /// The command, if it is the plugin's own.
+    pub(crate) fn own(&self) -> Option<Result<Own, clap::Error>> {
+        let first = self.command.first()?.to_str()?;
+        Own::has_subcommand(first).then(|| Own::try_parse_from(&self.command))
+    }
+}
+
+/// What is asked of Kubernetes, and not of lockstepctl.
+#[derive(Debug, Parser, PartialEq, Eq)]
+#[command(bin_name = "kubectl lockstep", no_binary_name = true)]
+pub(crate) enum Own {
+    /// Stop all pods and keep their volumes, or start them again
+    Hibernate {
+        /// Sets spec.state to Stopped (on) or Running (off)
+        switch: Switch,
+    },
+    /// Have the operator restart all nodes, one at a time
+    Restart,
+    /// Print the logs of all nodes, each line after the name of its pod
+    Logs {
+        /// Go on until these pods end
+        #[arg(long, short)]
+        follow: bool,
+        /// Only so many past lines of each node [default: all]
+        #[arg(long, value_name = "LINES")]
+        tail: Option<u32>,
+    },
+    /// Serve the web console on this machine, until interrupted
+    Console {
+        /// The local port; 0 takes a free one
+        #[arg(long, default_value_t = HTTP_PORT)]
+        port: u16,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Switch {
+    On,
+    Off,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,6 +116,16 @@ mod tests {
         let read = parse("kubectl-lockstep -n apps --output json status").unwrap();
         assert_eq!(read.namespace.as_deref(), Some("apps"));
         assert_eq!(read.command, ["--output", "json", "status"]);
+    }
+
+    #[test]
+    fn own_commands_are_known_by_their_first_word() {
+        let own = |line| parse(line).unwrap().own().map(Result::ok);
+        let expected = Own::Hibernate { switch: Switch::On };
+        assert_eq!(own("plugin -n apps hibernate on"), Some(Some(expected)));
+        assert_eq!(own("plugin hibernate"), Some(None));
+        assert_eq!(own("plugin lock show restart"), None);
+        assert_eq!(own("plugin help"), None);
     }
 
     #[test]

@@ -4,7 +4,10 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt, api::ListParams};
-use lockstep_operator::{cluster::build::selector, crd::v1alpha1::SyncCluster};
+use lockstep_operator::{
+    cluster::build::{CONTAINER, selector},
+    crd::v1alpha1::SyncCluster,
+};
 
 /// Why there is nobody to talk to.
 #[derive(Debug, thiserror::Error)]
@@ -82,24 +85,47 @@ fn choose(
     }
 }
 
-/// The ready pods of a cluster.
+/// The pods of a cluster.
 ///
 /// # Errors
-/// If there is none.
-pub(crate) async fn pods(pods: &Api<Pod>, cluster: &str) -> Result<Vec<Pod>, FindError> {
+/// If they may not be listed.
+pub(crate) async fn all_pods(pods: &Api<Pod>, cluster: &str) -> Result<Vec<Pod>, FindError> {
     let labels: Vec<String> = selector(cluster)
         .into_iter()
         .map(|(key, value)| format!("{key}={value}"))
         .collect();
     let mine = ListParams::default().labels(&labels.join(","));
     let listed = pods.list(&mine).await;
-    let listed = listed.map_err(|error| refused("pods", error))?;
-    let ready: Vec<Pod> = listed.items.into_iter().filter(serves).collect();
+    Ok(listed.map_err(|error| refused("pods", error))?.items)
+}
+
+/// The ready pods of a cluster; or else those whose nodes run, which can still say what is wrong.
+///
+/// # Errors
+/// If there is none.
+pub(crate) async fn pods(pods: &Api<Pod>, cluster: &str) -> Result<Vec<Pod>, FindError> {
+    let ready = best(all_pods(pods, cluster).await?);
     if ready.is_empty() {
         let cluster = cluster.to_owned();
         return Err(FindError::NoReadyPod { cluster });
     }
     Ok(ready)
+}
+
+fn best(mut pods: Vec<Pod>) -> Vec<Pod> {
+    let is_any_ready = pods.iter().any(serves);
+    pods.retain(if is_any_ready { serves } else { runs });
+    pods
+}
+
+/// True if a pod's node has started and is to stay.
+fn runs(pod: &Pod) -> bool {
+    let containers = pod
+        .status
+        .iter()
+        .flat_map(|status| &status.container_statuses);
+    let mut node = containers.flatten().filter(|found| found.name == CONTAINER);
+    pod.metadata.deletion_timestamp.is_none() && node.any(|node| node.started == Some(true))
 }
 
 /// True if a pod is ready and is to stay.
@@ -135,6 +161,20 @@ mod tests {
         let other = choose(names(&["b", "a"]), "apps", Some("c")).unwrap_err();
         assert!(other.to_string().contains("no SyncCluster c"), "{other}");
         assert!(other.to_string().contains("a, b"), "{other}");
+    }
+
+    #[test]
+    fn nodes_without_a_majority_are_reached_if_there_are_no_others() {
+        let pod = |ready: &str, started: bool| -> Pod {
+            serde_json::from_value(serde_json::json!({"status": {
+                "conditions": [{"type": "Ready", "status": ready}],
+                "containerStatuses": [{"name": CONTAINER, "started": started}],
+            }}))
+            .unwrap()
+        };
+        let (ready, alone, down) = (pod("True", true), pod("False", true), pod("False", false));
+        assert_eq!(best(vec![alone.clone(), ready.clone()]), [ready]);
+        assert_eq!(best(vec![down, alone.clone()]), [alone]);
     }
 
     #[test]

@@ -2,10 +2,12 @@
 //!
 //! Connections go through the API server, by port-forward, to a ready pod, so no port of the
 //! cluster has to be reachable from here. Invariant: exit code and standard output are
-//! lockstepctl's own.
+//! lockstepctl's own, unless the command is the plugin's.
 
 mod arguments;
+mod change;
 mod find;
+mod logs;
 mod pass;
 mod program;
 mod tunnel;
@@ -14,14 +16,18 @@ use std::{io::Write as _, process::ExitCode};
 
 use anyhow::Context as _;
 use clap::Parser as _;
+use k8s_openapi::api::core::v1::Secret;
 use kube::{
     Api, Client, Config,
     config::{KubeConfigOptions, Kubeconfig},
 };
 use tokio::net::TcpListener;
 
-use arguments::Arguments;
-use lockstep_operator::cluster::build::speaks_tls;
+use arguments::{Arguments, Own};
+use lockstep_operator::cluster::{
+    build::speaks_tls,
+    ports::{CLIENT_PORT, HTTP_PORT},
+};
 use pass::Pass;
 use tunnel::Tunnel;
 
@@ -46,19 +52,54 @@ fn say(words: &str) {
 }
 
 async fn run(arguments: Arguments) -> anyhow::Result<u8> {
-    let program = program::find(arguments.lockstepctl.as_deref())?;
+    let own = arguments
+        .own()
+        .transpose()
+        .unwrap_or_else(|error| error.exit());
     let config = Box::pin(configuration(&arguments)).await?;
     let namespace = arguments.namespace.as_deref();
     let namespace = namespace.unwrap_or(&config.default_namespace).to_owned();
     let client = Client::try_from(config).context("the Kubernetes API cannot be reached")?;
     let clusters = Api::namespaced(client.clone(), &namespace);
     let cluster = find::cluster(&clusters, &namespace, arguments.cluster.as_deref()).await?;
-    let secrets = Api::namespaced(client.clone(), &namespace);
-    let tunnel = Tunnel::new(Api::namespaced(client, &namespace), cluster.clone());
+    let pods = Api::namespaced(client.clone(), &namespace);
+    match own {
+        Some(Own::Hibernate { switch }) => change::hibernate(&clusters, &cluster, switch).await?,
+        Some(Own::Restart) => change::restart(&clusters, &cluster).await?,
+        Some(Own::Logs { follow, tail }) => logs::print(&pods, &cluster, follow, tail).await?,
+        Some(Own::Console { port }) => console(Tunnel::new(pods, cluster, HTTP_PORT), port).await?,
+        None => {
+            let tunnel = Tunnel::new(pods, cluster.clone(), CLIENT_PORT);
+            let secrets = Api::namespaced(client, &namespace);
+            return lockstepctl(&arguments, tunnel, &secrets, &cluster).await;
+        }
+    }
+    Ok(0)
+}
+
+/// Prints the console's address, and serves it until the program is ended.
+async fn console(tunnel: Tunnel, port: u16) -> anyhow::Result<()> {
+    let has_tls = tunnel.pod().await?.spec.as_ref().is_some_and(speaks_tls);
+    let scheme = if has_tls { "https" } else { "http" };
+    let listener = TcpListener::bind(("127.0.0.1", port))
+        .await
+        .with_context(|| format!("cannot listen at port {port}: name another with --port"))?;
+    writeln!(std::io::stdout(), "{scheme}://{}/", listener.local_addr()?)?;
+    tunnel.serve(listener).await;
+    Ok(())
+}
+
+async fn lockstepctl(
+    arguments: &Arguments,
+    tunnel: Tunnel,
+    secrets: &Api<Secret>,
+    cluster: &str,
+) -> anyhow::Result<u8> {
+    let program = program::find(arguments.lockstepctl.as_deref())?;
     // Says what is wrong before lockstepctl could only say that nobody answers.
     let pod = tunnel.pod().await?;
     let pass = if pod.spec.as_ref().is_some_and(speaks_tls) {
-        Some(Pass::of(&secrets, &cluster).await?)
+        Some(Pass::of(secrets, cluster).await?)
     } else {
         None
     };

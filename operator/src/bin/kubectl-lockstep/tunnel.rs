@@ -11,7 +11,6 @@ use std::sync::{
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt as _};
-use lockstep_operator::cluster::ports::CLIENT_PORT;
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
@@ -20,7 +19,7 @@ use tokio::{
 
 use crate::{find, say};
 
-/// Connections at a time: lockstepctl holds one or two, and opens another when one is lost.
+/// Connections at a time: lockstepctl holds one or two, a browser six, and each opens another when one is lost.
 const MAX_CONNECTIONS: usize = 16;
 
 /// The way to a cluster.
@@ -28,20 +27,22 @@ const MAX_CONNECTIONS: usize = 16;
 pub(crate) struct Tunnel {
     pods: Api<Pod>,
     cluster: String,
+    port: u16,
     /// Counts connections, so that the next one goes to another pod.
     turn: AtomicUsize,
 }
 
 impl Tunnel {
-    pub(crate) const fn new(pods: Api<Pod>, cluster: String) -> Self {
+    pub(crate) const fn new(pods: Api<Pod>, cluster: String, port: u16) -> Self {
         Self {
             pods,
             cluster,
+            port,
             turn: AtomicUsize::new(0),
         }
     }
 
-    /// A pod that is ready.
+    /// A pod that is ready, or else one that runs.
     ///
     /// # Errors
     /// If there is none.
@@ -75,9 +76,9 @@ impl Tunnel {
     async fn carry(&self, mut connection: TcpStream) -> anyhow::Result<()> {
         let pod = self.pod().await?.name_any();
         let no_way = || format!("no connection to pod {pod} through the API server");
-        let opened = self.pods.portforward(&pod, &[CLIENT_PORT]).await;
+        let opened = self.pods.portforward(&pod, &[self.port]).await;
         let mut forward = opened.with_context(no_way)?;
-        let mut stream = forward.take_stream(CLIENT_PORT).with_context(no_way)?;
+        let mut stream = forward.take_stream(self.port).with_context(no_way)?;
         // Either end may hang up at any time; lockstepctl sees that by itself.
         let _hung_up = copy_bidirectional(&mut connection, &mut stream).await;
         drop(stream);
