@@ -19,6 +19,11 @@ spec:
       memory: 4Gi
     limits:
       memory: 4Gi
+  queue:
+    partitions: 8
+    maxMessageSize: 256Ki
+  cache:
+    capacity: 1Gi
   affinity:
     podAntiAffinity:
       requiredDuringSchedulingIgnoredDuringExecution:
@@ -39,6 +44,4 @@ spec:
   tls: {}
   monitoring:
     podMonitor: true
-  podTemplate:
-    spec:
-      priorityClassName: high-priority
+  priorityClassName: high-priority

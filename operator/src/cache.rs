@@ -9,7 +9,7 @@ use tonic::Status;
 
 use crate::{
     cluster::validate::Problem,
-    crd::v1alpha1::{DeletionPolicy, ExternalStatus, SyncCache},
+    crd::v1alpha1::{DeletionPolicy, ExternalStatus, Services, SyncCache},
     external::{External, Member, plan::Resource},
 };
 use definition::Definition;
@@ -35,8 +35,12 @@ impl External for SyncCache {
         self.status.as_ref()
     }
 
-    fn define(&self) -> Result<Definition, Vec<Problem>> {
-        definition::define(self)
+    fn define(
+        &self,
+        services: &Services,
+        _: Option<&Definition>,
+    ) -> Result<Definition, Vec<Problem>> {
+        definition::define(self, &services.cache.defaults)
     }
 
     async fn look(

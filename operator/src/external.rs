@@ -23,11 +23,11 @@ use crate::{
     cluster::{WHILE_WELL, keeper, validate::Problem},
     context::Context,
     controller::pace::retry_after,
-    crd::v1alpha1::{DeletionPolicy, ExternalStatus},
+    crd::v1alpha1::{DeletionPolicy, ExternalStatus, Services},
     events,
 };
 pub use dereference::Member;
-use dereference::{Object, Read, Seen};
+use dereference::{Object, Read};
 use plan::{Definition, Observed, Refusal, Step, Wanted};
 use status::Verdict;
 
@@ -61,11 +61,15 @@ pub trait External:
     fn deletion_policy(&self) -> DeletionPolicy;
     /// What the operator last said.
     fn status(&self) -> Option<&ExternalStatus>;
-    /// What the resource is to be.
+    /// What the resource is to be, given its cluster's defaults and what it was `found` to be.
     ///
     /// # Errors
     /// With everything that is wrong with the spec.
-    fn define(&self) -> Result<Self::Definition, Vec<Problem>>;
+    fn define(
+        &self,
+        services: &Services,
+        found: Option<&Self::Definition>,
+    ) -> Result<Self::Definition, Vec<Problem>>;
 
     /// Asks for the resource; `this` is how it names this object as its manager.
     fn look(
@@ -149,16 +153,12 @@ pub async fn reconcile<K: External>(
         Read::Whole(read) => read,
         Read::Broken(why) => return leave(&object, why, context).await,
     };
-    let Seen {
-        cluster,
-        member,
-        keeper,
-    } = dereference::cluster(context, read).await?;
-    if let Some(other) = keeper::other(context, keeper.as_deref()).await {
+    let seen = dereference::cluster(context, read).await?;
+    if let Some(other) = keeper::other(context, seen.keeper.as_deref()).await {
         tracing::debug!(object = %this, other, "other operators keep the cluster");
         return Ok(Requeue::requeue(WHILE_KEPT));
     }
-    let wanted = match wanted(read) {
+    let wanted = match wanted(read, &seen.services, seen.cluster.definition()) {
         Ok(wanted) => wanted,
         Err(why) => {
             status::write(context, &object, Verdict::refused("InvalidSpec", why)).await?;
@@ -166,7 +166,7 @@ pub async fn reconcile<K: External>(
         }
     };
     let observed = Observed {
-        cluster,
+        cluster: seen.cluster,
         is_held: object.is_held(),
     };
     match plan::plan(&wanted, &observed) {
@@ -197,7 +197,7 @@ pub async fn reconcile<K: External>(
         | Step::Create(_)
         | Step::Update { .. }
         | Step::Delete { .. }) => {
-            let done = apply::carry_out(context, &object, read, member.as_ref(), step).await;
+            let done = apply::carry_out(context, &object, read, seen.member.as_ref(), step).await;
             if let Err(error @ ReconcileError::Cluster { .. }) = &done {
                 let verdict = Verdict::refused("ClusterRefuses", error.to_string());
                 status::write(context, &object, verdict).await?;
@@ -253,9 +253,13 @@ fn name<K: External>(object: &K) -> &str {
 ///
 /// # Errors
 /// With what is wrong with its spec, in words.
-fn wanted<K: External>(object: &K) -> Result<Wanted<K::Definition>, String> {
+fn wanted<K: External>(
+    object: &K,
+    services: &Services,
+    found: Option<&K::Definition>,
+) -> Result<Wanted<K::Definition>, String> {
     let policy = object.deletion_policy();
-    let defined = define(object);
+    let defined = define(object, services, found);
     if object.meta().deletion_timestamp.is_some() {
         let definition = defined.ok();
         return Ok(Wanted::Gone { definition, policy });
@@ -270,10 +274,14 @@ fn wanted<K: External>(object: &K) -> Result<Wanted<K::Definition>, String> {
 }
 
 /// What the resource is to be, unless it would have to be another one for that.
-fn define<K: External>(object: &K) -> Result<K::Definition, Vec<Problem>> {
+fn define<K: External>(
+    object: &K,
+    services: &Services,
+    found: Option<&K::Definition>,
+) -> Result<K::Definition, Vec<Problem>> {
     let name = name(object);
     if object.external_name() == name {
-        return object.define();
+        return object.define(services, found);
     }
     let remedy = format!(
         "is fixed when it is created, and was {name}: set it back, or create another object for another name"

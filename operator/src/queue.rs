@@ -10,7 +10,7 @@ use tonic::Status;
 
 use crate::{
     cluster::validate::Problem,
-    crd::v1alpha1::{DeletionPolicy, ExternalStatus, SyncQueue},
+    crd::v1alpha1::{DeletionPolicy, ExternalStatus, Services, SyncQueue},
     external::{External, Member, plan::Resource},
 };
 use definition::Definition;
@@ -36,8 +36,12 @@ impl External for SyncQueue {
         self.status.as_ref()
     }
 
-    fn define(&self) -> Result<Definition, Vec<Problem>> {
-        definition::define(self)
+    fn define(
+        &self,
+        services: &Services,
+        found: Option<&Definition>,
+    ) -> Result<Definition, Vec<Problem>> {
+        definition::define(self, &services.queue, found)
     }
 
     async fn look(

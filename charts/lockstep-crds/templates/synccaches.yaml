@@ -24,7 +24,7 @@ spec:
       jsonPath: .status.name
       name: Cache
       type: string
-    - description: When a write is acknowledged
+    - description: When a write is acknowledged, unless left to the cluster
       jsonPath: .spec.writePolicy
       name: Policy
       type: string
@@ -105,12 +105,11 @@ spec:
                 minimum: 1.0
                 type: integer
               writePolicy:
-                default: WriteBack
                 description: |-
-                  Who writes, and when a write is acknowledged. `WriteBack` (default): by the node that owns the key, once a
+                  Who writes, and when a write is acknowledged. `WriteBack`: by the node that owns the key, once a
                   majority has it on disk. `WriteBackLocal`: by that node, at once; what it has not committed within
                   `writeBackDelayMs` is lost if it dies. `WriteThrough`: by the leader of the key's shard, once a majority has it on
-                  disk.
+                  disk. Default: the cluster's `spec.cache.defaults.writePolicy`, or `WriteBack`.
                 enum:
                 - WriteBack
                 - WriteBackLocal
@@ -156,6 +155,7 @@ spec:
                       - QuorumHealthy
                       - DataBalanced
                       - StorageReady
+                      - Ready
                       type: string
                   required:
                   - lastTransitionTime

@@ -891,6 +891,31 @@ spec:
                         type: array
                     type: object
                 type: object
+              cache:
+                default:
+                  defaults: {}
+                description: Size and defaults of the cache. A change restarts the nodes, one at a time.
+                properties:
+                  capacity:
+                    description: |-
+                      Memory for cached values on each node: `1Mi` to `16Ti`, default `256Mi`, rounded down to whole MiB. It must be
+                      less than `resources.limits.memory`.
+                    nullable: true
+                    pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$
+                    type: string
+                  defaults:
+                    default: {}
+                    description: Settings of namespaces that do not have their own.
+                    properties:
+                      writePolicy:
+                        description: "`WriteBack` (default), `WriteBackLocal` or `WriteThrough`: see `synccache.spec.writePolicy`."
+                        enum:
+                        - WriteBack
+                        - WriteBackLocal
+                        - WriteThrough
+                        type: string
+                    type: object
+                type: object
               image:
                 description: |-
                   The image of the nodes. Default: the one that the operator was installed with; an upgrade of the
@@ -907,6 +932,20 @@ spec:
                 - IfNotPresent
                 - Never
                 type: string
+              imagePullSecrets:
+                description: Secrets with credentials for the image's registry. Default none.
+                items:
+                  description: >-
+                    LocalObjectReference contains enough information to let you locate the
+                    referenced object inside the same namespace.
+                  properties:
+                    name:
+                      description: "Name of the referent. This field is effectively required, but due to backwards compatibility is allowed to be empty. Instances of this type with an empty value here are almost certainly wrong. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names"
+                      type: string
+                  required:
+                  - name
+                  type: object
+                type: array
               log:
                 default:
                   filter: info,openraft=warn
@@ -926,6 +965,18 @@ spec:
                     - json
                     - text
                     type: string
+                type: object
+              maintenance:
+                default:
+                  inProgress: false
+                description: Planned work on machines.
+                properties:
+                  inProgress:
+                    default: false
+                    description: |-
+                      While `true`, no machine is given up, however long it is away. Everything else goes on, a replacement that has
+                      begun too. Default `false`.
+                    type: boolean
                 type: object
               monitoring:
                 default:
@@ -949,12 +1000,256 @@ spec:
                   enabled: true
                 description: Who may connect.
                 properties:
+                  clients:
+                    description: "Who may reach the client port 7400, besides the nodes and the operator. Default: anybody."
+                    items:
+                      description: >-
+                        NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain
+                        combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: >-
+                            ipBlock defines policy on a particular IPBlock. If this field is set then
+                            neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: >-
+                                cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24"
+                                or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: >-
+                                except is a slice of CIDRs that should not be included within an IPBlock Valid
+                                examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected
+                                if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: >-
+                                matchExpressions is a list of label selector requirements. The requirements are
+                                ANDed.
+                              items:
+                                description: >-
+                                  A label selector requirement is a selector that contains values, a key, and an
+                                  operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: >-
+                                      operator represents a key's relationship to a set of values. Valid operators
+                                      are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: >-
+                                      values is an array of string values. If the operator is In or NotIn, the values
+                                      array must be non-empty. If the operator is Exists or DoesNotExist, the values
+                                      array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: >-
+                                matchLabels is a map of {key,value} pairs. A single {key,value} in the
+                                matchLabels map is equivalent to an element of matchExpressions, whose key field is
+                                "key", the operator is "In", and the values array contains only "value". The
+                                requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: >-
+                                matchExpressions is a list of label selector requirements. The requirements are
+                                ANDed.
+                              items:
+                                description: >-
+                                  A label selector requirement is a selector that contains values, a key, and an
+                                  operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: >-
+                                      operator represents a key's relationship to a set of values. Valid operators
+                                      are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: >-
+                                      values is an array of string values. If the operator is In or NotIn, the values
+                                      array must be non-empty. If the operator is Exists or DoesNotExist, the values
+                                      array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: >-
+                                matchLabels is a map of {key,value} pairs. A single {key,value} in the
+                                matchLabels map is equivalent to an element of matchExpressions, whose key field is
+                                "key", the operator is "In", and the values array contains only "value". The
+                                requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    type: array
                   enabled:
                     default: true
                     description: |-
                       Creates a `NetworkPolicy` that admits only the cluster's own nodes to the peer port 7401. Default
                       `true`.
                     type: boolean
+                  monitors:
+                    description: "Who may reach port 7402, with metrics and the console, besides the nodes and the operator. Default: anybody."
+                    items:
+                      description: >-
+                        NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain
+                        combinations of fields are allowed
+                      properties:
+                        ipBlock:
+                          description: >-
+                            ipBlock defines policy on a particular IPBlock. If this field is set then
+                            neither of the other fields can be.
+                          properties:
+                            cidr:
+                              description: >-
+                                cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24"
+                                or "2001:db8::/64"
+                              type: string
+                            except:
+                              description: >-
+                                except is a slice of CIDRs that should not be included within an IPBlock Valid
+                                examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected
+                                if they are outside the cidr range
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: |-
+                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows standard label selector semantics; if present but empty, it selects all namespaces.
+
+                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the namespaces selected by namespaceSelector. Otherwise it selects all pods in the namespaces selected by namespaceSelector.
+                          properties:
+                            matchExpressions:
+                              description: >-
+                                matchExpressions is a list of label selector requirements. The requirements are
+                                ANDed.
+                              items:
+                                description: >-
+                                  A label selector requirement is a selector that contains values, a key, and an
+                                  operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: >-
+                                      operator represents a key's relationship to a set of values. Valid operators
+                                      are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: >-
+                                      values is an array of string values. If the operator is In or NotIn, the values
+                                      array must be non-empty. If the operator is Exists or DoesNotExist, the values
+                                      array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: >-
+                                matchLabels is a map of {key,value} pairs. A single {key,value} in the
+                                matchLabels map is equivalent to an element of matchExpressions, whose key field is
+                                "key", the operator is "In", and the values array contains only "value". The
+                                requirements are ANDed.
+                              type: object
+                          type: object
+                        podSelector:
+                          description: |-
+                            podSelector is a label selector which selects pods. This field follows standard label selector semantics; if present but empty, it selects all pods.
+
+                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects the pods matching podSelector in the Namespaces selected by NamespaceSelector. Otherwise it selects the pods matching podSelector in the policy's own namespace.
+                          properties:
+                            matchExpressions:
+                              description: >-
+                                matchExpressions is a list of label selector requirements. The requirements are
+                                ANDed.
+                              items:
+                                description: >-
+                                  A label selector requirement is a selector that contains values, a key, and an
+                                  operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    type: string
+                                  operator:
+                                    description: >-
+                                      operator represents a key's relationship to a set of values. Valid operators
+                                      are In, NotIn, Exists and DoesNotExist.
+                                    type: string
+                                  values:
+                                    description: >-
+                                      values is an array of string values. If the operator is In or NotIn, the values
+                                      array must be non-empty. If the operator is Exists or DoesNotExist, the values
+                                      array must be empty. This array is replaced during a strategic merge patch.
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              description: >-
+                                matchLabels is a map of {key,value} pairs. A single {key,value} in the
+                                matchLabels map is equivalent to an element of matchExpressions, whose key field is
+                                "key", the operator is "In", and the values array contains only "value". The
+                                requirements are ANDed.
+                              type: object
+                          type: object
+                      type: object
+                    type: array
                 type: object
               nodes:
                 default: 3
@@ -974,6 +1269,41 @@ spec:
                   the container `lockstep`. Fields that pods do not have are refused.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              priorityClassName:
+                description: "The priority class of the pods. Default: the Kubernetes cluster's default."
+                maxLength: 253
+                minLength: 1
+                nullable: true
+                type: string
+              queue:
+                default: {}
+                description: Defaults and limits of queues. A change restarts the nodes, one at a time.
+                properties:
+                  maxDeliveries:
+                    description: "How often a message is tried: 1 to 1,000, default 16."
+                    format: uint32
+                    maximum: 1000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  maxMessageSize:
+                    description: "The largest message, such as `64Ki`: at most `1Mi`, which is the default. No queue may ask for more."
+                    nullable: true
+                    pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|k|M)?$
+                    type: string
+                  partitions:
+                    description: "Partitions of a new queue: 1 to 1,024, default 4. Existing queues keep theirs."
+                    format: uint32
+                    maximum: 1024.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  visibilityTimeout:
+                    description: "How long a consumer may have a message before another one gets it: 1 second to 12 hours, default `30s`."
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                type: object
               raft:
                 default:
                   electionTimeoutMs: 1500
@@ -1063,6 +1393,21 @@ spec:
                       Annotations of the service, for example for a cloud's load balancer. Default
                       none.
                     type: object
+                  externalTrafficPolicy:
+                    description: "With `NodePort` or `LoadBalancer`: `Cluster` (default), or `Local`, which keeps the addresses of clients."
+                    enum:
+                    - Cluster
+                    - Local
+                    type: string
+                  loadBalancerClass:
+                    description: "With `LoadBalancer`: which implementation provides it. Default: the cloud's. It changes only with `type`."
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: "With `LoadBalancer`: the networks that may connect, such as `10.0.0.0/8`. Default: all."
+                    items:
+                      type: string
+                    type: array
                   type:
                     default: ClusterIP
                     description: "`ClusterIP` (default), `NodePort` or `LoadBalancer`."
@@ -1071,6 +1416,16 @@ spec:
                     - NodePort
                     - LoadBalancer
                     type: string
+                type: object
+              serviceAccount:
+                default: {}
+                description: The pods' service account.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Its annotations, for example for a cloud's workload identity. Default none.
+                    type: object
                 type: object
               shards:
                 default: 8
@@ -1317,7 +1672,7 @@ spec:
             properties:
               conditions:
                 default: []
-                description: "`Available`, `Progressing`, `Degraded`, `QuorumHealthy`, `DataBalanced` and `StorageReady`."
+                description: "`Ready`, `Available`, `Progressing`, `Degraded`, `QuorumHealthy`, `DataBalanced` and `StorageReady`."
                 items:
                   description: One of the conditions of a cluster.
                   properties:
@@ -1348,6 +1703,7 @@ spec:
                       - QuorumHealthy
                       - DataBalanced
                       - StorageReady
+                      - Ready
                       type: string
                   required:
                   - lastTransitionTime

@@ -24,7 +24,7 @@ spec:
       jsonPath: .status.name
       name: Queue
       type: string
-    - description: Its partitions
+    - description: Its partitions, unless left to the cluster
       jsonPath: .spec.partitions
       name: Partitions
       type: integer
@@ -62,16 +62,15 @@ spec:
                 - message: clusterRef is fixed when the queue is created
                   rule: self == oldSelf
               deadLetter:
-                default:
-                  maxDeliveries: 16
+                default: {}
                 description: What becomes of messages that nobody can handle.
                 properties:
                   maxDeliveries:
-                    default: 16
-                    description: "How often a message is tried: 1 to 1,000, default 16."
+                    description: "How often a message is tried: 1 to 1,000. Default: the cluster's `spec.queue.maxDeliveries`, or 16."
                     format: uint32
                     maximum: 1000.0
                     minimum: 1.0
+                    nullable: true
                     type: integer
                   queueName:
                     description: |-
@@ -127,8 +126,8 @@ spec:
                 minimum: 1.0
                 type: integer
               maxMessageSize:
-                default: 1Mi
-                description: "The largest message, such as `64Ki`: at most `1Mi`, which is the default."
+                description: "The largest message, such as `64Ki`. Default and limit: the cluster's `spec.queue.maxMessageSize`, or `1Mi`."
+                nullable: true
                 pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|k|M)?$
                 type: string
               messageIdWindow:
@@ -148,13 +147,13 @@ spec:
                 - SingleConsumer
                 type: string
               partitions:
-                default: 4
                 description: |-
-                  Partitions: each is in a shard of its own, as long as there are enough. 1 to 1,024, default 4. Fixed for
-                  ever.
+                  Partitions: each is in a shard of its own, as long as there are enough. 1 to 1,024. Default: the cluster's
+                  `spec.queue.partitions`, or 4. Fixed for ever.
                 format: uint32
                 maximum: 1024.0
                 minimum: 1.0
+                nullable: true
                 type: integer
                 x-kubernetes-validations:
                 - message: partitions are fixed when the queue is created
@@ -170,10 +169,10 @@ spec:
                 nullable: true
                 type: string
               visibilityTimeout:
-                default: 30s
                 description: |-
-                  How long a consumer may have a message before another one gets it, such as `30s` (default): 1 second to 12
-                  hours. Consumers may extend it.
+                  How long a consumer may have a message before another one gets it, such as `30s`: 1 second to 12 hours.
+                  Consumers may extend it. Default: the cluster's `spec.queue.visibilityTimeout`, or `30s`.
+                nullable: true
                 pattern: ^([0-9]{1,6}(s|m|h))+$
                 type: string
             required:
@@ -216,6 +215,7 @@ spec:
                       - QuorumHealthy
                       - DataBalanced
                       - StorageReady
+                      - Ready
                       type: string
                   required:
                   - lastTransitionTime

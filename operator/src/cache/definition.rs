@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::{
     cluster::validate::{Problem, bytes, duration},
-    crd::v1alpha1::{SyncCache, WritePolicy},
+    crd::v1alpha1::{CacheDefaults, SyncCache, WritePolicy},
     external::plan,
 };
 
@@ -65,11 +65,11 @@ pub fn name(cache: &SyncCache) -> &str {
     cache.spec.cache_name.as_deref().unwrap_or(own)
 }
 
-/// Checks a spec against its bounds.
+/// Fills a spec in from its cluster's defaults, and checks it.
 ///
 /// # Errors
 /// With everything that is wrong.
-pub fn define(cache: &SyncCache) -> Result<Definition, Vec<Problem>> {
+pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition, Vec<Problem>> {
     let spec = &cache.spec;
     // What cannot be read is 0, which is out of bounds.
     let ttl = spec.default_ttl.as_deref();
@@ -114,8 +114,9 @@ pub fn define(cache: &SyncCache) -> Result<Definition, Vec<Problem>> {
     if !problems.is_empty() {
         return Err(problems);
     }
+    let policy = spec.write_policy.or(defaults.write_policy);
     Ok(Definition {
-        policy: match spec.write_policy {
+        policy: match policy.unwrap_or_default() {
             WritePolicy::WriteBack => Policy::Back,
             WritePolicy::WriteBackLocal => Policy::BackLocal {
                 delay_ms: spec.write_back_delay_ms.into(),

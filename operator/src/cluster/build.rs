@@ -2,10 +2,11 @@
 //!
 //! Invariants: pure, so the same cluster gives the same objects; and [`Objects`] is taken apart
 //! without `..` where it is applied, so that an object cannot be forgotten. No field is used that
-//! Kubernetes 1.20 does not know, because server-side apply refuses those.
+//! Kubernetes 1.20 does not know, unless a user sets it, because server-side apply refuses those.
 
 mod access;
 mod budget;
+mod defaults;
 mod network;
 mod overlay;
 mod pod;
@@ -124,7 +125,7 @@ pub fn build(
             .spec
             .network_policy
             .enabled
-            .then(|| network::policy(valid)),
+            .then(|| network::policy(valid, keeper)),
         pod_monitor: (served.pod_monitor && valid.spec.monitoring.pod_monitor)
             .then(|| network::pod_monitor(valid)),
         stateful_set: stateful_set::stateful_set(valid, plan, served, keeper)?,
@@ -190,6 +191,11 @@ fn metadata(valid: &Valid, name: String) -> ObjectMeta {
         owner_references: Some(vec![owner(&valid.name, &valid.uid)]),
         ..ObjectMeta::default()
     }
+}
+
+/// A list as Kubernetes has it: left out if it is empty.
+fn non_empty<T: Clone>(items: &[T]) -> Option<Vec<T>> {
+    (!items.is_empty()).then(|| items.to_vec())
 }
 
 fn label_selector(cluster: &str) -> LabelSelector {

@@ -4,9 +4,12 @@
 //! present, describes one generation, and keeps its `lastTransitionTime` while its status stays.
 //! `Available` is about serving, `Progressing` about reaching the spec.
 
+mod ready;
+
 use std::collections::BTreeMap;
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
+use serde_json::{Value, json};
 
 use super::{
     apply::ApplyError,
@@ -77,7 +80,7 @@ impl Truth {
 pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> SyncClusterStatus {
     let generation = cluster.metadata.generation;
     let mut status = cluster.status.clone().unwrap_or_default();
-    let verdicts = match outcome {
+    let mut verdicts = match outcome {
         Outcome::Invalid(why) => {
             INVALID.clone_into(&mut status.phase);
             unknown(INVALID, why)
@@ -116,6 +119,7 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
         };
         phase.clone_into(&mut status.phase);
     }
+    verdicts.push(ready::ready(&verdicts));
     status.observed_generation = generation;
     let before = std::mem::take(&mut status.conditions);
     status.conditions = verdicts
@@ -123,6 +127,16 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
         .map(|verdict| date(verdict, &before, generation, now))
         .collect();
     status
+}
+
+/// A status as a merge patch. That keeps what it does not name, so it has to say that no image runs any more.
+#[must_use]
+pub fn patch(status: &SyncClusterStatus) -> Value {
+    let mut status = json!(status);
+    if let Some(fields) = status.as_object_mut() {
+        fields.entry("currentImage").or_insert(Value::Null);
+    }
+    json!({"status": status})
 }
 
 /// Keeps the time of a condition whose status is as before.
@@ -148,6 +162,7 @@ fn date(
     }
 }
 
+const AS_WANTED: &str = "AsWanted";
 const INVALID: &str = "InvalidSpec";
 const UNREADABLE: &str = "Unreadable";
 
@@ -186,6 +201,7 @@ fn spoil(verdict: &mut Verdict, why: &str) {
             why.clone_into(&mut verdict.message);
         }
         ConditionKind::Progressing
+        | ConditionKind::Ready
         | ConditionKind::Available
         | ConditionKind::QuorumHealthy
         | ConditionKind::DataBalanced
@@ -379,7 +395,7 @@ fn progressing(plan: &Plan, failure: Option<&str>) -> Verdict {
         (Step::Refuse(refusal), None) => (Truth::False, refusal.reason(), refusal.to_string()),
         (Step::Done, None) => (
             Truth::False,
-            "AsWanted",
+            AS_WANTED,
             "the cluster is as its spec says".to_owned(),
         ),
     };

@@ -4,10 +4,14 @@
 //! check it. All mistakes are reported at once, each with its field and the remedy.
 
 mod amount;
+pub(crate) mod services;
+
+use std::time::Duration;
 
 use super::plan::{Desired, RunState};
 use crate::crd::v1alpha1::{
-    DesiredState, MAX_HOSTS, MAX_NODES, MAX_SHARDS, SyncCluster, SyncClusterSpec, Tls, TlsMode,
+    ClientService, DesiredState, MAX_HOSTS, MAX_NODES, MAX_SHARDS, ServiceKind, SyncCluster,
+    SyncClusterSpec, Tls, TlsMode,
 };
 
 pub use amount::{bytes, duration};
@@ -94,17 +98,11 @@ pub fn validate(
     checker.name(cluster.metadata.name.as_deref().unwrap_or_default());
     checker.counts(spec);
     checker.raft(spec);
+    checker.queue(&spec.queue);
+    checker.cache(spec);
     let storage_bytes = checker.storage(spec);
-    let replace_after = match duration(&spec.replace_lost_nodes_after) {
-        Some(time) => (!time.is_zero()).then_some(time),
-        None => {
-            checker.problem(
-                "spec.replaceLostNodesAfter",
-                "must be 0, or a time such as 30s, 5m or 1h30m".to_owned(),
-            );
-            None
-        }
-    };
+    checker.service(&spec.service);
+    let replace_after = checker.replace_after(spec);
     let image = spec
         .image
         .clone()
@@ -223,6 +221,33 @@ impl Checker {
                 0
             }
         }
+    }
+
+    /// None: no machine is given up.
+    fn replace_after(&mut self, spec: &SyncClusterSpec) -> Option<Duration> {
+        let time = duration(&spec.replace_lost_nodes_after);
+        if time.is_none() {
+            self.problem(
+                "spec.replaceLostNodesAfter",
+                "must be 0, or a time such as 30s, 5m or 1h30m".to_owned(),
+            );
+        }
+        time.filter(|time| !time.is_zero() && !spec.maintenance.in_progress)
+    }
+
+    fn service(&mut self, service: &ClientService) {
+        let is_balanced = service.load_balancer_class.is_some()
+            || !service.load_balancer_source_ranges.is_empty();
+        let remedy = if is_balanced && service.kind != ServiceKind::LoadBalancer {
+            "must be LoadBalancer for loadBalancerClass and loadBalancerSourceRanges"
+        } else if service.external_traffic_policy.is_some()
+            && service.kind == ServiceKind::ClusterIP
+        {
+            "must be NodePort or LoadBalancer for externalTrafficPolicy"
+        } else {
+            return;
+        };
+        self.problem("spec.service.type", remedy.to_owned());
     }
 
     fn hosts(&mut self, tls: Option<&Tls>) {

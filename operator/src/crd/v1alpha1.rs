@@ -15,14 +15,16 @@
 
 mod cache;
 mod external;
+mod network;
 mod queue;
+mod services;
 mod status;
 mod tls;
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::{
-    api::core::v1::{Affinity, Toleration, TopologySpreadConstraint},
+    api::core::v1::{Affinity, LocalObjectReference, Toleration, TopologySpreadConstraint},
     apimachinery::pkg::util::intstr::IntOrString,
 };
 use kube::{CustomResource, KubeSchema};
@@ -31,7 +33,9 @@ use serde::{Deserialize, Serialize};
 
 pub use cache::{SyncCache, SyncCacheSpec, WritePolicy};
 pub use external::{ClusterRef, DeletionPolicy, ExternalStatus};
+pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};
+pub use services::{CacheDefaults, CacheService, QueueService, Services};
 pub use status::{Condition, ConditionKind, NodeReport, ShardSummary, SyncClusterStatus};
 pub use tls::{MAX_HOSTS, Tls, TlsMode};
 
@@ -120,6 +124,9 @@ pub struct SyncClusterSpec {
     /// When to pull the image. Default `IfNotPresent`.
     #[serde(default)]
     pub image_pull_policy: ImagePullPolicy,
+    /// Secrets with credentials for the image's registry. Default none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub image_pull_secrets: Vec<LocalObjectReference>,
     /// Data shards, each a Raft group: 1 to 1,024, default 8. Cannot be changed later.
     #[serde(default = "default::shards")]
     #[schemars(range(min = 1, max = 1024))]
@@ -135,6 +142,12 @@ pub struct SyncClusterSpec {
     /// Each node's volume.
     #[serde(default)]
     pub storage: Storage,
+    /// Defaults and limits of queues. A change restarts the nodes, one at a time.
+    #[serde(default)]
+    pub queue: QueueService,
+    /// Size and defaults of the cache. A change restarts the nodes, one at a time.
+    #[serde(default)]
+    pub cache: CacheService,
     /// Timing and size of the Raft groups.
     #[serde(default)]
     pub raft: Raft,
@@ -153,6 +166,13 @@ pub struct SyncClusterSpec {
     /// Taints that the pods tolerate. Default none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tolerations: Vec<Toleration>,
+    /// The priority class of the pods. Default: the Kubernetes cluster's default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub priority_class_name: Option<String>,
+    /// The pods' service account.
+    #[serde(default)]
+    pub service_account: Account,
     /// Merged into the pods' template: objects by field, lists of named items (containers, volumes,
     /// environment) by name, mounts by path; everything else is replaced. You cannot change what the
     /// operator relies on: the selector labels, and the name, ports, data mount and preset environment of
@@ -174,6 +194,9 @@ pub struct SyncClusterSpec {
     #[serde(default = "default::replace_lost_nodes_after")]
     #[schemars(regex(pattern = r"^(0|([0-9]{1,6}(s|m|h))+)$"))]
     pub replace_lost_nodes_after: String,
+    /// Planned work on machines.
+    #[serde(default)]
+    pub maintenance: Maintenance,
     /// Monitoring by Prometheus.
     #[serde(default)]
     pub monitoring: Monitoring,
@@ -184,6 +207,17 @@ pub struct SyncClusterSpec {
     /// plain text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
+}
+
+impl SyncClusterSpec {
+    /// What its queues and caches depend on.
+    #[must_use]
+    pub fn services(&self) -> Services {
+        Services {
+            queue: self.queue.clone(),
+            cache: self.cache.clone(),
+        }
+    }
 }
 
 /// When to pull an image.
@@ -350,40 +384,22 @@ impl Default for Resources {
     }
 }
 
-/// The service that clients connect to.
+/// The pods' service account.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-pub struct ClientService {
-    /// `ClusterIP` (default), `NodePort` or `LoadBalancer`.
-    #[serde(default, rename = "type")]
-    pub kind: ServiceKind,
-    /// Annotations of the service, for example for a cloud's load balancer. Default none.
+pub struct Account {
+    /// Its annotations, for example for a cloud's workload identity. Default none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
 
-/// From where a service is reached.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ServiceKind {
-    /// From inside of the Kubernetes cluster.
-    #[default]
-    ClusterIP,
-    /// At a port of every machine too.
-    NodePort,
-    /// Through a cloud's load balancer too.
-    LoadBalancer,
-}
-
-impl ServiceKind {
-    /// As Kubernetes spells it.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::ClusterIP => "ClusterIP",
-            Self::NodePort => "NodePort",
-            Self::LoadBalancer => "LoadBalancer",
-        }
-    }
+/// Planned work on machines.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Maintenance {
+    /// While `true`, no machine is given up, however long it is away. Everything else goes on, a replacement that has
+    /// begun too. Default `false`.
+    #[serde(default)]
+    pub in_progress: bool,
 }
 
 /// Whether a cluster runs.
@@ -409,21 +425,6 @@ pub struct Monitoring {
     /// Labels of the `PodMonitor`, by which Prometheus selects it. Default none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-}
-
-/// Who may connect.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
-pub struct NetworkPolicySpec {
-    /// Creates a `NetworkPolicy` that admits only the cluster's own nodes to the peer port 7401. Default
-    /// `true`.
-    #[serde(default = "default::yes")]
-    pub enabled: bool,
-}
-
-impl Default for NetworkPolicySpec {
-    fn default() -> Self {
-        Self { enabled: true }
-    }
 }
 
 /// Amounts by name, without the `anyOf` that Kubernetes 1.20 cannot publish in a map.
@@ -474,9 +475,6 @@ mod default {
     }
     pub(super) fn replace_lost_nodes_after() -> String {
         "5m".to_owned()
-    }
-    pub(super) const fn yes() -> bool {
-        true
     }
     pub(super) fn requests() -> BTreeMap<String, IntOrString> {
         [("cpu", "250m"), ("memory", "512Mi")]

@@ -3,7 +3,12 @@
 //! Invariant: as of clusters: one task at a time for each, longer and longer pauses where something fails, and nothing
 //! is asked of the API server while nothing happens.
 
-use std::{fmt::Display, sync::Arc, time::Instant};
+use std::{
+    collections::{HashMap, HashSet},
+    fmt::Display,
+    sync::Arc,
+    time::Instant,
+};
 
 use futures::{StreamExt as _, stream};
 use kube::{
@@ -22,12 +27,14 @@ use super::{External, ReconcileError, reconcile};
 use crate::{
     context::Context,
     controller::pace::{self, LONGEST, api, retry_after},
-    crd::v1alpha1::SyncCluster,
+    crd::v1alpha1::{Services, SyncCluster},
     health::Health,
 };
 
 /// An object, or that it cannot be read.
 type Guarded<K> = DeserializeGuard<K>;
+/// What each cluster last said about its services, by namespace and name.
+type Defaults = HashMap<(Option<String>, String), Option<Services>>;
 
 /// Reconciles the resources that objects of a namespace describe, or of all, until cancelled.
 pub async fn run<K: External>(
@@ -41,8 +48,9 @@ pub async fn run<K: External>(
     let (known, told) = (objects.store(), Arc::clone(&health));
     let clusters = api::<Guarded<SyncCluster>>(client, scope);
     let clusters = watcher(clusters, watcher::Config::default()).default_backoff();
+    let mut defaults = Defaults::new();
     let changes = clusters.map(move |event| match event {
-        Ok(event) => concerned(&known, &event),
+        Ok(event) => concerned(&known, &mut defaults, &event),
         Err(error) => {
             watch_failed(&told, &error);
             Vec::new()
@@ -72,9 +80,10 @@ fn watch_failed(health: &Health, error: &impl Display) {
 }
 
 /// Objects that a change of their cluster concerns: those that are not as wanted yet, and may be now; and all, if it has
-/// gone, because nothing that they say is true any more.
+/// gone or has other defaults, because what they say may not be true any more.
 fn concerned<K: External>(
     known: &Store<Guarded<K>>,
+    defaults: &mut Defaults,
     change: &watcher::Event<Guarded<SyncCluster>>,
 ) -> Vec<ObjectRef<Guarded<K>>> {
     let (cluster, is_gone) = match change {
@@ -82,14 +91,35 @@ fn concerned<K: External>(
             (cluster, cluster.meta().deletion_timestamp.is_some())
         }
         watcher::Event::Delete(cluster) => (cluster, true),
-        watcher::Event::Init | watcher::Event::InitDone => return Vec::new(),
+        watcher::Event::Init => {
+            // Deletions may have been missed.
+            let objects = known.state();
+            let read = objects.iter().filter_map(|object| object.0.as_ref().ok());
+            let used: HashSet<_> = read
+                .map(|read| (read.namespace(), read.cluster().to_owned()))
+                .collect();
+            defaults.retain(|cluster, _| used.contains(cluster));
+            return Vec::new();
+        }
+        watcher::Event::InitDone => return Vec::new(),
     };
     let (namespace, name) = (cluster.namespace(), cluster.name_any());
+    let key = (namespace.clone(), name.clone());
+    let concerns_all = if is_gone {
+        defaults.remove(&key);
+        true
+    } else {
+        let now = cluster.0.as_ref().ok().map(|read| read.spec.services());
+        defaults
+            .insert(key, now.clone())
+            .is_some_and(|before| before != now)
+    };
     let objects = known.state().into_iter();
     let concerned = objects.filter(|object| {
         let read = object.0.as_ref();
         object.namespace() == namespace
-            && read.is_ok_and(|read| read.cluster() == name && (is_gone || !is_as_wanted(read)))
+            && read
+                .is_ok_and(|read| read.cluster() == name && (concerns_all || !is_as_wanted(read)))
     });
     concerned
         .map(|object| ObjectRef::from_obj(&*object))

@@ -24,7 +24,7 @@ use crate::{
         identity::ClusterId,
     },
     context::Context,
-    crd::v1alpha1::{ConditionKind, SyncCluster, SyncClusterStatus},
+    crd::v1alpha1::{ConditionKind, Services, SyncCluster, SyncClusterStatus},
     members,
 };
 
@@ -114,14 +114,17 @@ pub(super) struct Seen<D> {
     pub(super) member: Option<Member>,
     /// Which operators keep the cluster, if any do.
     pub(super) keeper: Option<String>,
+    /// The cluster's defaults and limits.
+    pub(super) services: Services,
 }
 
 impl<D> Seen<D> {
-    const fn only(cluster: Cluster<D>) -> Self {
+    fn only(cluster: Cluster<D>) -> Self {
         Self {
             cluster,
             member: None,
             keeper: None,
+            services: Services::default(),
         }
     }
 }
@@ -140,7 +143,7 @@ pub(super) async fn cluster<K: External>(
     context: &Context,
     object: &K,
 ) -> Result<Seen<K::Definition>, ReconcileError> {
-    let (client, name) = (context.client.clone(), object.cluster());
+    let name = object.cluster();
     let namespace = object.namespace().unwrap_or_default();
     let found = loose::<SyncCluster>(context, &namespace)
         .get_opt(name)
@@ -149,12 +152,31 @@ pub(super) async fn cluster<K: External>(
     let Some(found) = found.filter(|found| found.metadata.deletion_timestamp.is_none()) else {
         return Ok(Seen::only(Cluster::Gone));
     };
+    let spec = found.data.get("spec").cloned().unwrap_or_default();
+    let seen = ask(context, object, &found).await?;
+    Ok(match serde_json::from_value(spec) {
+        Ok(services) => Seen { services, ..seen },
+        Err(error) => Seen {
+            cluster: Cluster::Silent(format!("its spec cannot be read: {error}")),
+            ..seen
+        },
+    })
+}
+
+/// Asks the nodes of the SyncCluster that was `found`.
+async fn ask<K: External>(
+    context: &Context,
+    object: &K,
+    found: &DynamicObject,
+) -> Result<Seen<K::Definition>, ReconcileError> {
+    let (client, name) = (context.client.clone(), object.cluster());
+    let namespace = object.namespace().unwrap_or_default();
     let pinned = found.annotations().get(CLUSTER_ID_ANNOTATION);
     let Some(id) = pinned.and_then(|id| ClusterId::parse(id)) else {
         let why = "it has not been founded yet".to_owned();
         return Ok(Seen::only(Cluster::Silent(why)));
     };
-    let unavailable = unavailable(&found);
+    let unavailable = unavailable(found);
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), &namespace);
     let set = sets.get_metadata_opt(name).await;
     let set = set.map_err(kubernetes("read the StatefulSet"))?;
@@ -190,9 +212,9 @@ pub(super) async fn cluster<K: External>(
         match K::look(&member, super::name(object), &manager(object)).await {
             Ok(resource) => {
                 return Ok(Seen {
-                    cluster: Cluster::Answers(resource),
                     member: Some(member),
                     keeper,
+                    ..Seen::only(Cluster::Answers(resource))
                 });
             }
             Err(status) => why = format!("{name}-{} says: {}", door.ordinal, status.message()),

@@ -56,6 +56,17 @@ pub enum Cluster<D> {
     Answers(Option<Resource<D>>),
 }
 
+impl<D> Cluster<D> {
+    /// What the resource is, if there is known to be one.
+    #[must_use]
+    pub const fn definition(&self) -> Option<&D> {
+        match self {
+            Self::Answers(Some(resource)) => Some(&resource.definition),
+            Self::Answers(None) | Self::Silent(_) | Self::Gone => None,
+        }
+    }
+}
+
 /// A resource, as its cluster describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource<D> {

@@ -6,21 +6,24 @@
 use std::time::Duration;
 
 use crate::{
-    cluster::validate::{Problem, bytes, duration},
-    crd::v1alpha1::{Ordering, Overflow, SyncQueue},
+    cluster::validate::{
+        Problem, bytes, duration,
+        services::{
+            MAX_DELIVERIES, MAX_MESSAGE_BYTES, MAX_PARTITIONS, MAX_VISIBILITY, MIN_VISIBILITY,
+        },
+    },
+    crd::v1alpha1::{Ordering, Overflow, QueueService, SyncQueue},
     external::plan,
 };
 
+/// Partitions where neither the queue nor its cluster names any; as the nodes have it.
+const PARTITIONS: u32 = 4;
+/// Likewise, the time for which a consumer may have a message.
+const VISIBILITY: &str = "30s";
+/// Likewise, the attempts at a message.
+const DELIVERIES: u32 = 16;
 /// Longest name of a queue, in bytes.
 const MAX_NAME_BYTES: usize = 255;
-/// Most partitions: as many as there may be shards.
-const MAX_PARTITIONS: u32 = 1_024;
-/// Shortest time for which a consumer may have a message.
-const MIN_VISIBILITY: Duration = Duration::from_secs(1);
-/// Longest such time.
-const MAX_VISIBILITY: Duration = Duration::from_secs(12 * 3_600);
-/// Most attempts at a message.
-const MAX_DELIVERIES: u32 = 1_000;
 /// Longest time for which ids of messages are remembered.
 const MAX_ID_WINDOW: Duration = Duration::from_secs(24 * 3_600);
 /// Most deliveries that a consumer may have of a partition.
@@ -29,8 +32,6 @@ const MAX_IN_FLIGHT: u32 = 4_096;
 const MAX_LENGTH: u64 = 1 << 40;
 /// Most bytes of a partition: nodes take this for no bound.
 const MAX_BYTES: u64 = 1 << 50;
-/// The largest message that a queue may allow, in bytes.
-const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 
 /// What a queue is to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,27 +82,46 @@ pub fn name(queue: &SyncQueue) -> &str {
     queue.spec.queue_name.as_deref().unwrap_or(own)
 }
 
-/// What a spec says in words, as numbers; what cannot be read is 0.
+/// What a spec says in words or leaves to its cluster, as numbers; what cannot be read is 0.
 struct Amounts {
+    partitions: u32,
+    max_deliveries: u32,
+    /// The most that the cluster allows for `max_message_bytes`.
+    message_limit: u64,
     visibility: Duration,
     id_window: Duration,
     max_message_bytes: u64,
     max_bytes: Option<u64>,
 }
 
-/// Checks a spec against its bounds.
+/// Fills a spec in from its cluster's defaults, and checks it. A queue that was `found` keeps its partitions, whatever
+/// the default has become.
 ///
 /// # Errors
 /// With everything that is wrong.
-pub fn define(queue: &SyncQueue) -> Result<Definition, Vec<Problem>> {
+pub fn define(
+    queue: &SyncQueue,
+    defaults: &QueueService,
+    found: Option<&Definition>,
+) -> Result<Definition, Vec<Problem>> {
     let spec = &queue.spec;
+    let partitions = spec.partitions.or(found.map(|found| found.partitions));
+    let partitions = partitions.or(defaults.partitions).unwrap_or(PARTITIONS);
+    let visibility = spec.visibility_timeout.as_deref();
+    let visibility = visibility.or(defaults.visibility_timeout.as_deref());
+    let deliveries = spec.dead_letter.max_deliveries.or(defaults.max_deliveries);
+    let size = |text: &Option<String>| text.as_deref().map(|text| bytes(text).unwrap_or(0));
+    let message_limit = size(&defaults.max_message_size).unwrap_or(MAX_MESSAGE_BYTES);
     // Partitions share the limits equally: where a message goes depends on its key, not on free space.
-    let share = |all: u64| all.div_ceil(u64::from(spec.partitions.max(1)));
+    let share = |all: u64| all.div_ceil(u64::from(partitions.max(1)));
     let max_bytes = spec.limits.bytes.as_deref();
     let amounts = Amounts {
-        visibility: duration(&spec.visibility_timeout).unwrap_or_default(),
+        partitions,
+        max_deliveries: deliveries.unwrap_or(DELIVERIES),
+        message_limit: message_limit.min(MAX_MESSAGE_BYTES),
+        visibility: duration(visibility.unwrap_or(VISIBILITY)).unwrap_or_default(),
         id_window: duration(&spec.message_id_window).unwrap_or_default(),
-        max_message_bytes: bytes(&spec.max_message_size).unwrap_or(0),
+        max_message_bytes: size(&spec.max_message_size).unwrap_or(message_limit),
         max_bytes: max_bytes.map(|text| bytes(text).map_or(0, share)),
     };
     let problems = problems(queue, &amounts);
@@ -109,12 +129,12 @@ pub fn define(queue: &SyncQueue) -> Result<Definition, Vec<Problem>> {
         return Err(problems);
     }
     Ok(Definition {
-        partitions: spec.partitions,
+        partitions,
         visibility: amounts.visibility,
         max_message_bytes: amounts.max_message_bytes,
         id_window: amounts.id_window,
         max_in_flight: spec.max_in_flight,
-        max_deliveries: spec.dead_letter.max_deliveries,
+        max_deliveries: amounts.max_deliveries,
         dead_letter: spec.dead_letter.queue_name.clone(),
         is_single_consumer: match spec.ordering {
             Ordering::Keyed => false,
@@ -147,7 +167,7 @@ fn problems(queue: &SyncQueue, amounts: &Amounts) -> Vec<Problem> {
         ),
         (
             "spec.partitions",
-            (1..=MAX_PARTITIONS).contains(&spec.partitions),
+            (1..=MAX_PARTITIONS).contains(&amounts.partitions),
             "must be 1 to 1024",
         ),
         (
@@ -157,8 +177,8 @@ fn problems(queue: &SyncQueue, amounts: &Amounts) -> Vec<Problem> {
         ),
         (
             "spec.maxMessageSize",
-            (1..=MAX_MESSAGE_BYTES).contains(&amounts.max_message_bytes),
-            "must be a size up to 1Mi",
+            (1..=amounts.message_limit).contains(&amounts.max_message_bytes),
+            "must be a size up to 1Mi, and up to the cluster's spec.queue.maxMessageSize",
         ),
         (
             "spec.messageIdWindow",
@@ -172,7 +192,7 @@ fn problems(queue: &SyncQueue, amounts: &Amounts) -> Vec<Problem> {
         ),
         (
             "spec.deadLetter.maxDeliveries",
-            (1..=MAX_DELIVERIES).contains(&spec.dead_letter.max_deliveries),
+            (1..=MAX_DELIVERIES).contains(&amounts.max_deliveries),
             "must be 1 to 1000",
         ),
         (
@@ -206,6 +226,10 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+
+    fn define(queue: &SyncQueue) -> Result<Definition, Vec<Problem>> {
+        super::define(queue, &QueueService::default(), None)
+    }
 
     fn queue(spec: &Value) -> SyncQueue {
         let mut queue = json!({

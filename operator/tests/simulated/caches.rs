@@ -207,6 +207,12 @@ async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
         let present = (found.settings.as_ref(), found.revision);
         assert_eq!(present, (Some(&expected), 1));
     }
+    let defaults = json!({"cache": {"defaults": {"writePolicy": "WriteThrough"}}});
+    world.lock().patch_spec(&defaults);
+    settle_held::<SyncCache>(&world, &client, "sessions").await;
+    expected.write_policy = pb::WritePolicy::Through.into();
+    let found = world.lock().namespaces["sessions"].settings.clone();
+    assert_eq!(found.as_ref(), Some(&expected));
     let patch = json!({"spec": {"writePolicy": "WriteBackLocal"}});
     let patched = world
         .lock()
@@ -219,7 +225,7 @@ async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
         let world = world.lock();
         let found = &world.namespaces["sessions"];
         let present = (found.settings.as_ref(), found.revision);
-        assert_eq!(present, (Some(&expected), 2));
+        assert_eq!(present, (Some(&expected), 3));
     }
     world.lock().uproot("synccaches/sessions");
     settle_held::<SyncCache>(&world, &client, "sessions").await;

@@ -626,3 +626,35 @@ async fn another_clusters_queue_is_not_touched() {
     assert_eq!(world.lock().queues.get("orders"), None);
     members.abort();
 }
+
+#[tokio::test]
+async fn a_queue_follows_the_defaults_of_its_cluster_and_keeps_its_partitions() {
+    let (world, client, members) = world(100, &json!({})).await;
+    let settings = || {
+        let queue = world.lock().queues.by_name["orders"].queue.clone();
+        let is = queue.settings.unwrap();
+        (
+            is.partitions,
+            is.visibility_ms,
+            is.max_deliveries,
+            is.max_message_bytes,
+        )
+    };
+    world.lock().patch_spec(&json!({"queue": {
+        "partitions": 2, "visibilityTimeout": "1m", "maxDeliveries": 3, "maxMessageSize": "1Ki",
+    }}));
+    settle_queue(&world, &client).await;
+    assert_eq!(settings(), (2, 60_000, 3, 1_024));
+
+    let others = json!({"queue": {"partitions": 9, "maxDeliveries": 5}});
+    world.lock().patch_spec(&others);
+    patch(&mut world.lock(), &json!({"visibilityTimeout": "2s"}));
+    settle_queue(&world, &client).await;
+    assert_eq!(settings(), (2, 2_000, 5, 1_024));
+    assert_available(&world.lock(), AS_WANTED);
+
+    patch(&mut world.lock(), &json!({"maxMessageSize": "2Ki"}));
+    settle_queue(&world, &client).await;
+    assert_available(&world.lock(), ["False", "InvalidSpec"]);
+    members.abort();
+}

@@ -7,8 +7,11 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use super::{Valid, metadata};
 
 pub(super) fn service_account(valid: &Valid) -> ServiceAccount {
+    let annotations = &valid.spec.service_account.annotations;
+    let mut metadata = metadata(valid, valid.name.clone());
+    metadata.annotations = (!annotations.is_empty()).then(|| annotations.clone());
     ServiceAccount {
-        metadata: metadata(valid, valid.name.clone()),
+        metadata,
         automount_service_account_token: Some(false),
         ..ServiceAccount::default()
     }

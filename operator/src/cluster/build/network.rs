@@ -1,14 +1,14 @@
 //! Who may connect, and what Prometheus scrapes.
 //!
-//! Invariant: only the cluster's own nodes reach the peer port. Clients and health checks are
-//! admitted from anywhere, because a program's location does not decide whether it may take locks.
+//! Invariant: only the cluster's own nodes reach the peer port. The other ports are open to anybody
+//! unless the spec names peers, and always to the operator.
 
 use k8s_openapi::{
     api::networking::v1::{
         NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
         NetworkPolicySpec,
     },
-    apimachinery::pkg::util::intstr::IntOrString,
+    apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
 };
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use serde_json::json;
@@ -24,24 +24,42 @@ fn port(port: u16) -> NetworkPolicyPort {
     }
 }
 
-pub(super) fn policy(valid: &Valid) -> NetworkPolicy {
-    let anyone = NetworkPolicyIngressRule {
-        ports: Some(vec![port(CLIENT_PORT), port(HTTP_PORT)]),
-        from: None,
+/// The pods of the operators whose lease is `keeper`, which is `NAMESPACE/NAME`.
+fn operators(keeper: &str) -> NetworkPolicyPeer {
+    let labelled = |key: &str, value: &str| LabelSelector {
+        match_labels: Some([(key.to_owned(), value.to_owned())].into()),
+        match_expressions: None,
     };
+    let namespace = keeper.split('/').next().unwrap_or_default();
+    NetworkPolicyPeer {
+        namespace_selector: Some(labelled("kubernetes.io/metadata.name", namespace)),
+        pod_selector: Some(labelled("app.kubernetes.io/name", "lockstep-operator")),
+        ip_block: None,
+    }
+}
+
+pub(super) fn policy(valid: &Valid, keeper: &str) -> NetworkPolicy {
+    let nodes = NetworkPolicyPeer {
+        pod_selector: Some(label_selector(&valid.name)),
+        ..NetworkPolicyPeer::default()
+    };
+    let ours = [nodes.clone(), operators(keeper)];
+    let rule = |number, named: &[NetworkPolicyPeer]| NetworkPolicyIngressRule {
+        ports: Some(vec![port(number)]),
+        from: (!named.is_empty()).then(|| [named, &ours].concat()),
+    };
+    let clients = rule(CLIENT_PORT, &valid.spec.network_policy.clients);
+    let monitors = rule(HTTP_PORT, &valid.spec.network_policy.monitors);
     let peers = NetworkPolicyIngressRule {
         ports: Some(vec![port(PEER_PORT)]),
-        from: Some(vec![NetworkPolicyPeer {
-            pod_selector: Some(label_selector(&valid.name)),
-            ..NetworkPolicyPeer::default()
-        }]),
+        from: Some(vec![nodes]),
     };
     NetworkPolicy {
         metadata: metadata(valid, valid.name.clone()),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(label_selector(&valid.name)),
             policy_types: Some(vec!["Ingress".to_owned()]),
-            ingress: Some(vec![anyone, peers]),
+            ingress: Some(vec![clients, monitors, peers]),
             egress: None,
         }),
     }

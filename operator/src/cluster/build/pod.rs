@@ -19,8 +19,8 @@ use k8s_openapi::{
 };
 
 use super::{
-    BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, label_selector, labels, overlay,
-    pod_host, tls,
+    BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, defaults, label_selector, labels,
+    non_empty, overlay, pod_host, tls,
 };
 use crate::{
     cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT},
@@ -30,7 +30,9 @@ use crate::{
 /// The unprivileged user of the image.
 const USER: i64 = 65_532;
 /// Where the volume is.
-const MOUNT: &str = "/var/lib/lockstep";
+pub(super) const MOUNT: &str = "/var/lib/lockstep";
+/// Where a node keeps its data, on that volume.
+pub(super) const DATA_DIR: &str = "/var/lib/lockstep/data";
 /// The volume with what the operator tells of the pod's machine; its name is not one that a user would take.
 const ZONE_VOLUME: &str = "lockstep-zone";
 /// Where that is.
@@ -68,6 +70,8 @@ pub(super) fn template(valid: &Valid, served: Served) -> Result<PodTemplateSpec,
             automount_service_account_token: Some(false),
             containers: vec![container(valid, served)],
             enable_service_links: Some(false),
+            image_pull_secrets: non_empty(&valid.spec.image_pull_secrets),
+            priority_class_name: valid.spec.priority_class_name.clone(),
             security_context: Some(PodSecurityContext {
                 run_as_non_root: Some(true),
                 run_as_user: user,
@@ -82,8 +86,7 @@ pub(super) fn template(valid: &Valid, served: Served) -> Result<PodTemplateSpec,
             }),
             service_account_name: Some(valid.name.clone()),
             termination_grace_period_seconds: Some(GRACE_SECONDS),
-            tolerations: (!valid.spec.tolerations.is_empty())
-                .then(|| valid.spec.tolerations.clone()),
+            tolerations: non_empty(&valid.spec.tolerations),
             topology_spread_constraints: Some(
                 valid
                     .spec
@@ -271,7 +274,7 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
     let mut environment = vec![
         field("LOCKSTEP_NAME", "metadata.name"),
         value("LOCKSTEP_ZONE_FILE", format!("{ZONE_MOUNT}/{ZONE_FILE}")),
-        value("LOCKSTEP_DATA_DIR", format!("{MOUNT}/data")),
+        value("LOCKSTEP_DATA_DIR", DATA_DIR.to_owned()),
         value("LOCKSTEP_CLIENT_LISTEN", format!("{any}:{CLIENT_PORT}")),
         value("LOCKSTEP_PEER_LISTEN", format!("{any}:{PEER_PORT}")),
         value("LOCKSTEP_HTTP_LISTEN", format!("{any}:{HTTP_PORT}")),
@@ -298,5 +301,6 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
         value("LOCKSTEP_LOG_FORMAT", spec.log.format.name().to_owned()),
     ];
     environment.extend(tls::environment(valid));
+    environment.extend(defaults::environment(spec));
     environment
 }

@@ -8,7 +8,7 @@ use k8s_openapi::{
     apimachinery::pkg::util::intstr::IntOrString,
 };
 
-use super::{Valid, metadata, peers_name, selector};
+use super::{Valid, metadata, non_empty, peers_name, selector};
 use crate::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT};
 
 fn port(name: &str, port: u16) -> ServicePort {
@@ -49,6 +49,11 @@ pub(super) fn clients(valid: &Valid) -> Service {
         metadata,
         spec: Some(ServiceSpec {
             type_: Some(service.kind.name().to_owned()),
+            load_balancer_class: service.load_balancer_class.clone(),
+            load_balancer_source_ranges: non_empty(&service.load_balancer_source_ranges),
+            external_traffic_policy: service
+                .external_traffic_policy
+                .map(|policy| policy.name().to_owned()),
             selector: Some(selector(&valid.name)),
             ports: Some(vec![port("client", CLIENT_PORT)]),
             ..ServiceSpec::default()

@@ -295,3 +295,63 @@ fn nodes_listen_to_both_families_where_ipv6_comes_first() {
         }
     }
 }
+
+#[test]
+fn nodes_are_told_only_the_defaults_that_are_set() {
+    let plain = pod(&objects(json!({"queue": {}, "cache": {}})).unwrap()).to_string();
+    let made = objects(json!({
+        "queue": {"partitions": 2, "visibilityTimeout": "1m", "maxDeliveries": 3, "maxMessageSize": "1Ki"},
+        "cache": {"capacity": "1.5Gi", "defaults": {"writePolicy": "WriteBackLocal"}},
+    }))
+    .unwrap();
+    for (name, expected) in [
+        ("LOCKSTEP_QUEUE_PARTITIONS", "2"),
+        ("LOCKSTEP_QUEUE_VISIBILITY_MS", "60000"),
+        ("LOCKSTEP_QUEUE_MAX_DELIVERIES", "3"),
+        ("LOCKSTEP_QUEUE_MAX_MESSAGE_BYTES", "1024"),
+        ("LOCKSTEP_CACHE_CAPACITY_MIB", "1536"),
+        ("LOCKSTEP_CACHE_WRITE_POLICY", "back-local"),
+    ] {
+        assert_eq!(environment(&made, name), expected);
+        assert!(!plain.contains(name), "{name}");
+    }
+}
+
+#[test]
+fn settings_of_the_platform_reach_their_objects() {
+    let spec = json!({
+        "priorityClassName": "high", "imagePullSecrets": [{"name": "registry"}],
+        "serviceAccount": {"annotations": {"role": "a"}},
+        "service": {
+            "type": "LoadBalancer", "loadBalancerClass": "b", "loadBalancerSourceRanges": ["10.0.0.0/8"],
+            "externalTrafficPolicy": "Local",
+        },
+    });
+    let made = objects(spec.clone()).unwrap();
+    for field in ["priorityClassName", "imagePullSecrets"] {
+        assert_eq!(pod(&made)["spec"][field], spec[field]);
+    }
+    for (field, value) in spec["service"].as_object().unwrap() {
+        assert_eq!(&json!(made.clients.spec)[field], value);
+    }
+    let annotations = json!(made.service_account.metadata.annotations);
+    assert_eq!(annotations, json!({"role": "a"}));
+}
+
+#[test]
+fn named_clients_do_not_shut_the_operator_out() {
+    let shop = json!({"podSelector": {"matchLabels": {"app": "shop"}}});
+    let made = objects(json!({"networkPolicy": {"clients": [shop]}})).unwrap();
+    let nodes = json!({"podSelector": {"matchLabels": super::selector("demo")}});
+    let operator = json!({
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}},
+        "podSelector": {"matchLabels": {"app.kubernetes.io/name": "lockstep-operator"}},
+    });
+    let ports = |port: u16| json!([{"port": port, "protocol": "TCP"}]);
+    let expected = json!([
+        {"ports": ports(7400), "from": [shop, nodes, operator]},
+        {"ports": ports(7402)},
+        {"ports": ports(7401), "from": [nodes]},
+    ]);
+    assert_eq!(json!(made.network_policy)["spec"]["ingress"], expected);
+}

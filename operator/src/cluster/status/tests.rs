@@ -104,7 +104,21 @@ fn a_bad_spec_is_never_available() {
     assert_eq!(made.phase, "InvalidSpec");
     assert_eq!(condition(&made, ConditionKind::Available).0, "Unknown");
     assert_eq!(condition(&made, ConditionKind::Degraded).1, "InvalidSpec");
-    assert_eq!(made.conditions.len(), 6);
+    assert_eq!(made.conditions.len(), 7);
+}
+
+#[test]
+fn ready_names_what_is_in_the_way() {
+    for (step, expected) in [
+        (Step::Refuse(Refusal::MembersSilent), "MembersSilent"),
+        (Step::Wait(Waiting::Stopped), "Stopped"),
+        (Step::Wait(Waiting::PodsStarting(vec![0])), "PodsStarting"),
+        (Step::Done, "NoMemberAnswers"),
+    ] {
+        let made = after(&cluster(1, None), step, "2026-01-01T00:00:00Z");
+        let (status, reason, ..) = condition(&made, ConditionKind::Ready);
+        assert_eq!((status.as_str(), reason.as_str()), ("False", expected));
+    }
 }
 
 #[test]

@@ -149,3 +149,33 @@ fn amounts() {
         assert_eq!(duration(text), expected.map(Duration::from_secs), "{text}");
     }
 }
+
+/// A node that is told any of these would not start, or not last.
+#[test]
+fn bad_settings_of_queues_and_the_cache_are_named() {
+    let bad = serde_json::json!({
+        "queue": {"partitions": 0, "maxDeliveries": 1001, "visibilityTimeout": "13h", "maxMessageSize": "2Mi"},
+        "cache": {"capacity": "1023Ki"},
+    });
+    let expected = [
+        "spec.queue.partitions",
+        "spec.queue.maxDeliveries",
+        "spec.queue.visibilityTimeout",
+        "spec.queue.maxMessageSize",
+        "spec.cache.capacity",
+    ];
+    assert_eq!(fields(bad, None), expected);
+    let bad = serde_json::json!({"cache": {"capacity": "1Gi"}, "resources": {"limits": {"memory": "1Gi"}}});
+    assert_eq!(fields(bad, None), ["spec.cache.capacity"]);
+}
+
+#[test]
+fn settings_of_a_service_need_their_type() {
+    for bad in [
+        serde_json::json!({"service": {"externalTrafficPolicy": "Local"}}),
+        serde_json::json!({"service": {"type": "NodePort", "loadBalancerClass": "a"}}),
+        serde_json::json!({"service": {"loadBalancerSourceRanges": ["10.0.0.0/8"]}}),
+    ] {
+        assert_eq!(fields(bad, None), ["spec.service.type"]);
+    }
+}

@@ -37,7 +37,7 @@ use super::{ClusterRef, DeletionPolicy, ExternalStatus};
         name = "Policy",
         type_ = "string",
         json_path = ".spec.writePolicy",
-        description = "When a write is acknowledged"
+        description = "When a write is acknowledged, unless left to the cluster"
     ),
     printcolumn(
         name = "Available",
@@ -67,12 +67,13 @@ pub struct SyncCacheSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub cache_name: Option<String>,
-    /// Who writes, and when a write is acknowledged. `WriteBack` (default): by the node that owns the key, once a
+    /// Who writes, and when a write is acknowledged. `WriteBack`: by the node that owns the key, once a
     /// majority has it on disk. `WriteBackLocal`: by that node, at once; what it has not committed within
     /// `writeBackDelayMs` is lost if it dies. `WriteThrough`: by the leader of the key's shard, once a majority has it on
-    /// disk.
-    #[serde(default)]
-    pub write_policy: WritePolicy,
+    /// disk. Default: the cluster's `spec.cache.defaults.writePolicy`, or `WriteBack`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "WritePolicy")]
+    pub write_policy: Option<WritePolicy>,
     /// With `WriteBackLocal`: within how many milliseconds a write is committed. 1 to 10,000, default 100.
     #[serde(default = "default::write_back_delay_ms")]
     #[schemars(range(min = 1, max = 10000))]

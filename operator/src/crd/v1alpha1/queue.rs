@@ -37,7 +37,7 @@ use super::{ClusterRef, DeletionPolicy, ExternalStatus};
         name = "Partitions",
         type_ = "integer",
         json_path = ".spec.partitions",
-        description = "Its partitions"
+        description = "Its partitions, unless left to the cluster"
     ),
     printcolumn(
         name = "Available",
@@ -66,21 +66,21 @@ pub struct SyncQueueSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub queue_name: Option<String>,
-    /// Partitions: each is in a shard of its own, as long as there are enough. 1 to 1,024, default 4. Fixed for
-    /// ever.
-    #[serde(default = "default::partitions")]
+    /// Partitions: each is in a shard of its own, as long as there are enough. 1 to 1,024. Default: the cluster's
+    /// `spec.queue.partitions`, or 4. Fixed for ever.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("partitions are fixed when the queue is created"))]
-    pub partitions: u32,
-    /// How long a consumer may have a message before another one gets it, such as `30s` (default): 1 second to 12
-    /// hours. Consumers may extend it.
-    #[serde(default = "default::visibility_timeout")]
+    pub partitions: Option<u32>,
+    /// How long a consumer may have a message before another one gets it, such as `30s`: 1 second to 12 hours.
+    /// Consumers may extend it. Default: the cluster's `spec.queue.visibilityTimeout`, or `30s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]{1,6}(s|m|h))+$"))]
-    pub visibility_timeout: String,
-    /// The largest message, such as `64Ki`: at most `1Mi`, which is the default.
-    #[serde(default = "default::max_message_size")]
+    pub visibility_timeout: Option<String>,
+    /// The largest message, such as `64Ki`. Default and limit: the cluster's `spec.queue.maxMessageSize`, or `1Mi`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|k|M)?$"))]
-    pub max_message_size: String,
+    pub max_message_size: Option<String>,
     /// For how long the ids of messages are remembered, so that one of the same id is stored once, such as `5m`
     /// (default): up to 24 hours.
     #[serde(default = "default::message_id_window")]
@@ -121,27 +121,18 @@ pub enum Ordering {
 }
 
 /// What becomes of messages that nobody can handle.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct DeadLetter {
-    /// How often a message is tried: 1 to 1,000, default 16.
-    #[serde(default = "default::max_deliveries")]
+    /// How often a message is tried: 1 to 1,000. Default: the cluster's `spec.queue.maxDeliveries`, or 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
-    pub max_deliveries: u32,
+    pub max_deliveries: Option<u32>,
     /// The queue of the same cluster that it then goes to. Default: it stays, as a dead one, until it is purged or
     /// tried anew.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub queue_name: Option<String>,
-}
-
-impl Default for DeadLetter {
-    fn default() -> Self {
-        Self {
-            max_deliveries: default::max_deliveries(),
-            queue_name: None,
-        }
-    }
 }
 
 /// How much a queue may hold.
@@ -174,22 +165,10 @@ pub enum Overflow {
 
 /// What a field is that is not given.
 mod default {
-    pub(super) const fn partitions() -> u32 {
-        4
-    }
-    pub(super) fn visibility_timeout() -> String {
-        "30s".to_owned()
-    }
-    pub(super) fn max_message_size() -> String {
-        "1Mi".to_owned()
-    }
     pub(super) fn message_id_window() -> String {
         "5m".to_owned()
     }
     pub(super) const fn max_in_flight() -> u32 {
         4_096
-    }
-    pub(super) const fn max_deliveries() -> u32 {
-        16
     }
 }

@@ -17,7 +17,7 @@ pub struct SyncClusterStatus {
     /// What the operator is doing, in one word: the reason of the condition `Progressing`, or `Running`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub phase: String,
-    /// `Available`, `Progressing`, `Degraded`, `QuorumHealthy`, `DataBalanced` and `StorageReady`.
+    /// `Ready`, `Available`, `Progressing`, `Degraded`, `QuorumHealthy`, `DataBalanced` and `StorageReady`.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -82,6 +82,8 @@ pub enum ConditionKind {
     DataBalanced,
     /// Every volume has the requested size.
     StorageReady,
+    /// The cluster serves, is as its spec says, and nothing is wrong.
+    Ready,
 }
 
 /// A node of the cluster.

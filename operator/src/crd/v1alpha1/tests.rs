@@ -6,12 +6,11 @@ use kube::CustomResourceExt as _;
 use lockstep_tidy::Tag;
 use serde_json::Value;
 
-use super::{SyncCache, SyncCluster, SyncClusterSpec, SyncQueue};
+use super::{Services, SyncCache, SyncCluster, SyncClusterSpec, SyncQueue};
 use crate::{
-    cache,
     cluster::validate,
     crd::{chart_template, manifest},
-    queue::definition,
+    external::External as _,
 };
 
 fn root() -> PathBuf {
@@ -85,11 +84,17 @@ fn assert_valid(place: &str, manifest: &str) {
             }
             Some("SyncQueue") => {
                 let queue: SyncQueue = serde_saphyr::from_str(object).unwrap();
-                (SyncQueue::crd(), definition::define(&queue).err())
+                (
+                    SyncQueue::crd(),
+                    queue.define(&Services::default(), None).err(),
+                )
             }
             Some("SyncCache") => {
                 let cache: SyncCache = serde_saphyr::from_str(object).unwrap();
-                (SyncCache::crd(), cache::definition::define(&cache).err())
+                (
+                    SyncCache::crd(),
+                    cache.define(&Services::default(), None).err(),
+                )
             }
             other => panic!("{place}: {other:?}"),
         };

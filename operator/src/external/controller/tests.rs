@@ -22,7 +22,7 @@ fn queue(name: &str, cluster: &str, is_as_wanted: bool) -> Guarded<SyncQueue> {
 
 /// Otherwise it would be said for an hour that a queue is as wanted whose cluster has gone.
 #[test]
-fn a_cluster_that_goes_concerns_whatever_was_in_it() {
+fn a_cluster_that_goes_or_has_other_defaults_concerns_whatever_was_in_it() {
     let (known, mut writer) = reflector::store();
     for queue in [
         queue("kept", "demo", true),
@@ -39,8 +39,9 @@ fn a_cluster_that_goes_concerns_whatever_was_in_it() {
         });
         serde_json::from_value(cluster).unwrap()
     };
-    let names = |change: watcher::Event<Guarded<SyncCluster>>| {
-        let concerned = concerned::<SyncQueue>(&known, &change).into_iter();
+    let mut defaults = Defaults::new();
+    let mut names = |change: watcher::Event<Guarded<SyncCluster>>| {
+        let concerned = concerned::<SyncQueue>(&known, &mut defaults, &change).into_iter();
         let mut names: Vec<String> = concerned.map(|object| object.name).collect();
         names.sort();
         names
@@ -48,7 +49,10 @@ fn a_cluster_that_goes_concerns_whatever_was_in_it() {
     assert_eq!(names(watcher::Event::Apply(demo(None))), ["waits"]);
     assert_eq!(names(watcher::Event::InitApply(demo(None))), ["waits"]);
     let leaving = demo(Some("2026-01-01T00:00:00Z"));
+    let mut other = demo(None);
+    other.0.as_mut().unwrap().spec.queue.max_deliveries = Some(3);
     for change in [
+        watcher::Event::Apply(other),
         watcher::Event::Apply(leaving),
         watcher::Event::Delete(demo(None)),
     ] {

@@ -1,0 +1,41 @@
+//! What nodes are told of `spec.queue` and `spec.cache`.
+//!
+//! Invariant: only what is set is in the template, so that a new field restarts no cluster that does not use it.
+
+use k8s_openapi::api::core::v1::EnvVar;
+
+use crate::{
+    cluster::validate::{bytes, duration},
+    crd::v1alpha1::{SyncClusterSpec, WritePolicy},
+};
+
+pub(super) fn environment(spec: &SyncClusterSpec) -> impl Iterator<Item = EnvVar> {
+    let (queue, cache) = (&spec.queue, &spec.cache);
+    let visibility = queue.visibility_timeout.as_deref().and_then(duration);
+    let visibility_ms = visibility.map(|time| time.as_millis());
+    let message_bytes = queue.max_message_size.as_deref().and_then(bytes);
+    let capacity = cache.capacity.as_deref().and_then(bytes);
+    let capacity_mib = capacity.map(|bytes| bytes >> 20);
+    let policy = cache.defaults.write_policy.map(|policy| match policy {
+        WritePolicy::WriteBack => "back",
+        WritePolicy::WriteBackLocal => "back-local",
+        WritePolicy::WriteThrough => "through",
+    });
+    let variables = [
+        variable("LOCKSTEP_QUEUE_PARTITIONS", queue.partitions),
+        variable("LOCKSTEP_QUEUE_VISIBILITY_MS", visibility_ms),
+        variable("LOCKSTEP_QUEUE_MAX_DELIVERIES", queue.max_deliveries),
+        variable("LOCKSTEP_QUEUE_MAX_MESSAGE_BYTES", message_bytes),
+        variable("LOCKSTEP_CACHE_CAPACITY_MIB", capacity_mib),
+        variable("LOCKSTEP_CACHE_WRITE_POLICY", policy),
+    ];
+    variables.into_iter().flatten()
+}
+
+fn variable(name: &str, value: Option<impl ToString>) -> Option<EnvVar> {
+    Some(EnvVar {
+        name: name.to_owned(),
+        value: Some(value?.to_string()),
+        value_from: None,
+    })
+}
