@@ -2,10 +2,11 @@
 //!
 //! Invariant: only dereference, apply and status talk to anybody; the steps between are pure
 //! functions. An invalid spec changes nothing: the last valid one applies. A paused cluster is not
-//! touched.
+//! touched. Both yield to what a user says to protect volumes.
 
 pub mod apply;
 pub mod build;
+mod caution;
 pub mod certificates;
 pub mod dereference;
 pub mod identity;
@@ -35,12 +36,13 @@ use tracing::{Instrument as _, Span, field, info_span};
 
 use crate::{
     context::Context,
-    crd::v1alpha1::{ConditionKind, DesiredState, SyncCluster, SyncClusterStatus},
+    crd::v1alpha1::{ConditionKind, SyncCluster, SyncClusterStatus},
     events,
     sentinel::Watched,
 };
 use build::MANAGER;
 use certificates::{CertificateError, Renewed};
+use dereference::DereferenceError;
 use memory::GROW_AGAIN;
 use observed::{Members, Observed, RefusedGrowth};
 use plan::{Plan, Step};
@@ -74,7 +76,7 @@ const WHILE_INVALID: Duration = Duration::from_secs(600);
 pub enum ReconcileError {
     /// Not everything could be read.
     #[error(transparent)]
-    Dereference(#[from] dereference::DereferenceError),
+    Dereference(#[from] DereferenceError),
     /// The status could not be written.
     #[error("cannot write the status: {0}")]
     Status(#[source] Box<kube::Error>),
@@ -141,8 +143,9 @@ async fn steps(
     let seen = dereference::dereference(&context.client, cluster, &context.memory);
     let seen = match seen.instrument(info_span!("dereference")).await {
         Ok(seen) => seen,
-        Err(dereference::DereferenceError::Gone) => return Ok(Requeue::await_change()),
-        Err(error @ dereference::DereferenceError::Foreign { .. }) => {
+        Err(DereferenceError::Gone) => return Ok(Requeue::await_change()),
+        Err(DereferenceError::Superseded) => return Ok(Requeue::requeue(WHILE_REFUSED)),
+        Err(error @ DereferenceError::Foreign { .. }) => {
             return report_invalid(cluster, context, &error.to_string()).await;
         }
         Err(error) => return report_unread(cluster, context, error).await,
@@ -245,19 +248,14 @@ fn decide(
 }
 
 /// What the last spec that was valid asks for, if there was one: a cluster whose spec was spoiled is still to
-/// be repaired. That it is paused counts all the same.
+/// be repaired.
 fn decide_by_last(
     cluster: &SyncCluster,
     seen: &dereference::Dereferenced,
     context: &Context,
 ) -> Option<Decided> {
-    let mut last = seen.last_spec.clone()?;
-    match cluster.spec.state {
-        DesiredState::Paused => last.state = DesiredState::Paused,
-        DesiredState::Running | DesiredState::Stopped => {}
-    }
     let mut before = cluster.clone();
-    before.spec = last;
+    before.spec = caution::merge(seen.last_spec.clone()?, &cluster.spec);
     decide(&before, seen, context, None).ok()
 }
 
@@ -314,7 +312,7 @@ fn pause(step: &Step, again: u32) -> Duration {
     first.saturating_mul(factor).min(WHILE_STUCK.max(first))
 }
 
-/// Applies the objects and carries out the action; nothing, while the cluster is paused.
+/// Applies the objects and carries out the action. While the cluster is paused, it only retains volumes.
 async fn act(
     context: &Context,
     cluster: &SyncCluster,
@@ -324,7 +322,11 @@ async fn act(
     plan: &Plan,
 ) -> Done {
     if plan.step == Step::Refuse(plan::Refusal::Paused) {
-        return Done::default();
+        let retained = apply::retain_volumes(&context.client, valid, seen).await;
+        return Done {
+            missing: retained.err().into_iter().collect(),
+            ..Done::default()
+        };
     }
     let served = context.served();
     let applied = apply::apply(
@@ -421,7 +423,7 @@ async fn report_other(cluster: &SyncCluster, context: &Context, other: &str) -> 
 async fn report_unread(
     cluster: &SyncCluster,
     context: &Context,
-    error: dereference::DereferenceError,
+    error: DereferenceError,
 ) -> Result<Requeue, ReconcileError> {
     let failures = context.failures(&ObjectRef::from_obj(cluster));
     if failures.saturating_add(1) >= UNREAD {
@@ -463,12 +465,7 @@ pub async fn report_unreadable(
         .data
         .get("status")
         .and_then(|status| serde_json::from_value(status.clone()).ok());
-    let is_paused = found.data.pointer("/spec/state") == Some(&json!("Paused"));
-    let spec = if is_paused {
-        json!({"state": "Paused"})
-    } else {
-        json!({})
-    };
+    let spec = caution::readable(found.data.get("spec"));
     let rest = json!({
         "apiVersion": SyncCluster::api_version(&()), "kind": SyncCluster::kind(&()),
         "metadata": found.metadata, "spec": spec, "status": status,
@@ -527,7 +524,7 @@ async fn put_status(
     }
     let namespace = cluster.namespace().unwrap_or_default();
     let status_written = json!(status);
-    let patch = json!({"status": status_written});
+    let patch = status::patch(&status);
     let parameters = PatchParams {
         field_manager: Some(MANAGER.to_owned()),
         ..PatchParams::default()

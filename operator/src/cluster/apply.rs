@@ -232,6 +232,21 @@ fn cluster_on(observed: &Observed, ordinal: Ordinal, claim: &Claim) -> Option<Cl
     }
 }
 
+/// Keeps volumes from being deleted with the cluster, if the spec says so and they still would be.
+///
+/// # Errors
+/// If the API server refuses.
+pub async fn retain_volumes(
+    client: &Client,
+    valid: &Valid,
+    seen: &Dereferenced,
+) -> Result<(), ApplyError> {
+    if valid.spec.storage.reclaim_policy == ReclaimPolicy::Delete || seen.owned_claims.is_empty() {
+        return Ok(());
+    }
+    own_volumes(client, valid, seen).await
+}
+
 /// Has volumes deleted with the cluster, or not, as the user says; found by the cluster's labels; and known by its id,
 /// also where nobody answers.
 async fn own_volumes(

@@ -85,6 +85,9 @@ pub enum DereferenceError {
     /// The SyncCluster is gone, or another one has its name.
     #[error("the SyncCluster is gone")]
     Gone,
+    /// The watch has yet to bring the newest spec, which may say to leave alone what this one would delete.
+    #[error("the SyncCluster has a newer spec")]
+    Superseded,
     /// There is an object of that name that is not this cluster's.
     #[error(
         "there is a {kind} {name} already that does not belong to this SyncCluster: delete it, or create the cluster under another name"
@@ -116,7 +119,7 @@ pub async fn dereference(
     let name = cluster.name_any();
     let namespace = cluster.namespace().unwrap_or_default();
     let uid = cluster.metadata.uid.clone().unwrap_or_default();
-    let live = live(client, &namespace, &name, &uid).await?;
+    let live = live(client, cluster).await?;
     let set = own_set(client, &namespace, &name, &uid).await?;
     let set = set.as_ref();
     let Belongings {
@@ -181,17 +184,20 @@ pub async fn dereference(
 /// What the API server says of the SyncCluster itself, now: which cluster is believed depends on it.
 async fn live(
     client: &Client,
-    namespace: &str,
-    name: &str,
-    uid: &str,
+    cluster: &SyncCluster,
 ) -> Result<PartialObjectMeta<SyncCluster>, DereferenceError> {
-    let clusters: Api<SyncCluster> = Api::namespaced(client.clone(), namespace);
-    let live = clusters.get_metadata_opt(name).await;
+    let namespace = cluster.namespace().unwrap_or_default();
+    let clusters: Api<SyncCluster> = Api::namespaced(client.clone(), &namespace);
+    let live = clusters.get_metadata_opt(&cluster.name_any()).await;
     let live = live.map_err(unreadable("the SyncCluster"))?;
-    live.filter(|live| {
-        live.metadata.uid.as_deref() == Some(uid) && live.metadata.deletion_timestamp.is_none()
-    })
-    .ok_or(DereferenceError::Gone)
+    let live = live.filter(|live| {
+        live.metadata.uid == cluster.metadata.uid && live.metadata.deletion_timestamp.is_none()
+    });
+    let live = live.ok_or(DereferenceError::Gone)?;
+    if live.metadata.generation > cluster.metadata.generation {
+        return Err(DereferenceError::Superseded);
+    }
+    Ok(live)
 }
 
 /// The StatefulSet, if there is one; where there is none, that nothing is in its way.

@@ -5,6 +5,7 @@
 
 mod api;
 mod caches;
+mod caution;
 mod foreign;
 mod killed;
 mod member;

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A cluster that is as wanted, in a network of its own.
-async fn settled(last: u8) -> (Shared, Client, tokio::task::JoinHandle<()>) {
+pub(crate) async fn settled(last: u8) -> (Shared, Client, tokio::task::JoinHandle<()>) {
     let network = Ipv4Addr::new(127, 63, last, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, json!({}))));
     let client = Client::new(api::service(Arc::clone(&world)), "default");
@@ -237,6 +237,9 @@ async fn the_image_that_runs_is_told() {
     world.lock().patch_spec(&json!({"image": "bad"}));
     settle(&world, &client, "a bad image").await;
     assert_eq!(image(&world.lock()), "lockstep-node:1");
+    world.lock().patch_spec(&json!({"state": "Stopped"}));
+    settle(&world, &client, "a stop").await;
+    assert_eq!(image(&world.lock()), Value::Null);
     members.abort();
 }
 
@@ -435,5 +438,20 @@ async fn what_is_as_wanted_is_not_applied_again_and_again() {
     }
     assert!(applied[0] > 0);
     assert_eq!(applied[1..], [0, 0]);
+    members.abort();
+}
+
+#[tokio::test]
+async fn the_only_replica_is_restarted_without_a_hand_over() {
+    let network = Ipv4Addr::new(127, 63, 130, 0);
+    let spec = json!({"replicationFactor": 1});
+    let world: Shared = Arc::new(Mutex::new(World::new(network, spec)));
+    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let members = serve(Arc::clone(&world), network).await;
+    settle(&world, &client, "creation").await;
+    world.lock().patch_spec(&json!({"image": "next"}));
+    settle(&world, &client, "a roll").await;
+    assert_eq!(world.lock().cluster()["status"]["currentImage"], "next");
+    assert_eq!(world.lock().transfers, 0);
     members.abort();
 }

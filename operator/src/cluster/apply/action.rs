@@ -242,7 +242,10 @@ impl Hands<'_> {
             // Leads that were handed over for nothing would be handed over every few seconds.
             self.evict(ordinal, uid, served, true).await?;
         }
-        members::transfer_leaders(self.members("hand leads over")?, node).await?;
+        // Nobody can take over from a shard's only replica.
+        if self.valid.desired.replication_factor > 1 {
+            members::transfer_leaders(self.members("hand leads over")?, node).await?;
+        }
         match budget {
             Some(served) => self.evict(ordinal, uid, served, false).await,
             None => {

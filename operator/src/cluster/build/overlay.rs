@@ -3,10 +3,16 @@
 //! Invariants: the result is a template by which the operator still finds and reaches its pods, whose nodes
 //! keep their data where they had it; and nothing of the patch is dropped without a word.
 
+use std::path::Path;
+
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde_json::{Map, Value, json};
 
-use super::{BuildError, CONTAINER, VOLUME, selector};
+use super::{
+    BuildError, CONTAINER, VOLUME,
+    pod::{DATA_DIR, MOUNT},
+    selector,
+};
 
 /// Environment variables of the template that a user may set to something else: they say nothing about who
 /// a node is and where its data are.
@@ -42,11 +48,27 @@ pub(super) fn lay(
         let what = format!("the volume {VOLUME}, which is the node's own");
         return Err(BuildError::Essential(what));
     }
+    if mounts_over_data(&template) > 1 {
+        return Err(BuildError::Essential(format!(
+            "what is mounted at {DATA_DIR}"
+        )));
+    }
     let after = essentials(&template);
     match before.iter().find(|part| !after.contains(part)) {
         Some((what, _)) => Err(BuildError::Essential(what.clone())),
         None => Ok(template),
     }
+}
+
+/// How many mounts hold a part of the node's data. A second one would hide what is on its volume.
+fn mounts_over_data(template: &PodTemplateSpec) -> usize {
+    let containers = template.spec.iter().flat_map(|spec| &spec.containers);
+    let node = containers.filter(|container| container.name == CONTAINER);
+    let mounts = node.flat_map(|node| &node.volume_mounts).flatten();
+    mounts
+        .map(|mount| Path::new("/").join(&mount.mount_path))
+        .filter(|path| path == Path::new(MOUNT) || path.starts_with(DATA_DIR))
+        .count()
 }
 
 fn has_volume(template: &PodTemplateSpec, name: &str) -> bool {

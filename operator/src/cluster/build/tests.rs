@@ -297,6 +297,26 @@ fn nodes_listen_to_both_families_where_ipv6_comes_first() {
 }
 
 #[test]
+fn an_overlay_may_not_cover_the_data() {
+    let mount = |path: &str| {
+        objects(json!({"podTemplate": {"spec": {
+            "containers": [{"name": "lockstep", "volumeMounts": [{"name": "scratch", "mountPath": path}]}],
+        }}}))
+    };
+    for path in [
+        "/var/lib/lockstep/",
+        "/var/lib/lockstep/data",
+        "var/lib//lockstep/data/journal",
+    ] {
+        assert!(
+            matches!(mount(path), Err(BuildError::Essential(_))),
+            "{path}"
+        );
+    }
+    assert!(mount("/var/lib/lockstep/dumps").is_ok());
+}
+
+#[test]
 fn nodes_are_told_only_the_defaults_that_are_set() {
     let plain = pod(&objects(json!({"queue": {}, "cache": {}})).unwrap()).to_string();
     let made = objects(json!({
