@@ -141,6 +141,12 @@ cli() {
     quietly k delete pod "$pod" --wait=false
     [[ $code == 0 ]]
 }
+# cli_refuses WORDS ARGUMENTS...: lockstepctl fails on the cluster demo, and says so.
+cli_refuses() {
+    local words=$1 said
+    shift
+    ! said=$(cli demo "$@" 2>&1) && [[ $said == *"$words"* ]] || { echo "$said" && return 1; }
+}
 running() {
     local phase
     phase=$(k get pod "$1" --output 'jsonpath={.status.phase}')
@@ -148,30 +154,34 @@ running() {
 }
 
 # start_load CLUSTER [ARGUMENTS...]: clients that lock and unlock from within the cluster's network.
-start_load() {
-    local cluster=$1
-    shift
-    quietly k delete pod load --ignore-not-found --grace-period 0 --force
+start_load() { start_load_in load "$@" --seconds 600 --clients 16; }
+# start_load_in POD CLUSTER ARGUMENTS...
+start_load_in() {
+    local pod=$1 cluster=$2
+    shift 2
+    quietly k delete pod "$pod" --ignore-not-found --grace-period 0 --force
     # With a share of the processors like a node's, or its own waiting would count as a gap.
-    jq --null-input --compact-output --arg image "$LOAD_IMAGE" '{apiVersion: "v1", kind: "Pod",
-        metadata: {name: "load"}, spec: {restartPolicy: "Never", containers: [{name: "load", image: $image,
+    jq --null-input --compact-output --arg pod "$pod" --arg image "$LOAD_IMAGE" '{apiVersion: "v1", kind: "Pod",
+        metadata: {name: $pod}, spec: {restartPolicy: "Never", containers: [{name: "load", image: $image,
         imagePullPolicy: "IfNotPresent", args: $ARGS.positional, resources: {requests: {cpu: "250m"}}}]}}' \
-        --args -- load --endpoints "$cluster:7400" --seconds 600 --clients 16 "$@" | quietly k create --filename -
-    await 60 'every shard grants' load_begins
+        --args -- load --endpoints "$cluster:7400" "$@" | quietly k create --filename -
+    await 60 "$pod is served" load_begins "$pod"
 }
-load_begins() { [[ $(k logs load) == *'every shard grants'* ]] || echo 'not yet'; }
-# Ends the load and prints what it found; fails if that is a violation, or nothing.
+load_begins() { [[ $(k logs "$1") == *'every shard grants'* ]] || echo 'not yet'; }
+# end_load [POD]: ends a load and prints what it found; fails if that is a violation, or nothing.
 end_load() {
+    local pod=${1:-load}
+    local log=$logs/$pod.log
+    rm -f "$log"
     # The pod goes when its program has ended, which SIGTERM asks it to: what it prints is kept before.
-    k logs load --follow >"$logs/load.log" 2>/dev/null &
+    k logs "$pod" --follow >"$log" 2>/dev/null &
     local follows=$!
-    await 60 'the log of the load is followed' followed
-    quietly k delete pod load --grace-period 100 --wait=true
+    await 60 'the log of the load is followed' test -s "$log"
+    quietly k delete pod "$pod" --grace-period 100 --wait=false
     wait "$follows" || true
-    grep '^figure' "$logs/load.log" || { echo 'the load ended without a verdict:' && tail "$logs/load.log"; }
-    grep --ignore-case '^violation' "$logs/load.log" | head || true
-    [[ $(awk '$1 == "figure" && $2 == "violations" { print $3 }' "$logs/load.log") == 0 ]]
+    grep '^figure' "$log" || { echo 'the load ended without a verdict:' && tail "$log"; }
+    grep --ignore-case '^violation' "$log" | head || true
+    [[ $(awk '$1 == "figure" && $2 == "violations" { print $3 }' "$log") == 0 ]]
 }
-followed() { [[ -s $logs/load.log ]] || echo 'not yet'; }
 # Of the last load, in seconds: the longest time that a shard did not grant.
 gap() { awk '$1 == "figure" && $2 == "longest_gap" { print $3 }' "$logs/load.log"; }

@@ -83,7 +83,8 @@ scenario_rbac() {
         skip 'rbac: no audit log can be read from here'
         return
     fi
-    kubectl get clusterroles,roles --all-namespaces --selector "$operator_label" --output json |
+    local users=rbac.authorization.k8s.io/aggregate-to
+    kubectl get clusterroles,roles --all-namespaces --selector "$operator_label,!$users-view,!$users-edit" --output json |
         jq --raw-output '.items[].rules[] | .apiGroups[] as $group | .resources[] as $resource | .verbs[]
             | "\(if $group == "" then "core" else $group end) \($resource) \(.)"' | sort --unique >"$logs/held"
     did . >"$logs/used"

@@ -5,24 +5,31 @@ scenario_kill() {
     local start
     start_load demo
     start=$(now)
-    k delete pod demo-1 --grace-period 0 --force >/dev/null 2>&1
-    await 60 'the loss is seen' seen_away
-    await "$change_limit" 'demo is as wanted' unsettled demo 3
+    kill_pod
     figure kill_to_settled "$(since "$start")" s
     check 'kill: no violations' end_load
     figure kill_longest_gap "$(gap)" s
 }
-seen_away() { [[ $(field demo .status.phase) != Running || $(field demo .status.readyNodes) != 3 || $(k get pod demo-1 --output 'jsonpath={.status.containerStatuses[0].ready}') == true ]] || echo 'not yet'; }
+kill_pod() {
+    k delete pod demo-1 --grace-period 0 --force >/dev/null 2>&1
+    await "$change_limit" 'another pod is ready' pod_unready demo-1
+    await "$change_limit" 'demo is as wanted' unsettled demo 3
+}
+pod_unready() { [[ $(k get pod "$1" --output 'jsonpath={.status.containerStatuses[0].ready}') == true ]] || echo 'not yet'; }
 
 scenario_volume() {
-    local start before
-    before=$(field demo '.status.nodes[] | select(.name == "demo-2") | .id')
+    local start
     start=$(now)
+    lose_volume
+    figure volume_lost_to_settled "$(since "$start")" s
+}
+lose_volume() {
+    local before
+    before=$(field demo '.status.nodes[] | select(.name == "demo-2") | .id')
     k delete pvc data-demo-2 --wait=false >/dev/null
     k delete pod demo-2 --grace-period 0 --force >/dev/null 2>&1
     await "$change_limit" 'demo-2 is another node' same_node demo-2 "$before"
     await "$change_limit" 'demo is as wanted' unsettled demo 3
-    figure volume_lost_to_settled "$(since "$start")" s
 }
 # same_node POD ID
 same_node() { [[ $(field demo "[.status.nodes[] | select(.name == \"$1\" and .ready) | .id] | max") -gt $2 ]] || field demo .status.phase; }
@@ -155,14 +162,14 @@ pick_pod() {
     return 1
 }
 
-# A machine loses power, and is back before its node is given up.
+# A machine loses power, and is back during maintenance: its node would have been given up otherwise.
 scenario_machine_back() {
     if ! has_kube; then
         skip 'machine_back: machines of this cluster cannot be stopped from here'
         return
     fi
     local start before victim machine
-    patch_cluster demo '{"replaceLostNodesAfter":"5m"}'
+    patch_cluster demo '{"replaceLostNodesAfter":"1s","maintenance":{"inProgress":true}}'
     await 60 'demo is as wanted' unsettled demo 3
     before=$(belongings demo)
     start_load demo
@@ -172,6 +179,8 @@ scenario_machine_back() {
     await 60 'the loss is reported' unlike demo Degraded 'True *'
     figure machine_lost_to_reported "$(since "$start")" s
     await 60 'Kubernetes has noticed, too' machine_there "$machine"
+    # Longer than the operator takes to look twice.
+    sleep 10
     start=$(now)
     kube node start "${machine##*-}"
     await "$change_limit" 'the machine is back' machine_away "$machine"
@@ -180,6 +189,7 @@ scenario_machine_back() {
     check 'machine back: no violations' end_load
     figure machine_back_longest_gap "$(gap)" s
     check 'machine back: nothing was made anew' unchanged demo "$before"
+    patch_cluster demo '{"replaceLostNodesAfter":"5m","maintenance":null}'
 }
 
 # A machine loses power, and never comes back.

@@ -25,6 +25,7 @@ scenario_create() {
     judge create_to_available "$took" s "$create_goal"
     await "$create_limit" 'demo is as wanted' unsettled demo 3
     figure create_to_settled "$(since "$start")" s
+    check 'create: it is ready' k wait --for condition=Ready synccluster/demo --timeout 30s
     k get synccluster demo
 }
 
@@ -42,7 +43,35 @@ scenario_plugin() {
     check 'plugin: a lock is held while a command runs here' \
         plugin lock run nightly -- sh -c 'test "$LOCKSTEP_TOKEN" -gt 0'
     check 'plugin: exit codes are those of lockstepctl' plugin_fails
+    check 'plugin: logs come from every node' test "$(plugin logs --tail 1 | cut -d ' ' -f 1 | sort | xargs)" = 'demo-0 demo-1 demo-2'
+    check 'plugin: the console is served here' plugin_console
+    plugin_changes
 }
+plugin_console() {
+    local address page server
+    exec 3< <(exec timeout 60 "$PLUGIN" --namespace "$namespace" --cluster demo console --port 0)
+    server=$!
+    read -r address <&3
+    page=$(curl --silent --fail --compressed --noproxy '*' "$address")
+    kill "$server"
+    exec 3<&-
+    [[ $page == *Lockstep* ]]
+}
+plugin_changes() {
+    local before plugin=("$PLUGIN" --namespace "$namespace" --cluster sleepy)
+    apply_cluster sleepy "{\"replicationFactor\":1,\"nodes\":1,\"shards\":1,$small}"
+    await "$create_limit" 'sleepy is as wanted' unsettled sleepy 1
+    before=$(kept sleepy)
+    "${plugin[@]}" restart
+    check 'plugin: restart makes the pod anew' await "$change_limit" 'it is new' not_new sleepy-0
+    "${plugin[@]}" hibernate on
+    check 'plugin: it hibernates' await 120 'its pods are gone' pods_of sleepy
+    "${plugin[@]}" hibernate off
+    await "$change_limit" 'sleepy is as wanted' unsettled sleepy 1
+    check 'plugin: it wakes with its data' same_kept sleepy "$before"
+    k delete synccluster sleepy --timeout 60s >/dev/null
+}
+not_new() { [[ $(k get pod "$1" --output 'jsonpath={.metadata.annotations}') == *restartedAt* ]] || echo 'not yet'; }
 plugin() { timeout 60 "$PLUGIN" --namespace "$namespace" --cluster demo "$@"; }
 plugin_status() { [[ $(plugin status --output json | jq '.nodes | length') == 3 ]]; }
 plugin_fails() {
@@ -54,6 +83,7 @@ plugin_fails() {
 scenario_stop() {
     patch_cluster demo '{"state":"Stopped"}'
     await 120 'demo has stopped' podless
+    check 'stop: no image is said to run' await 30 'the status names none' field demo '.status.currentImage // empty'
     check 'stop: volumes stay' test "$(k get pvc --output name | grep --count data-demo-)" = 3
     patch_cluster demo '{"state":"Running"}'
     await "$change_limit" 'demo is as wanted' unsettled demo 3

@@ -110,8 +110,10 @@ scenario_upgrade() {
     before=$(belongings demo)
     start_load demo --sessions-survive
     start=$(now)
-    upgrade --set log.filter=warn
+    echo '{"extraEnv":[{"name":"E2E","value":"set"}],"podSecurityContext":{"runAsUser":1234}}' >"$logs/values.json"
+    upgrade --set log.filter=warn --values "$logs/values.json"
     figure upgrade "$(since "$start")" s
+    check 'upgrade: values are laid over the defaults' has_values
     start=$(now)
     if helm rollback "$release" 1 -n "$operator_namespace" >"$logs/rollback" 2>&1; then
         await 60 'the deployment is as before' other_log warn
@@ -135,6 +137,10 @@ scenario_upgrade() {
     await 60 'demo is kept again' unsettled demo 3
     figure installed_again_to_kept "$(since "$start")" s
     check 'upgrade: nothing was made anew' unchanged demo "$before"
+}
+has_values() {
+    kubectl -n "$operator_namespace" get deployment "$release" --output json | quietly jq --exit-status '.spec.template.spec
+        | .securityContext.runAsUser == 1234 and .securityContext.runAsNonRoot and any(.containers[0].env[]; .name == "E2E")'
 }
 other_log() {
     kubectl -n "$operator_namespace" get deployment "$release" --output json |

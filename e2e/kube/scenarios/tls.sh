@@ -83,3 +83,17 @@ turned_away() {
     shift
     ! said=$(certified "$@") && [[ $said == *"$words"* ]] || { echo "$said" && return 1; }
 }
+
+# A line every few milliseconds, until `end_publishing`, which fails unless all were stored.
+lines() {
+    local number
+    for ((number = 1; ; number++)); do
+        [[ -e $logs/publishing ]] || break
+        echo "message $number"
+        sleep 0.02
+    done
+}
+end_publishing() {
+    rm "$logs/publishing"
+    wait "$publisher" || { cat "$logs/publisher" && return 1; }
+}
