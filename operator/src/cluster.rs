@@ -227,7 +227,12 @@ fn decide(
         let why: Vec<String> = problems.iter().map(ToString::to_string).collect();
         why.join("; ")
     })?;
-    let plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
+    let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
+    // The plan has judged the StatefulSet of the spec before: a roll may be about to begin.
+    let last = seen.last_spec.as_ref();
+    if plan.step == Step::Done && last.is_some_and(|last| *last != valid.spec) {
+        plan.step = Step::Wait(plan::Waiting::TemplateUnseen);
+    }
     let served = context.served();
     let members = seen.observed.members.as_ref();
     let evictable = members.map_or(1, Members::evictable);

@@ -80,3 +80,14 @@ async fn nothing_is_done_by_a_spec_that_has_been_replaced() {
     assert_eq!(world.lock().changes(), before);
     members.abort();
 }
+
+#[tokio::test]
+async fn a_cluster_is_not_ready_before_its_roll_has_begun() {
+    let (world, client, members) = settled(121).await;
+    world.lock().patch_spec(&json!({"image": "next"}));
+    let newer = serde_json::from_value(world.lock().cluster()).unwrap();
+    let context = operator(&client, &world);
+    Box::pin(reconcile(Arc::new(newer), context)).await.unwrap();
+    assert!(!is_ready(&world));
+    members.abort();
+}
