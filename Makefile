@@ -101,13 +101,35 @@ test-operator: setup ## Format, lint and test the operator
 	cargo clippy $(CARGO_FLAGS) --manifest-path operator/Cargo.toml --all-targets -- -D warnings
 	cargo test $(CARGO_FLAGS) --manifest-path operator/Cargo.toml
 
-# On three nodes of `build`. Installs the client as its users do, into an environment of its own.
+# Installs the client as its users do, into an environment of its own.
 PYTHON := $(CARGO_TARGET_DIR)/python
-test-python: build ## Lint and test the Python client (ARGS="-k queues")
+.PHONY: python-client
+python-client:
 	python3 -m venv '$(PYTHON)'
 	'$(PYTHON)/bin/pip' install --quiet './clients/python[test]'
+
+test-python: build python-client ## Lint and test the Python client (ARGS="-k queues")
 	cd clients/python && '$(PYTHON)/bin/ruff' format --check . && '$(PYTHON)/bin/ruff' check . && '$(PYTHON)/bin/mypy'
 	cd clients/python && LOCKSTEP_BIN='$(BIN)' '$(PYTHON)/bin/pytest' $(ARGS)
+
+# Python that can start nodes of `build`, as the client's tests do.
+WITH_NODES := LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' '$(PYTHON)/bin/python'
+LOCUST := cd loadtest && $(WITH_NODES) -m lockstep_load --users 50 --spawn-rate 20
+.PHONY: locust loadtest loadtest-ui test-loadtest
+locust: python-client
+	'$(PYTHON)/bin/pip' install --quiet --requirement loadtest/requirements.txt
+
+loadtest: build locust ## Load three nodes with Locust for a minute, and judge them (ARGS="-u 200 -t 3m --tags kill")
+	@mkdir -p bench/results
+	@$(LOCUST) --headless --only-summary --run-time 1m \
+		--html ../bench/results/loadtest.html --csv ../bench/results/loadtest $(ARGS)
+
+loadtest-ui: build locust ## Start three nodes, and Locust's web interface at http://127.0.0.1:8089/
+	@$(LOCUST) --web-host 127.0.0.1 --class-picker $(ARGS)
+
+test-loadtest: build locust ## Lint and test the load test
+	cd loadtest && '$(PYTHON)/bin/ruff' format --check . && '$(PYTHON)/bin/ruff' check .
+	cd loadtest && $(WITH_NODES) -m pytest --disable-plugin-autoload $(ARGS)
 
 # The browser that test-console drives.
 chromium:

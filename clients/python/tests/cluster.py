@@ -56,6 +56,10 @@ class Cluster:
     def endpoints(self) -> list[str]:
         return [f"127.0.0.1:{port}" for port in self._ports[: self._size]]
 
+    @property
+    def http_addresses(self) -> list[str]:
+        return [f"127.0.0.1:{port}" for port in self._ports[2 * self._size :]]
+
     def start(self, at: int) -> None:
         client, peer, http = (f"127.0.0.1:{port}" for port in self._ports[at :: self._size])
         peers = [f"127.0.0.1:{port}" for port in self._ports[self._size : 2 * self._size]]
@@ -78,7 +82,7 @@ class Cluster:
         tls = self._settings.get("TLS_DIR")
         context = ssl.create_default_context(cafile=f"{tls}/ca.crt") if tls else None
         for at in self._processes:
-            url = f"http{'s' if tls else ''}://127.0.0.1:{self._ports[2 * self._size + at]}/readyz"
+            url = f"http{'s' if tls else ''}://{self.http_addresses[at]}/readyz"
             until(f"node-{at + 1} is ready (logs: {self.directory})", lambda url=url: _is_ok(url, context))
 
     def signal(self, at: int, number: signal.Signals) -> None:

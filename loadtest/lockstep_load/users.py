@@ -1,0 +1,79 @@
+"""Locust's users.
+
+Invariant: each keeps its own schedule, whatever the cluster answers.
+"""
+
+import time
+from collections.abc import Awaitable, Callable
+
+import gevent
+from locust import User, tag, task
+
+from lockstep_load.loop import wait_for
+from lockstep_load.pace import Pace
+from lockstep_load.record import timed
+from lockstep_load.visit import Visit
+
+
+class _PacedUser(User):
+    abstract = True
+    operations: tuple[Callable[[Visit, float], Awaitable[None]], ...]
+
+    def on_start(self) -> None:
+        self._run = self.environment.conductor.run
+        self._visit: Visit | None = None
+        interval = 1 / self.environment.parsed_options.pace
+        # Locust starts users in bursts; a random phase spreads them.
+        self._pace = Pace(time.monotonic() + self._run.random.uniform(0, interval), interval)
+        gevent.sleep(self.wait_time())
+
+    def wait_time(self) -> float:
+        return self._pace.pause(time.monotonic())
+
+    @tag("kill")  # `--tags kill` adds faults, and must not filter the load away
+    @task
+    def operate(self) -> None:
+        wait_for(self._operate(self._pace.take()))
+
+    def on_stop(self) -> None:
+        wait_for(self._leave())
+
+    async def _operate(self, due: float) -> None:
+        if not self._run.is_open:
+            return
+        with self._run.turn():
+            if self._visit is None:
+                with timed("client.connect", due):
+                    self._visit = Visit(self._run, await self._run.connect())
+            await self._run.random.choice(self.operations)(self._visit, due)
+            if self._visit.is_over:
+                await self._leave()
+
+    async def _leave(self) -> None:
+        visit, self._visit = self._visit, None
+        if visit is not None:
+            await visit.close()
+
+
+class LockUser(_PacedUser):
+    """Takes exclusive and shared locks."""
+
+    operations = (Visit.lock,)
+
+
+class QueueUser(_PacedUser):
+    """Publishes and consumes."""
+
+    operations = (Visit.queue,)
+
+
+class CacheUser(_PacedUser):
+    """Reads and writes keys."""
+
+    operations = (Visit.cache,)
+
+
+class MixedUser(_PacedUser):
+    """Uses all services, the cache most."""
+
+    operations = (Visit.lock, Visit.queue, Visit.cache, Visit.cache)
