@@ -131,6 +131,17 @@ test-loadtest: build locust ## Lint and test the load test
 	cd loadtest && '$(PYTHON)/bin/ruff' format --check . && '$(PYTHON)/bin/ruff' check .
 	cd loadtest && $(WITH_NODES) -m pytest --disable-plugin-autoload $(ARGS)
 
+.PHONY: gen-dashboards test-monitoring
+gen-dashboards: ## Generate the Grafana dashboards from monitoring/dashboards.py
+	python3 monitoring/dashboards.py
+
+# Debian's Prometheus is fetched where there is none.
+test-monitoring: build python-client ## Test alerts and dashboards, with Prometheus on three nodes
+	'$(PYTHON)/bin/pip' install --quiet pyyaml
+	cd monitoring && '$(PYTHON)/bin/ruff' format --check . && '$(PYTHON)/bin/ruff' check .
+	cd monitoring && LOCKSTEP_PROMETHEUS="$$(../bench/peer prometheus '$(PEERS)')" \
+		$(WITH_NODES) -m pytest --disable-plugin-autoload $(ARGS)
+
 # The browser that test-console drives.
 chromium:
 	@[ -n "$${LOCKSTEP_CHROMIUM:-}" ] || command -v chromium >/dev/null || command -v chromium-browser >/dev/null || \

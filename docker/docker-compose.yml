@@ -106,6 +106,34 @@ services:
     mem_limit: ${LOCKSTEP_MEMORY:-1g}
     pids_limit: 256
 
+  # docker compose --profile observability up -d; see docs/monitoring.md. History goes with the containers.
+  prometheus:
+    <<: *hardened
+    profiles: [observability]
+    image: prom/prometheus:v3.5.0
+    volumes:
+      - ./observability/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ../charts/lockstep/monitoring:/etc/lockstep:ro
+    ports: ["127.0.0.1:9090:9090"]
+    mem_limit: 512m
+
+  grafana:
+    <<: *hardened
+    profiles: [observability]
+    image: grafana/grafana:12.1.0
+    environment:
+      # Everybody may look, and nobody can sign in.
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/lockstep/dashboards/lockstep-cluster.json
+    tmpfs: [/tmp, "/var/lib/grafana:mode=1777"]
+    volumes:
+      - ./observability/datasources.yml:/etc/grafana/provisioning/datasources/lockstep.yml:ro
+      - ./observability/dashboards.yml:/etc/grafana/provisioning/dashboards/lockstep.yml:ro
+      - ../charts/lockstep/monitoring:/etc/lockstep:ro
+    ports: ["127.0.0.1:3000:3000"]
+    mem_limit: 512m
+
 networks:
   # `docker network disconnect distributed_net lockstep-node-1` cuts a node off; `connect` heals.
   distributed_net:

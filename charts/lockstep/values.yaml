@@ -75,6 +75,15 @@ metrics:
   serviceMonitor:
     enabled: false
     labels: {}
+  # Makes a PrometheusRule with alerts for the operator and for all clusters.
+  rules:
+    enabled: false
+    labels: {}
+  # Makes a ConfigMap with dashboards, which Grafana's sidecar finds by these labels.
+  dashboards:
+    enabled: false
+    labels:
+      grafana_dashboard: "1"
 
 networkPolicy:
   # Lets only the health checks' and metrics' port be reached.

@@ -1,0 +1,183 @@
+# Prometheus rules, shipped by the chart and by docker compose. A cluster is the targets of one `job`.
+# Each alert has a runbook in docs/monitoring.md, and a case in monitoring/tests/test_rules.py.
+groups:
+  - name: lockstep-cluster
+    rules:
+      - record: shard:lockstep_replicas:count
+        expr: count by (namespace, job, shard) (lockstep_raft_term)
+
+      - record: shard:lockstep_raft_term:max
+        expr: max by (namespace, job, shard) (lockstep_raft_term)
+
+      - alert: LockstepClusterDown
+        expr: |-
+          group by (namespace, job) (last_over_time(lockstep_disk_level[1d]))
+          unless group by (namespace, job) (lockstep_disk_level)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} answers."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepclusterdown
+
+      - alert: LockstepNodeDown
+        expr: up == 0 and on (job) lockstep_disk_level
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} of {{ $labels.job }} does not answer."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepnodedown
+
+      - alert: LockstepShardUnavailable
+        expr: |-
+          max by (namespace, job, shard) (lockstep_raft_leads) == 0
+          or (shard:lockstep_replicas:count
+            <= quantile_over_time(0.5, shard:lockstep_replicas:count[1d]) / 2)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Shard {{ $labels.shard }} of {{ $labels.job }} has no leader or no majority."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepshardunavailable
+
+      - alert: LockstepReplicasMissing
+        expr: |-
+          shard:lockstep_replicas:count == 2
+          or (shard:lockstep_replicas:count
+            < quantile_over_time(0.5, shard:lockstep_replicas:count[1d]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Shard {{ $labels.shard }} of {{ $labels.job }} has only {{ $value }} replicas."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepreplicasmissing
+
+      - alert: LockstepReplicaStopped
+        expr: lockstep_replica_stopped == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica of shard {{ $labels.shard }} on {{ $labels.instance }} has stopped."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepreplicastopped
+
+      - alert: LockstepElectionsFrequent
+        expr: changes(shard:lockstep_raft_term:max[15m]) >= 4
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Shard {{ $labels.shard }} of {{ $labels.job }} keeps electing leaders."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepelectionsfrequent
+
+      - alert: LockstepSyncSlow
+        expr: rate(lockstep_storage_fsync_time_seconds[5m]) / rate(lockstep_storage_fsyncs[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A synced write on {{ $labels.instance }} takes {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepsyncslow
+
+      - alert: LockstepDiskFilling
+        expr: predict_linear(lockstep_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within four hours."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepdiskfilling
+
+      - alert: LockstepDiskLow
+        expr: lockstep_disk_level > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} refuses writes for lack of disk space."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepdisklow
+
+      - alert: LockstepMemoryHigh
+        expr: lockstep_memory_used_bytes / (lockstep_memory_limit_bytes > 0) > 0.65
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepmemoryhigh
+
+      - alert: LockstepSnapshotsFailing
+        expr: rate(lockstep_snapshot_builds_failed_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot write snapshots."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepsnapshotsfailing
+
+      - alert: LockstepOverloaded
+        expr: sum by (namespace, job, reason) (rate(lockstep_refusals_total{reason=~"OVERLOADED|MEMORY_LOW"}[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} refuses requests with {{ $labels.reason }}."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepoverloaded
+
+      - alert: LockstepCredentialsRefused
+        expr: lockstep_files_refused == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot use its new {{ $labels.what }}."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcredentialsrefused
+
+  - name: lockstep-services
+    rules:
+      - record: queue:lockstep_queue_messages:sum
+        expr: |-
+          # A change of leader must neither hide a shard nor count it twice.
+          sum by (namespace, job, queue, state) (
+            max by (namespace, job, queue, state, shard) (last_over_time(lockstep_queue_messages[3m])))
+
+      - alert: LockstepDeadlocksFrequent
+        expr: sum by (namespace, job) (rate(lockstep_refusals_total{reason="DEADLOCK"}[5m])) > 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of {{ $labels.job }} keep deadlocking."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepdeadlocksfrequent
+
+      - alert: LockstepQueueStalled
+        expr: |-
+          queue:lockstep_queue_messages:sum{state="ready"} > 0
+          unless on (job, queue) rate(lockstep_queue_acknowledged_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} of {{ $labels.job }} has messages, and none is acknowledged."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepqueuestalled
+
+      - alert: LockstepMessagesDying
+        expr: delta(queue:lockstep_queue_messages:sum{state="dead"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} of {{ $labels.job }} gives up messages."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepmessagesdying
+
+      - alert: LockstepRedisDown
+        expr: min by (namespace, job, exported_namespace) (lockstep_cache_redis_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} cannot use the Redis behind {{ or $labels.exported_namespace $labels.namespace }}."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepredisdown
+
+  - name: lockstep-operator
+    rules:
+      - alert: LockstepOperatorDown
+        expr: |-
+          group by (namespace, job) (last_over_time(lockstep_operator_leads[1d]))
+          unless on (namespace, job) lockstep_operator_leads == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No operator of {{ $labels.job }} is acting."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepoperatordown
+
+      - alert: LockstepReconcilesFailing
+        expr: sum by (namespace, job, outcome) (rate(lockstep_operator_reconciles_total{outcome!="ok"}[10m])) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "Reconciles of {{ $labels.job }} keep failing: {{ $labels.outcome }}."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepreconcilesfailing

@@ -1,0 +1,5 @@
+apiVersion: 1
+providers:
+  - name: Lockstep
+    type: file
+    options: {path: /etc/lockstep/dashboards}
