@@ -2,7 +2,6 @@
 
 import asyncio
 import signal
-import time
 
 import pytest
 from cluster import NODES, Cluster, until
@@ -142,12 +141,11 @@ async def test_the_client_gives_a_lock_up_before_the_cluster_can(
     held = await session.lock(name)
     for at in range(NODES):
         cluster.signal(at, signal.SIGSTOP)
-    stopped = time.monotonic()
     try:
-        assert await held.wait_lost(timeout=10)
         # The last keep-alive that counts was sent before the nodes stopped.
-        assert time.monotonic() - stopped < ttl
+        await held.wait_lost(timeout=ttl)
         assert not held.is_held
+        assert await held.wait_lost(timeout=10)
     finally:
         for at in range(NODES):
             cluster.signal(at, signal.SIGCONT)
