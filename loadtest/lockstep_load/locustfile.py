@@ -4,9 +4,11 @@ Invariant: times keep three digits; Locust alone would round them to whole milli
 """
 
 import secrets
+import signal
 from argparse import ArgumentParser
 from typing import Any
 
+import gevent
 from locust import events, stats
 from locust.env import Environment
 
@@ -32,4 +34,8 @@ def _add_options(parser: ArgumentParser) -> None:
 
 @events.init.add_listener
 def _conduct(environment: Environment, **_: Any) -> None:
+    # Python would interrupt whichever greenlet runs, and without the clients' loop nothing can end in order.
+    for number in (signal.SIGINT, signal.SIGHUP):
+        gevent.signal_handler(number, gevent.kill, gevent.getcurrent(), KeyboardInterrupt)
     environment.conductor = Conductor(environment)
+    gevent.get_hub().loop.update_now()  # or the time of all imports counts towards --run-time

@@ -22,7 +22,8 @@ class Nodes:
     """The nodes, and their directory."""
 
     def __init__(self) -> None:
-        self._cluster = Cluster(Path(tempfile.mkdtemp(prefix="lockstep-load-")))
+        # After Ctrl-C the checker still needs them.
+        self._cluster = Cluster(Path(tempfile.mkdtemp(prefix="lockstep-load-")), detached=True)
         atexit.register(self._cluster.stop)
         self.host = ",".join(self._cluster.endpoints)
         logging.info("three nodes run; their console is at http://%s/", self._cluster.http_addresses[0])

@@ -16,7 +16,7 @@ from lockstep_load.verdict import VIOLATION
 
 def result(name: str, since: float, failure: str | None = None) -> None:
     """An operation, named `service.operation`, has ended."""
-    _fire(name.partition(".")[0], name, max(0.0, time.monotonic() - since) * 1000, failure)
+    _fire(name.partition(".")[0], name, round(max(0.0, time.monotonic() - since) * 1000, 2), failure)
 
 
 def violation(name: str, seen: str) -> None:

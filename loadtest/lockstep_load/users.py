@@ -14,6 +14,9 @@ from lockstep_load.pace import Pace
 from lockstep_load.record import timed
 from lockstep_load.visit import Visit
 
+# In seconds. Locust stops users one by one, and without a cluster a client tries for a minute to close in order.
+_STOP_LIMIT = 0.5
+
 
 class _PacedUser(User):
     abstract = True
@@ -36,7 +39,7 @@ class _PacedUser(User):
         wait_for(self._operate(self._pace.take()))
 
     def on_stop(self) -> None:
-        wait_for(self._leave())
+        gevent.spawn(wait_for, self._leave()).join(_STOP_LIMIT)
 
     async def _operate(self, due: float) -> None:
         if not self._run.is_open:

@@ -1,5 +1,7 @@
 """Short runs on real nodes. Goals are wide, so that a slow machine passes."""
 
+import os
+import signal
 import socket
 import subprocess
 import sys
@@ -13,13 +15,19 @@ LOCUST += ["--max-p99", "100000", "--max-failures", "100"]
 LIMIT = 180
 
 
-def test_a_cluster_passes_while_a_node_is_killed() -> None:
-    command = [*LOCUST, "-t", "10", "--tags", "kill", "--kill-every", "3"]
-    ran = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=False)
-    assert ran.returncode == 0, ran.stderr + ran.stdout
-    assert "kill -9 node-1" in ran.stderr
+def test_a_cluster_passes_while_nodes_are_killed_until_ctrl_c(tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    log.touch()
+    command = [*LOCUST, "--tags", "kill", "--kill-every", "3", "--logfile", log]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True) as locust:
+        try:
+            until("the second kill", lambda: "kill -9 node-2" in log.read_text(), LIMIT)
+        finally:
+            os.killpg(locust.pid, signal.SIGINT)
+        said, _ = locust.communicate(timeout=LIMIT)
+    assert locust.returncode == 0, log.read_text() + said
     for operation in ("lock.release", "queue.ack", "cache.get", "cache.put"):
-        assert operation in ran.stdout
+        assert operation in said
 
 
 @pytest.mark.parametrize("has_workers", [False, True])

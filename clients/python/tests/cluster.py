@@ -36,9 +36,12 @@ def until(what: str, condition: Callable[[], Any], limit: float = READY_LIMIT) -
 
 
 class Cluster:
-    """The nodes, numbered from 0."""
+    """The nodes, numbered from 0. Ctrl-C does not reach `detached` ones."""
 
-    def __init__(self, directory: Path, nodes: int = NODES, settings: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, directory: Path, nodes: int = NODES, settings: Mapping[str, str] | None = None, *, detached: bool = False
+    ) -> None:
+        self._detached = detached
         self.directory = directory
         self._ports = _free_ports(3 * nodes)
         self._settings = settings or {}
@@ -75,7 +78,11 @@ class Cluster:
         environment = {f"LOCKSTEP_{key}": value for key, value in {**settings, **self._settings}.items()}
         with (self.directory / f"node-{at + 1}.log").open("ab") as log:
             self._processes[at] = subprocess.Popen(
-                [program("lockstep-node"), "serve"], env=os.environ | environment, stdout=log, stderr=log
+                [program("lockstep-node"), "serve"],
+                env=os.environ | environment,
+                stdout=log,
+                stderr=log,
+                start_new_session=self._detached,
             )
 
     def wait_ready(self) -> None:
