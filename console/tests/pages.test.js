@@ -30,8 +30,11 @@ async function on(fixture, path, look, options) {
   }
 }
 
-/** Once nothing more is on its way. */
-const loaded = (page) => page.waitForLoadState('networkidle');
+/** Once the page shows its data. On a busy machine the network can be idle before anything is drawn. */
+async function loaded(page) {
+  await page.locator('main:not(:has(.loading))').waitFor();
+  await page.waitForLoadState('networkidle');
+}
 
 test('vendored files are what their list says', () => {
   const vendor = new URL('../pages/vendor/', import.meta.url);
