@@ -6,8 +6,14 @@
 //!
 //! Invariant: the files contain all groups up to [`super::meta_record::GROUP`], and none after it.
 
-use std::{fs::File, path::Path, thread, time::Duration};
+use std::{
+    fs::File,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
 
+use parking_lot::Mutex;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
     DBPinnableSlice, DBRawIterator, DEFAULT_COLUMN_FAMILY_NAME, FlushOptions,
@@ -47,6 +53,9 @@ const BACKGROUND_JOBS: i32 = 2;
 const WRITEBACK_BYTES: u64 = 1 << 20;
 /// Between two attempts of a write that the memtables have no room for: a flush takes longer.
 const STALL_PAUSE: Duration = Duration::from_millis(2);
+/// Between a flush that found no room and the next. RocksDB's worker sleeps for a second after each that fails, and
+/// RocksDB recovers from a full disk only once no flush is queued: asked more often, it never would.
+const FLUSH_PAUSE: Duration = Duration::from_secs(2);
 /// RocksDB's own log files, and the size of each: for diagnosis only.
 const INFO_LOGS: usize = 4;
 const INFO_LOG_BYTES: usize = 4 << 20;
@@ -129,6 +138,8 @@ impl From<EngineError> for std::io::Error {
 pub(crate) struct Engine {
     db: DB,
     unlogged: WriteOptions,
+    /// When a flush last found no room, and what it said.
+    no_room: Mutex<Option<(Instant, EngineError)>>,
     /// Unlocks the directory when the database is closed: fields are dropped in order.
     _lock: File,
 }
@@ -169,6 +180,7 @@ impl Engine {
         Ok(Self {
             db,
             unlogged,
+            no_room: Mutex::default(),
             _lock: lock,
         })
     }
@@ -279,14 +291,31 @@ impl Engine {
         Ok(self.db.write_opt(batch, &self.unlogged)?)
     }
 
+    /// Compacts the log's tables now.
+    #[cfg(test)]
+    pub(crate) fn compact(&self) -> Result<(), EngineError> {
+        self.db
+            .compact_range_cf(self.handle(Family::Log)?, None::<&[u8]>, None::<&[u8]>);
+        Ok(())
+    }
+
     /// Puts all that was applied into files, durably. Others may go on meanwhile.
     pub(crate) fn flush(&self) -> Result<(), EngineError> {
+        let mut no_room = self.no_room.lock();
+        if let Some((at, error)) = &*no_room
+            && at.elapsed() < FLUSH_PAUSE
+        {
+            return Err(error.clone());
+        }
         let families = Family::ALL
             .into_iter()
             .map(|family| self.handle(family))
             .collect::<Result<Vec<_>, _>>()?;
         let families: Vec<_> = families.iter().collect();
-        Ok(self.db.flush_cfs_opt(&families, &FlushOptions::default())?)
+        let flushed = self.db.flush_cfs_opt(&families, &FlushOptions::default());
+        flushed.map_err(EngineError::from).inspect_err(|error| {
+            *no_room = error.is_full().then(|| (Instant::now(), error.clone()));
+        })
     }
 }
 

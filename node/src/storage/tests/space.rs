@@ -203,6 +203,29 @@ async fn a_node_that_is_stopped_on_a_full_disk_starts_again() {
     assert!(last.index >= acknowledged);
 }
 
+/// RocksDB takes this more lightly than a flush without room: writes go on, and further flushes queue up.
+#[tokio::test(flavor = "multi_thread")]
+async fn flushes_go_on_after_a_compaction_found_no_room() {
+    let Some(volume) = Volume::mount(128) else {
+        return;
+    };
+    let storage = open(&volume.data());
+    let engine = &storage.shared.records.engine;
+    let mut log = storage.log_store(SHARD).await.unwrap();
+    // Tables that overlap, so that compacting them has to write.
+    for term in 1..=2 {
+        log.truncate_after(None).await.unwrap();
+        super::append(&mut log, vec![batch(term, 0, b"entry")]).await;
+        engine.flush().unwrap();
+    }
+    volume.fill();
+    engine.compact().unwrap();
+    super::append(&mut log, vec![batch(2, 1, b"entry")]).await;
+    assert!(engine.flush().unwrap_err().is_full());
+    volume.relieve();
+    until("a flush succeeds", || engine.flush().is_ok()).await;
+}
+
 #[tokio::test]
 async fn the_log_is_counted_as_it_is_written_and_again_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
