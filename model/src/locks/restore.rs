@@ -69,6 +69,12 @@ impl Decode for Holds {
                 what: "a lock without holders",
             });
         }
+        let first = holds.values().next().map(|hold: &Hold| hold.permits);
+        if matches!(mode, Mode::Permits { count, .. } if Some(count) != first) {
+            return Err(DecodeError::Inconsistent {
+                what: "a semaphore whose mode is not its first holder's",
+            });
+        }
         Ok(Self { mode, holds })
     }
 }
