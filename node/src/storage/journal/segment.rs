@@ -16,6 +16,9 @@ use crate::storage::{high_water::Group, op::Op};
 /// New files are filled with zeros in steps of this size, each synced together with the frame that
 /// needs it: once per some thousand small groups.
 pub(super) const STEP_BYTES: usize = 1 << 20;
+/// The zeros are written a page at a time. Linux would cache one large write as one folio, and then walk all of it, and
+/// count all of it as written, at every sync of a small frame.
+const PAGE_BYTES: usize = 4 << 10;
 /// While frames are larger than this on average, they extend the file themselves: writing zeros first would cost more
 /// than syncing its length.
 const LARGE_FRAME_BYTES: usize = 8 << 10;
@@ -116,7 +119,10 @@ impl Segment {
         let end = self.at + frame.len() as u64;
         self.average = (self.average * (AVERAGED - 1) + frame.len()) / AVERAGED;
         while self.filled < end && self.average <= LARGE_FRAME_BYTES {
-            self.file.write_all_at(&vec![0; self.step], self.filled)?;
+            let pages = (self.filled..).step_by(PAGE_BYTES);
+            for (zeros, at) in vec![0; self.step].chunks(PAGE_BYTES).zip(pages) {
+                self.file.write_all_at(zeros, at)?;
+            }
             self.filled += self.step as u64;
         }
         self.file.write_all_at(frame, self.at)?;
