@@ -80,7 +80,8 @@ pub async fn run<S: Store>(
     undisturbed(&mut clients, shared.begin).await?;
     let from = Instant::now();
     let (usage, entries) = (Usage::now(store.servers())?, store.entries().await?);
-    undisturbed(&mut clients, shared.end).await?;
+    // Clients end by their own look at the clock, perhaps before this timer; their errors are collected below.
+    sleep_until(shared.end).await;
     let usage = Usage::now(store.servers())?.since(usage);
     let entries = store.entries().await? - entries;
     let (mut reads, mut writes) = (times()?, times()?);
