@@ -153,7 +153,7 @@ test-console: chromium ## Test the web console in a browser; after `make build`,
 	LOCKSTEP_BIN='$(BIN)' npm --prefix console test
 
 # A workspace of its own as well; see there.
-check-model: setup ## Explore every order of events in small clusters, about 5 minutes (ARGS=--quick: one)
+check-model: setup ## Explore every order of events in small clusters, about 8 minutes (ARGS=--quick: two)
 	cargo run $(CARGO_FLAGS) --manifest-path check/Cargo.toml -- $(ARGS)
 
 test-check: setup ## Format, lint and test the model check, within small bounds
