@@ -2,6 +2,7 @@
 //!
 //! Invariant: every option says its default and its unit.
 
+mod accounts;
 mod cache;
 mod certs;
 mod lock;
@@ -15,6 +16,7 @@ use clap_complete::Shell;
 use lockstep_client::SessionId;
 
 pub(crate) use self::{
+    accounts::{RoleAction, TokenAction, UserAction},
     cache::{CacheAction, NamespaceAction, NamespaceOptions, PolicyOption, PutOptions},
     certs::{CertsAction, Issue},
     lock::{BarrierAction, ElectAction, LockAction, SemaphoreAction},
@@ -161,16 +163,26 @@ pub(crate) enum Action {
         #[command(subcommand)]
         action: CertsAction,
     },
-    /// Make a token by which the nodes know a client
-    ///
-    /// Writes the token to standard output, for the client alone, and its hash to a file for the nodes.
-    Token {
-        /// The client's name in the nodes' file `rights`
-        name: String,
-        /// The nodes' file `tokens`, to which a line is added
-        #[arg(long, value_name = "FILE")]
-        add_to: PathBuf,
+    /// Say who may do what
+    User {
+        /// What to do with them
+        #[command(subcommand)]
+        action: UserAction,
     },
+    /// Name rules that several users share
+    Role {
+        /// What to do with them
+        #[command(subcommand)]
+        action: RoleAction,
+    },
+    /// Make and revoke the tokens by which users are known
+    Token {
+        /// What to do with them
+        #[command(subcommand)]
+        action: TokenAction,
+    },
+    /// Show who the cluster takes you for, and what you may do
+    Whoami,
     /// List shards
     Shard {
         /// What to do with them

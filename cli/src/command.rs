@@ -1,5 +1,6 @@
 //! The commands, one per file.
 
+pub(crate) mod accounts;
 pub(crate) mod backup;
 pub(crate) mod barrier;
 pub(crate) mod cache;

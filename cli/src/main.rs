@@ -26,7 +26,7 @@ use lockstep_client::{Client, ClientConfig, Release};
 use self::{
     args::{
         Action, Args, BarrierAction, ElectAction, LeaderAction, LockAction, SemaphoreAction,
-        SessionAction, ShardAction,
+        SessionAction, ShardAction, TokenAction,
     },
     exit::Failure,
     output::Output,
@@ -84,7 +84,14 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         Action::Completions { shell } => command::completions::print(shell, output)?,
         Action::Version => command::version::print(output)?,
         Action::Certs { action } => command::certs::act(action, output)?,
-        Action::Token { name, add_to } => command::token::make(&name, &add_to, output)?,
+        Action::Token {
+            action:
+                TokenAction::New {
+                    user,
+                    add_to: Some(file),
+                    ..
+                },
+        } => command::token::print(&command::token::add_to_file(&user, &file)?, output)?,
         Action::Recover {
             data_dirs,
             lost,
@@ -107,6 +114,10 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::Queue { .. }
         | Action::Cache { .. }
         | Action::Deadlocks
+        | Action::User { .. }
+        | Action::Role { .. }
+        | Action::Token { .. }
+        | Action::Whoami
         | Action::Session { .. }
         | Action::Node { .. }
         | Action::Shard { .. }
@@ -182,18 +193,11 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         Action::Queue { action } => return command::queue::act(&client, action, output).await,
         Action::Cache { action } => return command::cache::act(&client, action, output).await,
         Action::Deadlocks => command::deadlocks::show(&client, output).await?,
-        Action::Session { action } => match action {
-            SessionAction::Ls { limit } => command::session::list(&client, limit, output).await?,
-            SessionAction::Show { id } => command::session::show_one(&client, id, output).await?,
-            SessionAction::Close { id, now } => {
-                let release = if now {
-                    Release::Now
-                } else {
-                    Release::AfterLease
-                };
-                command::session::close(&client, id, release, output).await?;
-            }
-        },
+        Action::Session { action } => session(&client, action, output).await?,
+        Action::User { action } => command::accounts::user(&client, action, output).await?,
+        Action::Role { action } => command::accounts::role(&client, action, output).await?,
+        Action::Token { action } => command::token::act(&client, action, output).await?,
+        Action::Whoami => command::accounts::who_am_i(&client, output).await?,
         Action::Node { action } => command::node::act(&client, action, output).await?,
         Action::Shard {
             action: ShardAction::Ls,
@@ -207,8 +211,23 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         Action::Completions { .. }
         | Action::Version
         | Action::Certs { .. }
-        | Action::Token { .. }
         | Action::Recover { .. } => {}
     }
     Ok(exit::OK)
+}
+
+async fn session(client: &Client, action: SessionAction, output: &Output) -> Result<(), Failure> {
+    match action {
+        SessionAction::Ls { limit } => command::session::list(client, limit, output).await?,
+        SessionAction::Show { id } => command::session::show_one(client, id, output).await?,
+        SessionAction::Close { id, now } => {
+            let release = if now {
+                Release::Now
+            } else {
+                Release::AfterLease
+            };
+            command::session::close(client, id, release, output).await?;
+        }
+    }
+    Ok(())
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use lockstep_proto::{
+    auth::v1::auth_service_client::AuthServiceClient,
     cache::v1::cache_service_client::CacheServiceClient,
     cluster::v1::cluster_service_client::ClusterServiceClient,
     lock::v1::lock_service_client::LockServiceClient,
@@ -60,6 +61,11 @@ impl Channels {
     /// The cache service of a node.
     pub(crate) fn caches(&self, address: &Address) -> CacheServiceClient<Way> {
         CacheServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    /// The service for users and roles of a node.
+    pub(crate) fn auth(&self, address: &Address) -> AuthServiceClient<Way> {
+        AuthServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     /// The cluster service of a node.

@@ -4,6 +4,7 @@
 //! Invariant: a piece is what brings it back, and may be brought back twice: a message that comes again within an
 //! hour is stored once, and a key that has a value keeps it.
 
+mod accounts;
 mod read;
 mod restore;
 
@@ -32,6 +33,7 @@ enum Piece {
     Messages(PublishRequest),
     Namespace(CreateNamespaceRequest),
     Values(ExecuteRequest),
+    Accounts(accounts::Saved),
 }
 
 /// What a piece is.
@@ -39,7 +41,7 @@ enum Piece {
 pub enum ContentKind {
     /// A queue, empty.
     Queue,
-    /// A setting of a queue.
+    /// A setting of a queue, or the users and roles.
     Setting,
     /// So many messages of a queue.
     Messages(u64),
@@ -67,6 +69,7 @@ mod tag {
     pub(super) const MESSAGES: u8 = 3;
     pub(super) const NAMESPACE: u8 = 4;
     pub(super) const VALUES: u8 = 5;
+    pub(super) const ACCOUNTS: u8 = 6;
 }
 
 impl Content {
@@ -75,7 +78,7 @@ impl Content {
     pub const fn kind(&self) -> ContentKind {
         match &self.0 {
             Piece::Queue(_) => ContentKind::Queue,
-            Piece::Settings(_) => ContentKind::Setting,
+            Piece::Settings(_) | Piece::Accounts(_) => ContentKind::Setting,
             Piece::Messages(request) => ContentKind::Messages(request.messages.len() as u64),
             Piece::Namespace(_) => ContentKind::Namespace,
             Piece::Values(request) => ContentKind::Values(request.operations.len() as u64),
@@ -91,6 +94,7 @@ impl Content {
             Piece::Messages(request) => (tag::MESSAGES, request.encode_to_vec()),
             Piece::Namespace(request) => (tag::NAMESPACE, request.encode_to_vec()),
             Piece::Values(request) => (tag::VALUES, request.encode_to_vec()),
+            Piece::Accounts(saved) => (tag::ACCOUNTS, saved.encode_to_vec()),
         };
         let mut out = vec![tag];
         out.extend_from_slice(&bytes);
@@ -112,6 +116,7 @@ impl Content {
             tag::MESSAGES => PublishRequest::decode(bytes).map(Piece::Messages),
             tag::NAMESPACE => CreateNamespaceRequest::decode(bytes).map(Piece::Namespace),
             tag::VALUES => ExecuteRequest::decode(bytes).map(Piece::Values),
+            tag::ACCOUNTS => accounts::Saved::decode(bytes).map(Piece::Accounts),
             _ => return Err(unreadable("it is of an unknown kind")),
         };
         let piece = piece.map_err(|error| unreadable(&error.to_string()))?;

@@ -46,6 +46,7 @@
 //! Invariant: a lock counts as held only while the cluster cannot have given it to anybody else, and
 //! an operation takes effect at most once, however often it is sent.
 
+mod accounts;
 mod acquire;
 mod active_hold;
 mod address;
@@ -80,6 +81,7 @@ mod view;
 mod watch;
 
 pub use lockstep_model::{
+    accounts::TokenHash,
     cache::id::Version as CacheVersion,
     id::{
         ClusterId, FencingToken, NameError, NodeId, Priority, Revision, SessionEpoch, SessionId,
@@ -87,10 +89,12 @@ pub use lockstep_model::{
     },
     locks::{change::ChangeKind, mode::Mode},
     queue::Overflow,
+    rule::{BadRule, Rule},
     subject,
 };
 
 pub use self::{
+    accounts::{Accounts, Caller, Token, User},
     acquire::Wait,
     address::AddressError,
     backup::{Backup, BackupOrder, BackupPart, BackupPartKind, Restored},
@@ -119,7 +123,9 @@ pub use self::{
     security::SecurityError,
     semaphore::{PermitGuard, SemaphoreRequest},
     session::{Session, SessionOptions, SessionState},
-    status::{ClusterStatus, Lifecycle, NodeStatus, ReplicaStatus, ShardStatus, Transferred},
+    status::{
+        ClusterStatus, Lifecycle, NodeSecurity, NodeStatus, ReplicaStatus, ShardStatus, Transferred,
+    },
     view::{Holder, LockInfo, Page, SessionInfo, SessionView, Waiter},
     watch::{Change, Position, Target, Watch, WatchEvent},
 };

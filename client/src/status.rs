@@ -2,6 +2,8 @@
 //!
 //! Invariant: an id of 0, which means "none" on the wire, is `None` here.
 
+use std::time::{Duration, SystemTime};
+
 use lockstep_model::id::{NodeId, ShardId};
 use lockstep_proto::cluster::v1 as wire;
 
@@ -71,6 +73,8 @@ pub struct NodeStatus {
     pub not_ready: Option<String>,
     /// Its message if its disk is nearly full: it then refuses requests that need space.
     pub disk_low: Option<String>,
+    /// How it is protected; none if it did not answer.
+    pub security: Option<NodeSecurity>,
     /// How many shards it leads.
     pub shards_led: u32,
     /// How many shards it has replicas of, by its own report.
@@ -146,6 +150,7 @@ impl From<wire::NodeStatus> for NodeStatus {
             reachable: node.reachable,
             ready: node.ready,
             not_ready: Some(node.not_ready).filter(|why| !why.is_empty()),
+            security: node.security.map(NodeSecurity::from),
             disk_low: Some(node.disk_low).filter(|words| !words.is_empty()),
             shards_led: node.shards_led,
             shards_held: node.shards_held,
@@ -173,6 +178,28 @@ impl From<wire::ReplicaStatus> for ReplicaStatus {
             voter: replica.voter,
             matched_index: replica.matched_index,
             lag: replica.lag,
+        }
+    }
+}
+
+/// How a node is protected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeSecurity {
+    /// When its certificate expires; none without TLS.
+    pub certificate_expires: Option<SystemTime>,
+    /// True if callers have to say who they are.
+    pub authenticates: bool,
+    /// The id of the key that protects its data; none if that is not encrypted.
+    pub encryption_key_id: Option<String>,
+}
+
+impl From<lockstep_proto::cluster::v1::NodeSecurity> for NodeSecurity {
+    fn from(node: lockstep_proto::cluster::v1::NodeSecurity) -> Self {
+        let expires = Duration::from_millis(node.certificate_expires_at_ms);
+        Self {
+            certificate_expires: (!expires.is_zero()).then(|| SystemTime::UNIX_EPOCH + expires),
+            authenticates: node.authenticates,
+            encryption_key_id: Some(node.encryption_key_id).filter(|id| !id.is_empty()),
         }
     }
 }

@@ -121,7 +121,7 @@ async fn the_console_does_what_its_caller_may() -> anyhow::Result<()> {
         let mut heads = Vec::new();
         let file = auth.path().join("ops.token");
         for name in ["orders", "ops"] {
-            let arguments = ["token", name, "--add-to", &tokens];
+            let arguments = ["token", "new", name, "--add-to", &tokens];
             let token = cluster.lockstepctl(&arguments).await?;
             fs::write(&file, &token)?;
             heads.push(format!("{JSON}Authorization: Bearer {}\r\n", token.trim()));

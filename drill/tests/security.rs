@@ -76,7 +76,7 @@ impl Secured {
         let tokens = self.path("auth/tokens");
         let token = self
             .cluster
-            .lockstepctl(&["token", name, "--add-to", &tokens])
+            .lockstepctl(&["token", "new", name, "--add-to", &tokens])
             .await?;
         let file = self.dir.join(format!("{name}.token"));
         fs::write(&file, token)?;
@@ -412,7 +412,7 @@ async fn a_session_is_its_owners_alone() -> anyhow::Result<()> {
         let channel = Endpoint::from_shared(format!("http://{endpoint}"))?.connect_lazy();
         let mut clients = Vec::new();
         for name in ["a", "b", "ops"] {
-            let made = ["token", name, "--add-to", &tokens];
+            let made = ["token", "new", name, "--add-to", &tokens];
             let token = Token(cluster.lockstepctl(&made).await?);
             clients.push(LockServiceClient::with_interceptor(channel.clone(), token));
         }
@@ -466,7 +466,7 @@ async fn no_method_answers_strangers() -> anyhow::Result<()> {
     with_cluster(options, READY_LIMIT * 2, async |cluster| {
         let tokens = auth.path().join("tokens").display().to_string();
         let token = cluster
-            .lockstepctl(&["token", "nobody", "--add-to", &tokens])
+            .lockstepctl(&["token", "new", "nobody", "--add-to", &tokens])
             .await?;
         let endpoint = cluster.endpoints().remove(0);
         let channel = Endpoint::from_shared(format!("http://{endpoint}"))?

@@ -4,6 +4,7 @@
 //! inside each [`Batch`]; the same batches in the same order give the same state everywhere, which
 //! is what lets replicas, tests and simulations run the very same code.
 
+pub mod accounts;
 pub mod applied;
 pub mod body;
 pub mod cache;
@@ -25,6 +26,7 @@ pub mod queue;
 pub mod reply;
 pub mod request;
 pub mod ring;
+pub mod rule;
 mod sequence_set;
 pub mod session;
 pub mod shard;

@@ -31,6 +31,7 @@ use namespaces::NamespaceTable;
 use queues::QueueTable;
 
 use crate::{
+    accounts::{AccountChange, Accounts},
     applied::Applied,
     codec::{Decode, DecodeError, Encode, Reader, check_bounds},
     command::{Batch, Command},
@@ -63,6 +64,7 @@ struct Founded {
     as_of: BTreeMap<ShardId, u64>,
     queues: QueueTable,
     namespaces: NamespaceTable,
+    accounts: Accounts,
 }
 
 impl Meta {
@@ -109,6 +111,14 @@ impl Meta {
         let namespaces = self.founded.as_ref().map(|founded| &founded.namespaces);
         match query {
             MetaQuery::Cluster => MetaAnswer::Cluster(self.cluster()),
+            MetaQuery::Accounts { known } => {
+                let accounts = self.founded.as_ref().map(|founded| &founded.accounts);
+                MetaAnswer::Accounts(
+                    accounts
+                        .filter(|accounts| accounts.revision != *known)
+                        .cloned(),
+                )
+            }
             MetaQuery::Queue { name } => {
                 MetaAnswer::Queue(queues.and_then(|queues| queues.by_name(name)).cloned())
             }
@@ -180,6 +190,7 @@ impl Meta {
                 learners,
                 as_of,
             } => self.change(|founded| founded.set_replicas(shard, voters, learners, as_of)),
+            MetaCommand::Accounts(change) => self.change(|founded| founded.change_accounts(change)),
             MetaCommand::DefineQueue {
                 name,
                 manager,
@@ -298,9 +309,15 @@ impl Founded {
             as_of: BTreeMap::new(),
             queues: QueueTable::default(),
             namespaces: NamespaceTable::default(),
+            accounts: Accounts::default(),
         };
         founded.check()?;
         Ok(founded)
+    }
+
+    fn change_accounts(&mut self, change: AccountChange) -> Result<Reply, Refusal> {
+        let revision = self.accounts.apply(change).map_err(MetaRefusal::Accounts)?;
+        Ok(Reply::Meta(MetaReply::Changed { revision }))
     }
 
     /// Checks each part, and that the parts agree.
@@ -366,6 +383,10 @@ impl Encode for Founded {
         self.as_of.encode_into(out);
         self.queues.encode_into(out);
         self.namespaces.encode_into(out);
+        // Left out until the first user, so that snapshots from before there were users stay valid.
+        if self.accounts.revision > 0 {
+            self.accounts.encode_into(out);
+        }
     }
 }
 
@@ -383,10 +404,20 @@ impl Decode for Founded {
             as_of: Decode::decode_from(input)?,
             queues: Decode::decode_from(input)?,
             namespaces: Decode::decode_from(input)?,
+            accounts: decode_accounts(input)?,
         };
         founded.check()?;
         Ok(founded)
     }
+}
+
+fn decode_accounts(input: &mut Reader<'_>) -> Result<Accounts, DecodeError> {
+    if input.remaining() == 0 {
+        return Ok(Accounts::default());
+    }
+    let accounts = Accounts::decode_from(input)?;
+    check_bounds("revision of the accounts", accounts.revision, 1, u64::MAX)?;
+    Ok(accounts)
 }
 
 #[cfg(test)]

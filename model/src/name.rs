@@ -1,4 +1,4 @@
-//! Names that people give to what they define: queues, and namespaces of the cache.
+//! Names that people give to what they define: queues, namespaces of the cache, users and roles.
 //!
 //! Invariant: a [`Name`] is within its bounds wherever it is found.
 
@@ -43,6 +43,12 @@ impl Name {
     /// The text.
     #[must_use]
     pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl std::borrow::Borrow<str> for Name {
+    fn borrow(&self) -> &str {
         &self.0
     }
 }

@@ -18,14 +18,18 @@ use lockstep_model::{
 use lockstep_proto::cache::v1::WritePolicy;
 
 mod environment;
+mod flags;
 mod host;
 mod queue_defaults;
 mod raw;
+mod security;
 
 pub use environment::Environment;
+pub use flags::Flags;
 pub use host::HostError;
 pub use queue_defaults::QueueDefaults;
-pub use raw::{Flags, Raw};
+pub use raw::Raw;
+pub use security::{AuthConfig, CallerLimits, OidcConfig, TlsMode};
 
 /// Shortest election timeout: below it, a busy machine holds elections all day.
 const MIN_ELECTION_TIMEOUT_MS: u64 = 300;
@@ -100,7 +104,9 @@ pub struct Config {
     /// The certificates; none: plain text on every port.
     pub tls_dir: Option<PathBuf>,
     /// Who may do what; none: everybody may do everything.
-    pub auth_dir: Option<PathBuf>,
+    pub auth: Option<AuthConfig>,
+    /// Whether plain text is still spoken beside TLS.
+    pub tls_mode: TlsMode,
     /// What to log: a tracing filter.
     pub log: String,
     /// How to log.
@@ -225,6 +231,7 @@ struct Checker {
 impl Checker {
     fn check(mut self, raw: Raw) -> Result<Config, ConfigError> {
         self.bounds(&raw);
+        let (auth, tls_mode) = (self.auth(&raw), self.tls_mode(&raw.tls_mode));
         let queue_defaults = self.queue_defaults(&raw);
         let cache_write_policy = self.write_policy(&raw.cache_write_policy);
         let client_listen = self.listen("client_listen", &raw.client_listen);
@@ -277,7 +284,8 @@ impl Checker {
                 .filter(|seconds| *seconds != 0)
                 .map(Duration::from_secs),
             tls_dir: raw.tls_dir,
-            auth_dir: raw.auth_dir,
+            auth,
+            tls_mode,
             log: raw.log,
             log_format,
         })

@@ -32,7 +32,7 @@ use self::{
     queues::Holdings,
     refusal::Refusal,
 };
-use crate::{api::error::Fault, entry::Entry, transport::origin::Origin};
+use crate::{api::error::Fault, entry::Entry, transport::origin::Remote};
 
 /// Largest request: names and prefixes.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
@@ -111,7 +111,7 @@ pub fn waiting(reason: &str) -> Routes {
 /// A call of a client, in JSON.
 async fn call(
     State(console): State<Console>,
-    ConnectInfo(origin): ConnectInfo<Origin>,
+    ConnectInfo(remote): ConnectInfo<Remote>,
     Path((service, method)): Path<(String, String)>,
     headers: HeaderMap,
     message: Bytes,
@@ -119,14 +119,14 @@ async fn call(
     is_json(&headers)?;
     let asked = console
         .calls
-        .call(&service, &method, &message, &headers, origin);
+        .call(&service, &method, &message, &headers, remote);
     console.answer(asked).await.map(json)
 }
 
 /// A page of the table of all queues.
 async fn queues(
     State(console): State<Console>,
-    ConnectInfo(origin): ConnectInfo<Origin>,
+    ConnectInfo(remote): ConnectInfo<Remote>,
     headers: HeaderMap,
     message: Bytes,
 ) -> Result<Response, Refusal> {
@@ -138,7 +138,7 @@ async fn queues(
         let one = br#"{"pageSize":1}"#;
         console
             .calls
-            .call(service, method, one, &headers, origin)
+            .call(service, method, one, &headers, remote)
             .await?;
         let router = console.entry.router()?;
         let table = console.holdings.table(&router).await?;

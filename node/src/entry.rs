@@ -45,6 +45,15 @@ impl Entry {
         })
     }
 
+    /// What this node says of itself.
+    #[must_use]
+    pub fn own_status(&self) -> status::Own {
+        status::Own {
+            ready: self.ready(),
+            security: self.lobby.security(),
+        }
+    }
+
     /// Whether this node is ready to serve.
     ///
     /// # Errors

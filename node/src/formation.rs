@@ -26,7 +26,7 @@ use lockstep_model::{
     placement,
     ring::RING_VERSION,
 };
-use lockstep_proto::raft::v1 as pb;
+use lockstep_proto::{cluster::v1::NodeSecurity, raft::v1 as pb};
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
@@ -163,6 +163,20 @@ impl Lobby {
         *self.waiting_for.lock() = what;
     }
 
+    /// How this node is protected.
+    #[must_use]
+    pub fn security(&self) -> NodeSecurity {
+        let (subject, expires) = self.dialer.tls().certificate().unzip();
+        NodeSecurity {
+            certificate_subject: subject
+                .map(|subject| subject.to_string())
+                .unwrap_or_default(),
+            certificate_expires_at_ms: expires.map_or(0, |at| at.0),
+            authenticates: self.config.auth.is_some(),
+            encryption_key_id: String::new(),
+        }
+    }
+
     /// Answers a peer's question.
     #[must_use]
     pub fn probe(&self, not_ready: NotReady) -> pb::ProbeResponse {
@@ -183,6 +197,7 @@ impl Lobby {
                 .as_ref()
                 .is_some_and(|identity| identity.state == Founding::Active),
             removed: false,
+            security: Some(self.security()),
             disk_low: self.storage.space().problem().unwrap_or_default(),
             shards: self.config.shards,
             replication_factor: self.config.replication_factor,

@@ -23,7 +23,7 @@ use crate::{
     entry::Entry,
     scrape,
     storage::{STORAGE_STOPPED, Storage},
-    transport::{Acceptor, origin::Origin},
+    transport::{Acceptor, origin::Remote},
 };
 
 #[derive(Clone)]
@@ -86,26 +86,26 @@ async fn answer(
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let routes = routes.layer(from_fn(refuse_plain_text));
-    let routes = routes.into_make_service_with_connect_info::<Origin>();
+    let routes = routes.into_make_service_with_connect_info::<Remote>();
     axum::serve(listener, routes)
         .with_graceful_shutdown(stop.cancelled_owned())
         .await
 }
 
 async fn refuse_plain_text(
-    ConnectInfo(origin): ConnectInfo<Origin>,
+    ConnectInfo(remote): ConnectInfo<Remote>,
     request: Request,
     next: Next,
 ) -> Response {
-    match origin.is_private() {
+    match remote.origin.is_private() {
         Ok(()) => next.run(request).await,
         Err(fault) => (StatusCode::BAD_REQUEST, format!("{}\n", fault.message)).into_response(),
     }
 }
 
-impl Connected<IncomingStream<'_, Acceptor>> for Origin {
+impl Connected<IncomingStream<'_, Acceptor>> for Remote {
     fn connect_info(stream: IncomingStream<'_, Acceptor>) -> Self {
-        stream.io().origin().clone()
+        stream.io().remote().clone()
     }
 }
 
@@ -130,10 +130,10 @@ async fn ready(State(sources): State<Sources>) -> (StatusCode, String) {
 
 async fn measured(
     State(sources): State<Sources>,
-    ConnectInfo(origin): ConnectInfo<Origin>,
+    ConnectInfo(remote): ConnectInfo<Remote>,
     headers: HeaderMap,
 ) -> Response {
-    if let Err(fault) = sources.authorizer.may_read_metrics(&origin, &headers) {
+    if let Err(fault) = sources.authorizer.may_observe(&remote, &headers).await {
         let words = format!("{}\n", fault.message);
         if fault.code == Code::Unauthenticated {
             let how = [(header::WWW_AUTHENTICATE, "Bearer")];

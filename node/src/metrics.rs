@@ -70,6 +70,8 @@ pub struct Metrics {
     files_refused: Family<What, Gauge>,
     batches: Histogram,
     stopped: ShardGauge,
+    /// Lines that the audit log has lost.
+    pub audit_dropped: Counter,
     /// Of the listeners.
     pub connections: Connections,
     /// Made, sent and received.
@@ -115,6 +117,12 @@ impl Metrics {
             "1 while new certificates, or new rights and tokens, cannot be used, so that the old ones stay",
             files_refused.clone(),
         );
+        let audit_dropped = Counter::default();
+        registry.register(
+            "audit_dropped",
+            "Lines that the audit log had no room for, or could not write",
+            audit_dropped.clone(),
+        );
         let batches = Histogram::new(BATCH);
         registry.register("batch_commands", "Commands in a batch", batches.clone());
         let stopped = ShardGauge::default();
@@ -135,6 +143,7 @@ impl Metrics {
             files_refused,
             batches,
             stopped,
+            audit_dropped,
             connections,
             snapshots,
             queues: QueueRefusals::default(),

@@ -10,6 +10,7 @@ use std::{sync::Arc, time::Duration};
 use futures::future::LocalBoxFuture;
 use lockstep_model::meta::{Untold, UntoldNamespace};
 use lockstep_proto::{
+    auth::v1::auth_service_server::AuthServiceServer,
     cache::v1::cache_service_server::CacheServiceServer,
     cluster::v1::cluster_service_server::ClusterServiceServer,
     lock::v1::lock_service_server::LockServiceServer,
@@ -26,6 +27,8 @@ use tonic_health::server::HealthReporter;
 use tower::Layer as _;
 
 use crate::{
+    access::{Authorizer, following},
+    accounts::service::AuthServer,
     api::{cluster::ClusterServer, layer::CallLayer},
     cache::{Cache, renewal, service::CacheServer, uplink},
     clock,
@@ -83,7 +86,8 @@ async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Resu
         return Ok(());
     };
     let storage = Arc::new(storage);
-    let served = serve(&config, shares, security, Arc::clone(&storage), stop).await;
+    let served = serve(&config, shares, &security, Arc::clone(&storage), stop).await;
+    security.authorizer.flush().await;
     storage.shutdown().await?;
     tracing::info!("stopped");
     served
@@ -92,7 +96,7 @@ async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Resu
 async fn serve(
     config: &Config,
     shares: Shares,
-    security: Security,
+    security: &Security,
     storage: Arc<Storage>,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -101,25 +105,22 @@ async fn serve(
     let lobby = Lobby::open(config.clone(), dialer.clone(), Arc::clone(&storage))?;
     let lobby = Arc::new(lobby.recovered_from(mark.map(|mark| mark.old)));
     let entry = Entry::new(Arc::clone(&lobby));
-    let peer_server = PeerServer::new(Arc::clone(&lobby), entry.clone());
+    let peer_server = PeerServer::new(
+        Arc::clone(&lobby),
+        entry.clone(),
+        security.authorizer.clone(),
+    );
     let doors = CancellationToken::new();
     let mut tasks = open_doors(
         config,
         shares,
-        &security,
+        security,
         &entry,
         &peer_server,
         &storage,
         &doors,
     )
     .await?;
-    tracing::info!(
-        name = config.name,
-        clients = config.client_advertise,
-        peers = config.peer_advertise,
-        http = %config.http_listen,
-        "started"
-    );
     let identity = tokio::select! {
         identity = lobby.join() => identity?,
         () = stop.cancelled() => return Ok(()),
@@ -138,6 +139,12 @@ async fn serve(
     let describing = Box::pin(tending.clone().run_until_cancelled_owned(describing));
     let describing = async move { describing.await.unwrap_or_default() };
     components.spawn(component("the description of this node", describing));
+    let following = following::follow(
+        Arc::clone(&router),
+        security.authorizer.clone(),
+        tending.clone(),
+    );
+    components.spawn(component("the follower of users and roles", following));
     let failure = tokio::select! {
         () = stop.cancelled() => None,
         ended = tasks.join_next() => ended,
@@ -225,9 +232,9 @@ async fn open_doors(
     ));
     let serving = serve_peers(peers, peer_server.clone(), stop.clone());
     tasks.spawn(listener("the listener for peers", serving));
-    let (reporter, services) = client_services(config, entry, stop)?;
+    let (reporter, services) = client_services(config, entry, &security.authorizer, stop)?;
     let calls = CallLayer::new(entry.clone(), security.authorizer.clone());
-    let asks_who_calls = config.auth_dir.is_some();
+    let asks_who_calls = config.auth.is_some();
     let console = calls.layer(services.clone());
     let console = Console::new(entry.clone(), console, asks_who_calls)?;
     let reporting = report_health(reporter, entry.clone(), stop.clone());
@@ -245,6 +252,13 @@ async fn open_doors(
     );
     let serving = async { serving.await.map_err(anyhow::Error::new) };
     tasks.spawn(listener("the listener for HTTP", serving));
+    tracing::info!(
+        name = config.name,
+        clients = config.client_advertise,
+        peers = config.peer_advertise,
+        http = %config.http_listen,
+        "started"
+    );
     Ok(tasks)
 }
 
@@ -285,6 +299,7 @@ async fn serve_clients(
 fn client_services(
     config: &Config,
     entry: &Entry,
+    authorizer: &Authorizer,
     stop: &CancellationToken,
 ) -> anyhow::Result<(HealthReporter, Routes)> {
     let (reporter, health) = tonic_health::server::health_reporter();
@@ -313,7 +328,13 @@ fn client_services(
         turns: Arc::default(),
     })
     .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
+    let auth = AuthServiceServer::new(AuthServer {
+        entry: entry.clone(),
+        authorizer: authorizer.clone(),
+    })
+    .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
     let services = Routes::new(health)
+        .add_service(auth)
         .add_service(reflection)
         .add_service(locks)
         .add_service(queues)

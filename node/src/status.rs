@@ -128,12 +128,21 @@ fn lifecycle(lifecycle: Lifecycle) -> pb::NodeLifecycle {
     }
 }
 
+/// What the router alone does not know of this node.
+pub struct Own {
+    /// Whether it is ready.
+    pub ready: Result<(), NotReady>,
+    /// How it is protected.
+    pub security: pb::NodeSecurity,
+}
+
 /// One node's answer.
 struct NodeAnswer {
     record: NodeRecord,
     ready: Result<(), NotReady>,
     /// That its disk is nearly full, in words; else empty.
     disk_low: String,
+    security: Option<pb::NodeSecurity>,
     /// None if it did not answer.
     replicas: Option<Vec<raft_pb::Replica>>,
     /// From the meta shard's leader.
@@ -141,8 +150,7 @@ struct NodeAnswer {
 }
 
 /// Describes the cluster, with what the peers say.
-/// `own` is whether this node is ready, which the router alone does not know.
-pub async fn cluster(router: &Router, own: Result<(), NotReady>) -> pb::GetStatusResponse {
+pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
     let directory = router.directory();
     let nodes = join_all(
         directory
@@ -174,6 +182,7 @@ pub async fn cluster(router: &Router, own: Result<(), NotReady>) -> pb::GetStatu
             ready: node.ready.is_ok(),
             not_ready: node.ready.err().unwrap_or_default(),
             disk_low: node.disk_low,
+            security: node.security,
             shards_led: led.get(&node.record.node.0).copied().unwrap_or(0),
             shards_held: node.replicas.map_or(0, |replicas| count(replicas.len())),
             zone: node.record.zone,
@@ -193,11 +202,12 @@ pub async fn cluster(router: &Router, own: Result<(), NotReady>) -> pb::GetStatu
     }
 }
 
-async fn ask(router: &Router, record: NodeRecord, own: &Result<(), NotReady>) -> NodeAnswer {
+async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
     if record.node == router.directory().me {
         return NodeAnswer {
             record,
-            ready: own.clone(),
+            ready: own.ready.clone(),
+            security: Some(own.security.clone()),
             disk_low: router.storage.space().problem().unwrap_or_default(),
             replicas: Some(local(router)),
             placement: router.placement.present(),
@@ -208,6 +218,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Result<(), NotReady>) ->
             record,
             ready: Err(NotReady::new()),
             disk_low: String::new(),
+            security: None,
             replicas: None,
             placement: None,
         };
@@ -225,6 +236,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Result<(), NotReady>) ->
             NodeAnswer {
                 record,
                 disk_low: probe.disk_low,
+                security: probe.security,
                 ready: match probe.not_ready {
                     why if why.is_empty() => Ok(()),
                     why => Err(why),
@@ -237,6 +249,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Result<(), NotReady>) ->
             record,
             ready: Err(NotReady::new()),
             disk_low: String::new(),
+            security: None,
             replicas: None,
             placement: None,
         },

@@ -44,6 +44,13 @@ const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
 /// Open streams allowed on one client connection: sessions and calls.
 const MAX_STREAMS: u32 = 16_384;
+/// Largest frame: HTTP/2's default, so that a small message waits little behind a large one.
+const MAX_FRAME_BYTES: u32 = 16 << 10;
+/// All headers of a call: room for a large JWT.
+const MAX_HEADER_BYTES: u32 = 16 << 10;
+/// Streams that are reset before they were read, or for a protocol error. A connection with more is closed
+/// (CVE-2023-44487).
+const MAX_RESETS: usize = 256;
 /// Largest message between peers: [`crate::raft::MAX_PAYLOAD_ENTRIES`] batches of the largest size.
 pub const MAX_PEER_MESSAGE_BYTES: usize = 64 << 20;
 /// Largest message from a client: the largest acquisition, with a margin.
@@ -140,4 +147,8 @@ pub fn server() -> Server {
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_concurrent_streams(MAX_STREAMS)
+        .max_frame_size(MAX_FRAME_BYTES)
+        .http2_max_header_list_size(MAX_HEADER_BYTES)
+        .http2_max_pending_accept_reset_streams(Some(MAX_RESETS))
+        .http2_max_local_error_reset_streams(Some(MAX_RESETS))
 }

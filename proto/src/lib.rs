@@ -2,6 +2,14 @@
 //!
 //! Invariant: `gen` is what `make gen` writes, byte for byte; a test compares.
 
+/// Users, roles and tokens.
+pub mod auth {
+    /// Version 1.
+    pub mod v1 {
+        include!("gen/lockstep.auth.v1.rs");
+    }
+}
+
 /// The coherent cache.
 pub mod cache {
     /// Version 1.

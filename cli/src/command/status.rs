@@ -56,6 +56,13 @@ fn in_words(status: &ClusterStatus, colour: bool) -> String {
             text += &format!("\n{name}: {}\n", printable(words));
         }
     }
+    let mut protected = status
+        .nodes
+        .iter()
+        .filter_map(|node| node.security.as_ref());
+    if protected.any(|node| node.certificate_expires.is_none() || !node.authenticates) {
+        text += "\nNOT SECURE: not every node has TLS and authentication (docs/security.md)\n";
+    }
     if !status.obstacles.is_empty() {
         text += "\nthe placement waits for:\n";
     }

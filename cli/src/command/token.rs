@@ -1,4 +1,4 @@
-//! `token`: makes a token by which the nodes know a client.
+//! `token`: makes and revokes the tokens by which the nodes know a client.
 //!
 //! Invariant: the nodes get only its hash. The token has 256 random bits, and is written once, to standard output.
 
@@ -7,30 +7,74 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::Path,
+    time::SystemTime,
 };
 
-use ring::{
-    digest::{SHA256, digest},
-    rand::{SystemRandom, generate},
-};
+use lockstep_client::{Client, Token};
 
-use crate::{exit::Failure, output::Output};
+use super::accounts::find_user;
+use crate::{
+    args::{Format, TokenAction},
+    exit::Failure,
+    output::Output,
+};
 
 /// The file is the nodes' alone.
 const OWNER_ONLY: u32 = 0o600;
 
+/// Changes the tokens that the cluster keeps.
+pub(crate) async fn act(
+    client: &Client,
+    action: TokenAction,
+    output: &Output,
+) -> Result<(), Failure> {
+    match action {
+        TokenAction::New { user, ttl, .. } => {
+            let token = Token::generate(&user);
+            client
+                .accounts()
+                .add_token(
+                    &token,
+                    ttl.and_then(|ttl| SystemTime::now().checked_add(ttl)),
+                )
+                .await?;
+            print(&token, output)
+        }
+        TokenAction::Revoke { user, id } => {
+            // A mistyped id must not look like a revocation.
+            if !find_user(client, &user)
+                .await?
+                .tokens
+                .iter()
+                .any(|(known, _)| *known == id)
+            {
+                return Err(Failure::Other(format!(
+                    "{user} has no token with this id: see `user show {user}`"
+                )));
+            }
+            Ok(client.accounts().revoke_token(&user, &id).await?)
+        }
+    }
+}
+
+pub(crate) fn print(token: &Token, output: &Output) -> Result<(), Failure> {
+    match output.format() {
+        Format::Json => {
+            output.json(&serde_json::json!({"id": token.hash().id(), "token": token.secret()}))
+        }
+        Format::Table => output.write(&format!("{}\n", token.secret())),
+    }
+}
+
 /// Makes one for a client, and adds its hash to a file.
-pub(crate) fn make(name: &str, file: &Path, output: &Output) -> Result<(), Failure> {
+pub(crate) fn add_to_file(name: &str, file: &Path) -> Result<Token, Failure> {
     if name.is_empty() || name.starts_with('#') || name.contains(char::is_whitespace) {
         return Err(Failure::Usage(format!(
             "{name:?} cannot stand in the rights: a client's name is one word"
         )));
     }
-    let secret = generate::<[u8; 32]>(&SystemRandom::new());
-    let secret =
-        secret.map_err(|_| Failure::Other("the system gives no random numbers".to_owned()))?;
-    let token = format!("{name}.{}", hex(&secret.expose()));
-    let hash = hex(digest(&SHA256, token.as_bytes()).as_ref());
+    let token = Token::generate(name);
+    let hash = hex(&token.hash().0);
     let added = || {
         // A last line that was written by hand may lack its end.
         let before = match fs::read(file) {
@@ -53,7 +97,7 @@ pub(crate) fn make(name: &str, file: &Path, output: &Output) -> Result<(), Failu
     added().map_err(|error| {
         Failure::Other(format!("{} cannot be written: {error}", file.display()))
     })?;
-    output.write(&format!("{token}\n"))
+    Ok(token)
 }
 
 fn hex(bytes: &[u8]) -> String {

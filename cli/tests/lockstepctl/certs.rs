@@ -91,11 +91,11 @@ fn an_authority_issues_certificates_that_say_whose_they_are() {
 fn the_nodes_get_the_hash_of_a_token_alone() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let first = text(&done(dir, &["token", "app", "--add-to", "tokens"]).stdout);
+    let first = text(&done(dir, &["token", "new", "app", "--add-to", "tokens"]).stdout);
     // As if an editor had left out the end of the last line.
     let line = fs::read_to_string(dir.join("tokens")).unwrap();
     fs::write(dir.join("tokens"), line.trim_end()).unwrap();
-    let second = text(&done(dir, &["token", "app", "--add-to", "tokens"]).stdout);
+    let second = text(&done(dir, &["token", "new", "app", "--add-to", "tokens"]).stdout);
     assert_ne!(first, second);
     let secret = first.trim().strip_prefix("app.").unwrap();
     assert_eq!(secret.len(), 64);
@@ -108,6 +108,6 @@ fn the_nodes_get_the_hash_of_a_token_alone() {
             .count(),
         2
     );
-    let refused = run(dir, &["token", "two words", "--add-to", "tokens"]);
+    let refused = run(dir, &["token", "new", "two words", "--add-to", "tokens"]);
     assert_eq!(refused.status.code(), Some(64));
 }

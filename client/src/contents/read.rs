@@ -30,7 +30,7 @@ const PAGE: u32 = 1_000;
 const MESSAGES_BYTES: usize = 768 << 10;
 
 impl Client {
-    /// Reads all queues with their messages, and all namespaces of the cache with their values, and gives them to `take`,
+    /// Reads users and roles, all queues with their messages, and all namespaces of the cache with their values, and gives them to `take`,
     /// piece by piece. They come from different moments. Returns the namespaces that are left out, because the password of
     /// the Redis behind them is not known here.
     ///
@@ -40,6 +40,9 @@ impl Client {
         &self,
         mut take: impl FnMut(Content) -> Result<(), E>,
     ) -> Result<Vec<String>, E> {
+        if let Some(saved) = self.accounts().save().await? {
+            take(Content(Piece::Accounts(saved)))?;
+        }
         let queues = self.queues_held().await?;
         for queue in &queues {
             let settings = QueueSettings {

@@ -71,6 +71,7 @@ impl Client {
                 let there = [Reason::NamespaceExists, Reason::NamespaceManaged];
                 Ok(unless(created.await.map(|_| ()), &there)?)
             }
+            Piece::Accounts(saved) => Ok(self.accounts().restore(saved).await?),
             Piece::Values(request) => Ok(self.put_all(request).await?),
         }
     }
@@ -129,7 +130,10 @@ impl Client {
 }
 
 /// No error if the cluster refused for one of these reasons.
-fn unless(done: Result<(), RequestError>, reasons: &[Reason]) -> Result<(), RequestError> {
+pub(super) fn unless(
+    done: Result<(), RequestError>,
+    reasons: &[Reason],
+) -> Result<(), RequestError> {
     match done {
         Err(error) if is(&error, reasons) => Ok(()),
         done => done,

@@ -206,6 +206,24 @@ reasons! {
     NodeReplaced = "NODE_REPLACED" => Final,
     /// A backup can only be restored into an unused cluster.
     NotEmpty = "NOT_EMPTY" => Final,
+    /// The caller is over the `limit` that is named; nothing was done.
+    LimitExceeded = "LIMIT_EXCEEDED" => Retry,
+    /// The token of an open call has expired or was revoked.
+    Reauthenticate = "REAUTHENTICATE" => Retry,
+    /// The node has not read the cluster's users yet.
+    RightsNotReady = "RIGHTS_NOT_READY" => Retry,
+    /// The node cannot ask the token's issuer.
+    IssuerUnreachable = "ISSUER_UNREACHABLE" => Retry,
+    /// No user has this name.
+    NoSuchUser = "NO_SUCH_USER" => Final,
+    /// No role has this name.
+    NoSuchRole = "NO_SUCH_ROLE" => Final,
+    /// A user has the role.
+    RoleInUse = "ROLE_IN_USE" => Final,
+    /// Something else manages the user.
+    Managed = "MANAGED" => Final,
+    /// The user has too many tokens, or the cluster too many users.
+    AccountsFull = "ACCOUNTS_FULL" => Final,
     /// The node is at one of its bounds.
     Overloaded = "OVERLOADED" => Retry,
     /// The disk of the shard's leader is nearly full, and the request needs space.

@@ -24,7 +24,7 @@ def secure(pki: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clus
     auth = pki / "auth"
     auth.mkdir()
     (auth / "rights").write_text("ops * admin *\norders lock use orders/*\n")
-    (pki / "orders.token").write_text(ctl("token", "orders", "--add-to", str(auth / "tokens")))
+    (pki / "orders.token").write_text(ctl("token", "new", "orders", "--add-to", str(auth / "tokens")))
     settings = {"TLS_DIR": str(pki / "node-1"), "AUTH_DIR": str(auth)}
     cluster = Cluster(tmp_path_factory.mktemp("secure"), 1, settings)
     yield cluster

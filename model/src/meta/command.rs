@@ -6,6 +6,7 @@ mod codec;
 
 use super::record::{Lifecycle, NodeRecord, Placement, Settings};
 use crate::{
+    accounts::AccountChange,
     cache::{
         self,
         id::{NamespaceId, NamespaceName},
@@ -77,6 +78,8 @@ pub enum MetaCommand {
         /// The log index at which this membership took effect; older reports are refused.
         as_of: u64,
     },
+    /// Changes users or roles. A nearly full disk must not prevent a revocation, so it never counts as growth.
+    Accounts(AccountChange),
     /// Makes a queue, or changes one.
     DefineQueue {
         /// Its name.
@@ -157,6 +160,7 @@ impl MetaCommand {
             | Self::SetLifecycle { .. }
             | Self::RemoveNode { .. }
             | Self::SetReplicas { .. }
+            | Self::Accounts(_)
             | Self::DeleteQueue { .. }
             | Self::CloseQueue { .. }
             | Self::ConcludeQueue { .. }
@@ -177,6 +181,7 @@ impl MetaCommand {
             | Self::SetLifecycle { .. }
             | Self::RemoveNode { .. }
             | Self::SetReplicas { .. }
+            | Self::Accounts(_)
             | Self::DefineQueue { .. }
             | Self::DeleteQueue { .. }
             | Self::CloseQueue { .. }
@@ -198,6 +203,7 @@ impl MetaCommand {
             | Self::SetLifecycle { .. }
             | Self::RemoveNode { .. }
             | Self::SetReplicas { .. }
+            | Self::Accounts(_)
             | Self::DefineQueue { .. }
             | Self::DeleteQueue { .. }
             | Self::CloseQueue { .. }
@@ -218,7 +224,8 @@ impl MetaCommand {
             | Self::JoinNode { .. }
             | Self::SetLifecycle { .. }
             | Self::RemoveNode { .. }
-            | Self::SetReplicas { .. } => WEIGHT,
+            | Self::SetReplicas { .. }
+            | Self::Accounts(_) => WEIGHT,
             Self::DefineQueue { .. }
             | Self::DeleteQueue { .. }
             | Self::CloseQueue { .. }

@@ -8,6 +8,7 @@ use super::{
     record::{Lifecycle, NodeRecord, Placement, Settings},
 };
 use crate::{
+    accounts::Accounts,
     cache::id::NamespaceName,
     codec::{Decode, DecodeError, Encode, Reader, fields, put, tagged},
     id::{ClusterId, NodeId},
@@ -20,6 +21,11 @@ use crate::{
 pub enum MetaQuery {
     /// The meta shard's tables.
     Cluster,
+    /// Users and roles.
+    Accounts {
+        /// The revision that the asker has.
+        known: u64,
+    },
     /// One queue.
     Queue {
         /// Its name.
@@ -71,6 +77,8 @@ pub enum MetaQuery {
 pub enum MetaAnswer {
     /// The meta shard's tables; none before it was founded.
     Cluster(Option<ClusterView>),
+    /// Users and roles; none if they are as known.
+    Accounts(Option<Accounts>),
     /// One queue, if there is such a one.
     Queue(Option<QueueRecord>),
     /// A page of queues.
@@ -130,6 +138,7 @@ impl Encode for MetaQuery {
             Self::Namespaces { after, limit } => put(out, 7, &[after, limit]),
             Self::UntoldNamespaces { limit } => put(out, 8, &[limit]),
             Self::LeavingQueue { name } => put(out, 9, &[name]),
+            Self::Accounts { known } => put(out, 10, &[known]),
         }
     }
 }
@@ -164,6 +173,9 @@ impl Decode for MetaQuery {
             9 => Self::LeavingQueue {
                 name: Decode::decode_from(input)?,
             },
+            10 => Self::Accounts {
+                known: Decode::decode_from(input)?,
+            },
             tag => {
                 return Err(DecodeError::UnknownTag {
                     what: "meta query",
@@ -183,6 +195,7 @@ tagged!(MetaAnswer, "meta answer", {
     6 => Namespaces(page),
     7 => UntoldNamespaces(all),
     8 => LeavingQueue(queue),
+    9 => Accounts(accounts),
 });
 
 fields!(ClusterView {

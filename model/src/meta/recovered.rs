@@ -64,6 +64,7 @@ impl Meta {
             as_of: BTreeMap::new(),
             queues: old.queues.successor(),
             namespaces: old.namespaces.successor(),
+            accounts: old.accounts.clone(),
         };
         founded.check()?;
         Ok(Self {

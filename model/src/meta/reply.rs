@@ -3,6 +3,7 @@
 //! Invariant: every refusal changed nothing.
 
 use crate::{
+    accounts::AccountRefusal,
     cache::id::{NamespaceId, NamespaceName},
     codec::{Decode, DecodeError, Encode, Reader, tagged},
     id::{NodeId, ShardId},
@@ -51,6 +52,9 @@ pub enum MetaRefusal {
         /// What it is.
         actual: u64,
     },
+    /// Users or roles were not changed.
+    #[error(transparent)]
+    Accounts(AccountRefusal),
     /// The registry is full.
     #[error("the cluster has {limit} nodes, the maximum: remove lost ones first")]
     TooManyNodes {
@@ -228,4 +232,5 @@ tagged!(MetaRefusal, "meta refusal", {
     20 => NamespaceManaged { name, by },
     21 => QueueLeaving { name },
     22 => NamespaceLeaving { name },
+    23 => Accounts(refusal),
 });

@@ -1,12 +1,12 @@
-//! What is left to do for a call that was let in: to see that its handler has checked what it should, and that a stream
-//! ends when its caller's right to it does.
+//! A call from its admission to its end.
 //!
-//! Invariant: once the rules have changed, nothing more is sent on a stream before they were asked again.
+//! Invariants: once the rules have changed, nothing more is sent on a stream before they were asked again. An act of
+//! administration is audited however it ends, even if its caller does not wait for the answer.
 
 use std::{
     pin::Pin,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, ready},
@@ -15,24 +15,85 @@ use std::{
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::Frame;
+use lockstep_model::rule::{Verb, What};
 use tokio::sync::watch;
-use tonic::{Status, body::Body};
+use tonic::{Code, Status, body::Body};
 
 use super::{
-    Rules,
-    caller::{Caller, unguarded, unknown_token},
-    checked::check,
-    rights::What,
+    audit::Event,
+    caller::{Access, Caller, Known, unguarded},
+    checked::{Asked, Checked, check},
+    limits::Charge,
+    redaction::redacted,
     rpcs::{Names, Rpc},
+    rules::Rules,
 };
 use crate::api::error::Fault;
 
+/// As an extension of a request: audit it like an act of administration.
+#[derive(Clone, Copy, Debug)]
+pub struct Audited;
+
 /// A call that was let in.
+#[derive(Default)]
 pub struct Admitted {
     /// Whether the handler has taken over its part of the check, if it has one.
-    pub(super) taken: Option<Arc<AtomicBool>>,
+    taken: Option<Arc<AtomicBool>>,
     /// Of a stream of answers: by what right it goes on.
-    pub(super) right: Option<Right>,
+    right: Option<Right>,
+    /// Counts as in flight until the answer.
+    asked: Arc<Asked>,
+    audited: Option<(Arc<Known>, Arc<Rpc>)>,
+    outcome: Option<Code>,
+}
+
+/// Checks what the head of a call tells, and has its message checked when it comes.
+pub(super) fn admit(
+    caller: Caller,
+    rpc: &Arc<Rpc>,
+    mut request: http::Request<Body>,
+) -> Result<(http::Request<Body>, Admitted), Fault> {
+    let taken = Arc::<AtomicBool>::default();
+    let mut admitted = Admitted::default();
+    admitted.taken = rpc.is_checked_by_handler().then(|| Arc::clone(&taken));
+    request.extensions_mut().insert(Access {
+        caller: caller.clone(),
+        service: rpc.service,
+        taken,
+    });
+    let Caller::Known(known) = caller else {
+        return Ok((request, admitted));
+    };
+    if rpc.is_paced {
+        known.allowance.request()?;
+    }
+    if rpc.answers_in_a_stream {
+        // Before the check, so that no change falls between the two.
+        admitted.right = Some(Right {
+            known: Arc::clone(&known),
+            rpc: Arc::clone(rpc),
+            asked: Arc::clone(&admitted.asked),
+            changes: known.gate.rules.subscribe(),
+            _stream: known.allowance.stream()?,
+        });
+    }
+    check_head(&known, rpc)?;
+    if rpc.verb == Verb::Admin || request.extensions().get::<Audited>().is_some() {
+        admitted.audited = Some((Arc::clone(&known), Arc::clone(rpc)));
+    }
+    if !rpc.asks_in_a_stream {
+        let asked = Arc::clone(&admitted.asked);
+        request = request.map(|body| Body::new(Checked::new(body, known, Arc::clone(rpc), asked)));
+    }
+    Ok((request, admitted))
+}
+
+fn check_head(known: &Known, rpc: &Rpc) -> Result<(), Fault> {
+    match rpc.names {
+        Names::Anything | Names::In(_) => known.check_proof(&known.gate.rules.borrow()),
+        Names::None | Names::ByHandler => known.may(rpc.service, rpc.verb, &What::Something),
+        Names::All => known.may(rpc.service, rpc.verb, &What::All),
+    }
 }
 
 impl Admitted {
@@ -48,8 +109,10 @@ impl Admitted {
     }
 
     /// Has the answer end with the right to it.
-    pub fn watch_over(self, answer: http::Response<Body>) -> http::Response<Body> {
-        match self.right {
+    pub fn watch_over(mut self, answer: http::Response<Body>) -> http::Response<Body> {
+        let code = answer.headers().get(Status::GRPC_STATUS);
+        self.outcome = Some(code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes())));
+        match self.right.take() {
             None => answer,
             Some(right) => answer.map(|inner| {
                 Body::new(Rightful {
@@ -62,50 +125,44 @@ impl Admitted {
     }
 }
 
+impl Drop for Admitted {
+    fn drop(&mut self) {
+        let Some((known, rpc)) = &self.audited else {
+            return;
+        };
+        let request = match self.asked.message.get() {
+            Some(message) => redacted(&rpc.request, message),
+            None if rpc.asks_in_a_stream => serde_json::Value::Null,
+            // No handler has seen it.
+            None => return,
+        };
+        let outcome = format!("{:?}", self.outcome.unwrap_or(Code::Unknown));
+        known.record(Event::Administered { request, outcome });
+    }
+}
+
 /// By what right a caller hears something.
-pub(super) struct Right {
-    caller: Caller,
+struct Right {
+    known: Arc<Known>,
     rpc: Arc<Rpc>,
-    /// The message that names what he hears, once it has come.
-    asked: Arc<OnceLock<Bytes>>,
+    asked: Arc<Asked>,
     changes: watch::Receiver<Rules>,
+    _stream: Charge,
 }
 
 impl Right {
-    /// None for a call with one answer, and where there are no rules.
-    pub(super) fn of(caller: &Caller, rpc: &Arc<Rpc>) -> Option<Self> {
-        let Caller::Known { rules, .. } = caller else {
-            return None;
-        };
-        rpc.answers_in_a_stream.then(|| Self {
-            caller: caller.clone(),
-            rpc: Arc::clone(rpc),
-            asked: Arc::default(),
-            changes: rules.subscribe(),
-        })
-    }
-
-    /// Where the message belongs that names what he hears.
-    pub(super) fn asked(&self) -> Arc<OnceLock<Bytes>> {
-        Arc::clone(&self.asked)
-    }
-
     /// Whether it still is one.
     fn check(&mut self) -> Result<(), Fault> {
-        // It fails only when the node is gone.
-        if !self.changes.has_changed().unwrap_or_default() {
+        if !self.changes.has_changed().unwrap_or_default() && !self.known.identity.has_expired() {
             return Ok(());
         }
         self.changes.mark_unchanged();
-        let (caller, rpc) = (&self.caller, &self.rpc);
-        let may = |what| caller.may(rpc.service, rpc.verb, &what);
-        match (rpc.names, self.asked.get()) {
-            (Names::Anything, _) if caller.is_known() => Ok(()),
-            (Names::Anything, _) => Err(unknown_token()),
-            (Names::None | Names::ByHandler, _) => may(What::Something),
-            (Names::In(_), Some(message)) => check(caller, rpc, message),
-            (Names::All | Names::In(_), _) => may(What::All),
-        }
+        check_head(&self.known, &self.rpc)?;
+        check(
+            &self.known,
+            &self.rpc,
+            self.asked.message.get().map_or(&[], |message| message),
+        )
     }
 }
 

@@ -1,78 +1,120 @@
-//! Somebody who calls, and what he may do.
+//! A caller, and what it may do.
 //!
-//! Invariant: rules are asked as they are now, and a caller whose token was taken back may do nothing.
+//! Invariant: rules are asked as they are now. A caller whose token has expired or was revoked may do nothing.
 
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
 
+use lockstep_model::{
+    SessionId,
+    rule::{Rule, Service, Verb, What},
+};
 use tonic::Request;
 
 use super::{
-    Current,
-    rights::{Service, Verb, What},
-    tokens::Hash,
+    audit::{Call, Event, Right},
+    gate::{Gate, Identity, Proof, not_ready},
+    limits::{Allowance, Charge, SessionSlot},
+    rules::Rules,
 };
 use crate::api::error::Fault;
 
-/// Somebody who calls.
+/// Whoever makes a call.
 #[derive(Clone)]
 pub(super) enum Caller {
-    /// Nobody asks who he is.
+    /// The node does not ask who calls.
     Anybody,
-    Known {
-        name: Arc<str>,
-        /// Of the token that he showed; none if it was a certificate.
-        token: Option<Hash>,
-        rules: Arc<Current>,
-    },
+    Known(Arc<Known>),
 }
 
-impl Caller {
-    /// Whether he is still who he was when he called.
-    pub(super) fn is_known(&self) -> bool {
-        match self {
-            Self::Anybody | Self::Known { token: None, .. } => true,
-            Self::Known {
-                name,
-                token: Some(token),
-                rules,
-            } => rules.borrow().tokens.has(name, token),
+/// A caller that has proven who it is.
+pub(super) struct Known {
+    pub(super) identity: Identity,
+    pub(super) gate: Arc<Gate>,
+    pub(super) allowance: Arc<Allowance>,
+    call: Call,
+}
+
+impl Known {
+    /// Fails once the proof has expired or was revoked. The client may have a newer one, so it is told to come again.
+    pub(super) fn check_proof(&self, rules: &Rules) -> Result<(), Fault> {
+        let is_revoked = match &self.identity.proof {
+            Proof::Token(hash) => {
+                rules.expiry(&self.identity.name, hash) != Some(self.identity.until)
+            }
+            Proof::Certificate | Proof::ServiceAccount | Proof::Oidc => false,
+        };
+        if is_revoked || self.identity.has_expired() {
+            let words =
+                "the token of this call has expired or was revoked: call again with a valid one";
+            return Err(Fault::unavailable("REAUTHENTICATE", words));
         }
+        Ok(())
     }
 
-    pub(super) fn is_allowed(&self, service: Service, verb: Verb, what: &What<'_>) -> bool {
-        let is_covered = match self {
-            Self::Anybody => true,
-            Self::Known { name, rules, .. } => {
-                rules.borrow().rights.allow(name, service, verb, what)
-            }
-        };
-        is_covered && self.is_known()
+    pub(super) fn record(&self, event: Event<'_>) {
+        self.gate
+            .audit
+            .record(self.call, Some(&self.identity), event);
     }
 
     pub(super) fn may(&self, service: Service, verb: Verb, what: &What<'_>) -> Result<(), Fault> {
-        let name = match self {
-            Self::Known { name, .. } if !self.is_allowed(service, verb, what) => name,
-            Self::Known { .. } | Self::Anybody => return Ok(()),
+        let (name, rules) = (&self.identity.name, self.gate.rules.borrow());
+        self.check_proof(&rules)?;
+        let right = || Right {
+            service: service.as_str(),
+            verb: verb.as_str(),
+            names: what.pattern(),
         };
-        if !self.is_known() {
-            return Err(unknown_token());
+        if rules.of(name).any(|rule| rule.allows(service, verb, what)) {
+            if self.gate.audit.follows(service, what) {
+                self.record(Event::Allowed(right()));
+            }
+            return Ok(());
         }
+        if rules.accounts.is_none() {
+            return Err(not_ready());
+        }
+        self.record(Event::Denied(right()));
+        let Right {
+            service,
+            verb,
+            names,
+        } = right();
+        let names = names.as_deref().unwrap_or("NAMES");
         Err(Fault::permission_denied(format!(
-            "{name:?} may not {verb} {what} of the {service} service: a line `{name} {service} {verb} NAMES` in the file \
-             `rights` would allow it"
+            "{name:?} may not {verb} this: it lacks the rule `{service} {verb} {names}`"
         )))
     }
 }
 
-/// Nobody has this token.
-pub(super) fn unknown_token() -> Fault {
-    Fault::unauthenticated("the token is not known here: it may be misspelt, or was taken back")
+impl Caller {
+    pub(super) fn new(gate: &Arc<Gate>, identity: Identity, call: Call) -> Self {
+        let allowance = gate.limits.of(&identity.name);
+        Self::Known(Arc::new(Known {
+            identity,
+            gate: Arc::clone(gate),
+            allowance,
+            call,
+        }))
+    }
+
+    pub(super) const fn known(&self) -> Option<&Arc<Known>> {
+        match self {
+            Self::Anybody => None,
+            Self::Known(known) => Some(known),
+        }
+    }
+
+    pub(super) fn may(&self, service: Service, verb: Verb, what: &What<'_>) -> Result<(), Fault> {
+        self.known()
+            .map_or(Ok(()), |known| known.may(service, verb, what))
+    }
 }
 
-/// The rights of a caller, for a handler that checks what the message alone does not tell.
+/// The rights and limits of a caller, for a handler that checks what the message alone does not tell.
 #[derive(Clone)]
 pub struct Access {
     pub(super) caller: Caller,
@@ -92,34 +134,82 @@ impl Access {
         Ok(access)
     }
 
-    /// His name; none if nobody asks who calls.
+    /// The caller's name; none if the node does not ask.
     #[must_use]
     pub fn name(&self) -> Option<&Arc<str>> {
-        match &self.caller {
-            Caller::Anybody => None,
-            Caller::Known { name, .. } => Some(name),
-        }
+        self.caller.known().map(|known| &known.identity.name)
     }
 
-    /// Whether he may do so with all that has these names.
+    /// How the node knows the caller, and the caller's rules.
+    #[must_use]
+    pub fn describe(&self) -> (&'static str, Vec<Rule>) {
+        self.caller.known().map_or(("none", Vec::new()), |known| {
+            let rules = known
+                .gate
+                .rules
+                .borrow()
+                .of(&known.identity.name)
+                .cloned()
+                .collect();
+            (known.identity.proof.as_str(), rules)
+        })
+    }
+
+    /// Checks that the caller may do so with all these names.
     ///
     /// # Errors
-    /// If he may not.
+    /// If not.
     pub fn may<'a>(
         &self,
         verb: Verb,
         names: impl IntoIterator<Item = &'a str>,
     ) -> Result<(), Fault> {
         names.into_iter().try_for_each(|name| {
-            let name = What::Name(name.as_bytes());
-            self.caller.may(self.service, verb, &name)
+            self.caller
+                .may(self.service, verb, &What::Name(name.as_bytes()))
         })
     }
 
-    /// Whether he may do so with everything that the service has.
-    #[must_use]
-    pub fn may_with_all(&self, verb: Verb) -> bool {
-        self.caller.is_allowed(self.service, verb, &What::All)
+    /// Checks that the caller may administer everything that the service has.
+    ///
+    /// # Errors
+    /// If not.
+    pub fn may_administer(&self) -> Result<(), Fault> {
+        self.caller.may(self.service, Verb::Admin, &What::All)
+    }
+
+    /// Audits an attempt to use or close another client's session.
+    pub fn record_foreign_session(&self, allowed: bool, owner: &str) {
+        if let Some(known) = self.caller.known() {
+            known.record(Event::ForeignSession { allowed, owner });
+        }
+    }
+
+    /// Counts a request on a stream against the caller's rate, and its bytes for as long as the result lives.
+    ///
+    /// # Errors
+    /// If the caller is over either limit.
+    pub fn charge(&self, request: &impl prost::Message) -> Result<Option<Charge>, Fault> {
+        let charge = |known: &Arc<Known>| {
+            known.allowance.request()?;
+            known.allowance.bytes(request.encoded_len())
+        };
+        self.caller.known().map(charge).transpose()
+    }
+
+    /// Takes a place for a new session. If the caller has none left, `is_over` is asked about older ones.
+    ///
+    /// # Errors
+    /// If the caller has too many.
+    pub async fn session_slot<F: Future<Output = bool>>(
+        &self,
+        session: SessionId,
+        is_over: impl Fn(SessionId) -> F,
+    ) -> Result<Option<SessionSlot>, Fault> {
+        match self.caller.known() {
+            Some(known) => known.allowance.session(session, is_over).await.map(Some),
+            None => Ok(None),
+        }
     }
 }
 

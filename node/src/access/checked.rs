@@ -1,4 +1,4 @@
-//! The messages of a call, each checked before its handler gets it.
+//! The message of a call, checked and counted before its handler gets it.
 //!
 //! Invariant: no byte of a message is handed on before the whole message was checked.
 
@@ -10,33 +10,39 @@ use std::{
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use http_body::Frame;
+use lockstep_model::rule::What;
 use tonic::{Status, body::Body};
 
-use super::{caller::Caller, rights::What, rpcs::Rpc, scan::scan};
+use super::{caller::Known, limits::Charge, rpcs::Rpc, scan::scan};
 use crate::{api::error::Fault, transport::MAX_CACHE_MESSAGE_BYTES};
 
 /// Before each message: whether it is compressed, and its length.
 const HEAD_BYTES: usize = 5;
+/// A call that gives something back is never refused for its size if it has no more.
+const FREE_BYTES: usize = 1 << 10;
+
+/// The one message of a call.
+#[derive(Default)]
+pub(super) struct Asked {
+    /// Set when its length is known.
+    charge: OnceLock<Charge>,
+    /// Set when it was allowed.
+    pub(super) message: OnceLock<Bytes>,
+}
 
 /// A call's body.
 pub(super) struct Checked {
     inner: Body,
-    caller: Caller,
+    caller: Arc<Known>,
     rpc: Arc<Rpc>,
-    /// Where the first message is kept, if its answers are checked too.
-    asked: Option<Arc<OnceLock<Bytes>>>,
+    asked: Arc<Asked>,
     /// What has come of the next message.
     pending: BytesMut,
     is_over: bool,
 }
 
 impl Checked {
-    pub(super) fn new(
-        inner: Body,
-        caller: Caller,
-        rpc: Arc<Rpc>,
-        asked: Option<Arc<OnceLock<Bytes>>>,
-    ) -> Self {
+    pub(super) fn new(inner: Body, caller: Arc<Known>, rpc: Arc<Rpc>, asked: Arc<Asked>) -> Self {
         Self {
             inner,
             caller,
@@ -63,20 +69,29 @@ impl Checked {
             let words = format!("must have at most {MAX_CACHE_MESSAGE_BYTES} bytes");
             return Err(Fault::invalid("message", words));
         }
+        if self.asked.message.get().is_some() {
+            return Err(Fault::invalid(
+                "message",
+                "must be one: this method takes no stream",
+            ));
+        }
+        if self.asked.charge.get().is_none() && (self.rpc.is_paced || length > FREE_BYTES) {
+            let _first = self.asked.charge.set(self.caller.allowance.bytes(length)?);
+        }
         let Some(message) = rest.get(..length) else {
             return Ok(None);
         };
         check(&self.caller, &self.rpc, message)?;
         let message = self.pending.split_to(HEAD_BYTES + length).freeze();
-        if let Some(asked) = &self.asked {
-            asked.get_or_init(|| message.slice(HEAD_BYTES..));
-        }
+        self.asked
+            .message
+            .get_or_init(|| message.slice(HEAD_BYTES..));
         Ok(Some(message))
     }
 }
 
 /// Whether a caller may do what a message asks for.
-pub(super) fn check(caller: &Caller, rpc: &Rpc, message: &[u8]) -> Result<(), Fault> {
+pub(super) fn check(caller: &Known, rpc: &Rpc, message: &[u8]) -> Result<(), Fault> {
     let mut allowed = Ok(());
     let mut any = false;
     for place in &rpc.places {
@@ -95,7 +110,7 @@ pub(super) fn check(caller: &Caller, rpc: &Rpc, message: &[u8]) -> Result<(), Fa
             return Err(Fault::invalid("message", "cannot be decoded"));
         }
     }
-    if !any {
+    if !any && !rpc.places.is_empty() {
         return caller.may(rpc.service, rpc.verb, &What::All);
     }
     allowed

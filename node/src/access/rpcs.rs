@@ -5,12 +5,8 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use prost::Message as _;
-use prost_types::{
-    DescriptorProto, FileDescriptorSet, MethodDescriptorProto, field_descriptor_proto::Type,
-};
-
-use super::rights::{Service, Verb};
+use lockstep_model::rule::{Service, Verb};
+use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, MethodDescriptor};
 
 /// Which names a call is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +103,31 @@ const CLUSTER: Methods = &[
     ("Backup", Admin, All),
     ("Restore", Admin, All),
 ];
-const SERVICES: [(&str, Service, Methods); 4] = [
+const AUTH: Methods = &[
+    ("WhoAmI", Read, Anything),
+    ("PutUser", Admin, All),
+    ("DeleteUser", Admin, All),
+    ("GetUser", Read, All),
+    ("ListUsers", Read, All),
+    ("PutRole", Admin, All),
+    ("DeleteRole", Admin, All),
+    ("ListRoles", Read, All),
+    ("AddToken", Admin, All),
+    ("RevokeToken", Admin, All),
+    ("ExportTokens", Admin, All),
+];
+/// A caller over its rate can still keep or give back what it holds, so these do not count.
+const UNPACED: [&str; 7] = [
+    "KeepAlive",
+    "Renew",
+    "Release",
+    "Abandon",
+    "CloseSession",
+    "Session",
+    "Settle",
+];
+const SERVICES: [(&str, Service, Methods); 5] = [
+    ("lockstep.auth.v1.AuthService", Service::Cluster, AUTH),
     ("lockstep.lock.v1.LockService", Service::Lock, LOCK),
     ("lockstep.queue.v1.QueueService", Service::Queue, QUEUE),
     ("lockstep.cache.v1.CacheService", Service::Cache, CACHE),
@@ -136,6 +156,11 @@ pub struct Rpc {
     /// It acts for a session, which must be the caller's.
     uses_session: bool,
     pub(super) answers_in_a_stream: bool,
+    pub(super) asks_in_a_stream: bool,
+    /// It counts against the caller's rate.
+    pub(super) is_paced: bool,
+    pub(super) method: &'static str,
+    pub(super) request: MessageDescriptor,
 }
 
 impl Rpc {
@@ -170,31 +195,21 @@ impl Rpcs {
     /// # Errors
     /// If something is missing or left over.
     pub fn declared() -> Result<Self, Undeclared> {
-        let files = FileDescriptorSet::decode(lockstep_proto::FILE_DESCRIPTOR_SET)
+        let files = DescriptorPool::decode(lockstep_proto::FILE_DESCRIPTOR_SET)
             .map_err(|error| Undeclared(error.to_string()))?;
         Self::of(&files)
     }
 
-    pub(super) fn of(files: &FileDescriptorSet) -> Result<Self, Undeclared> {
-        let mut messages = HashMap::new();
-        for file in &files.file {
-            for message in &file.message_type {
-                messages.insert(format!(".{}.{}", file.package(), message.name()), message);
-            }
-        }
+    pub(super) fn of(files: &DescriptorPool) -> Result<Self, Undeclared> {
         let mut rpcs = HashMap::new();
-        for file in &files.file {
-            for service in &file.service {
-                let service_name = format!("{}.{}", file.package(), service.name());
-                if service_name == PEERS {
-                    continue;
-                }
-                for method in &service.method {
-                    let path = format!("{service_name}/{}", method.name());
-                    let rpc = declaration(&service_name, method, &messages);
-                    let rpc = rpc.ok_or_else(|| Undeclared(path.clone()))?;
-                    rpcs.insert(path, Arc::new(rpc));
-                }
+        for service in files
+            .services()
+            .filter(|service| service.full_name() != PEERS)
+        {
+            for method in service.methods() {
+                let path = format!("{}/{}", service.full_name(), method.name());
+                let rpc = declaration(&method).ok_or_else(|| Undeclared(path.clone()))?;
+                rpcs.insert(path, Arc::new(rpc));
             }
         }
         let declared = SERVICES.iter().map(|(_, _, methods)| methods.len());
@@ -218,49 +233,45 @@ impl Rpcs {
     }
 }
 
-fn declaration(
-    service: &str,
-    method: &MethodDescriptorProto,
-    messages: &HashMap<String, &DescriptorProto>,
-) -> Option<Rpc> {
-    let (_, service, methods) = SERVICES.iter().find(|(name, ..)| *name == service)?;
-    let (_, verb, names) = methods.iter().find(|(name, ..)| *name == method.name())?;
+fn declaration(method: &MethodDescriptor) -> Option<Rpc> {
+    let (_, service, methods) = SERVICES
+        .iter()
+        .find(|(name, ..)| *name == method.parent_service().full_name())?;
+    let (name, verb, names) = methods.iter().find(|(name, ..)| *name == method.name())?;
+    let request = method.input();
     let places = match names {
+        // Only its handler sees the messages of a stream.
+        In(_) if method.is_client_streaming() => return None,
         In(fields) => fields
             .iter()
-            .map(|field| place(field, method.input_type(), messages))
+            .map(|field| place(field, &request))
             .collect::<Option<Vec<_>>>()?,
         Nothing | All | ByHandler | Anything => Vec::new(),
     };
-    let asked = messages.get(method.input_type())?;
-    let names_session = asked.field.iter().any(|field| field.name() == SESSION);
     Some(Rpc {
         service: *service,
         verb: *verb,
         names: *names,
         places,
-        uses_session: names_session && *verb >= Use,
-        answers_in_a_stream: method.server_streaming(),
+        uses_session: request.get_field_by_name(SESSION).is_some() && *verb >= Use,
+        answers_in_a_stream: method.is_server_streaming(),
+        asks_in_a_stream: method.is_client_streaming(),
+        is_paced: !UNPACED.contains(name),
+        method: name,
+        request,
     })
 }
 
-fn place(
-    field: &str,
-    message: &str,
-    messages: &HashMap<String, &DescriptorProto>,
-) -> Option<Place> {
-    let (path, is_prefix) = match field.strip_suffix('*') {
-        Some(path) => (path, true),
-        None => (field, false),
-    };
-    let mut inside = messages.get(message).copied();
+fn place(field: &str, message: &MessageDescriptor) -> Option<Place> {
+    let mut kind = Kind::Message(message.clone());
     let mut tags = Vec::new();
-    let mut last = Type::Message;
-    for name in path.split('.') {
-        let field = inside?.field.iter().find(|field| field.name() == name)?;
-        tags.push(u32::try_from(field.number()).ok()?);
-        last = field.r#type();
-        inside = messages.get(field.type_name()).copied();
+    for name in field.trim_end_matches('*').split('.') {
+        let field = kind.as_message()?.get_field_by_name(name)?;
+        tags.push(field.number());
+        kind = field.kind();
     }
-    (last == Type::String).then_some(Place { tags, is_prefix })
+    (kind == Kind::String).then_some(Place {
+        tags,
+        is_prefix: field.ends_with('*'),
+    })
 }

@@ -4,19 +4,44 @@ use lockstep_proto::{lock::v1 as lock, queue::v1 as queue};
 use prost::Message as _;
 use prost_types::{FileDescriptorSet, MethodDescriptorProto};
 
-use super::{rights::What, *};
+use super::{
+    admitted::admit,
+    gate::{Identity, Proof},
+    rights::Rights,
+    tokens::Tokens,
+    *,
+};
 
 fn rules(rights: &str, tokens: &str) -> Rules {
     let (rights, tokens) = (rights.to_owned(), tokens.to_owned());
-    Rules::of(Files { rights, tokens }).unwrap()
+    let mut rules = Rules::new(Files { rights, tokens }).unwrap();
+    rules.accounts = Some(Accounts::default());
+    rules
+}
+
+fn proven(name: &str, proof: Proof, rules: Rules) -> Caller {
+    let config = AuthConfig {
+        audit_file: Some("/dev/null".into()),
+        ..AuthConfig::default()
+    };
+    let gate = Arc::new(Gate::new(&config, rules).unwrap());
+    let identity = Identity {
+        name: name.into(),
+        proof,
+        until: rules::NEVER,
+    };
+    Caller::new(
+        &gate,
+        identity,
+        audit::Call {
+            method: "Test",
+            from: None,
+        },
+    )
 }
 
 fn caller(name: &str, rights: &str) -> Caller {
-    Caller::Known {
-        name: name.into(),
-        token: None,
-        rules: Arc::new(watch::Sender::new(rules(rights, ""))),
-    }
+    proven(name, Proof::Certificate, rules(rights, ""))
 }
 
 /// A call with one message, byte by byte: as slowly as it can come.
@@ -82,14 +107,15 @@ impl http_body::Body for Parts {
 #[test]
 fn every_method_is_declared_and_a_new_one_is_noticed() {
     let mut files = FileDescriptorSet::decode(lockstep_proto::FILE_DESCRIPTOR_SET).unwrap();
-    let rpcs = Rpcs::of(&files).unwrap_or_else(|missing| panic!("{missing}"));
+    let rpcs = Rpcs::declared().unwrap_or_else(|missing| panic!("{missing}"));
     assert!(rpcs.iter().count() > 50);
     let mut services = files.file.iter_mut().flat_map(|file| &mut file.service);
     let locks = services.find(|one| one.name() == "LockService").unwrap();
     locks.method.push(MethodDescriptorProto {
         name: Some("Steal".to_owned()),
-        ..MethodDescriptorProto::default()
+        ..locks.method[0].clone()
     });
+    let files = prost_reflect::DescriptorPool::from_file_descriptor_set(files).unwrap();
     let missing = Rpcs::of(&files).unwrap_err().to_string();
     assert!(missing.contains("LockService/Steal"), "{missing}");
 }
@@ -133,15 +159,11 @@ async fn a_stream_ends_with_the_right_to_it() {
         target: Some(Target::Prefix("orders/".to_owned())),
         ..lock::WatchRequest::default()
     };
-    let token = [7; 32];
+    let token = lockstep_model::accounts::TokenHash([7; 32]);
     let hash = format!("orders {}", "07".repeat(32));
     for (new_rights, new_tokens) in [("orders lock read others/*", &*hash), (HELD, "")] {
-        let current = Arc::new(watch::Sender::new(rules(HELD, &hash)));
-        let caller = Caller::Known {
-            name: "orders".into(),
-            token: Some(token),
-            rules: Arc::clone(&current),
-        };
+        let caller = proven("orders", Proof::Token(token), rules(HELD, &hash));
+        let current = caller.known().unwrap().gate.rules.clone();
         let (request, admitted) = admit(caller, rpc, call(&watch)).unwrap();
         let mut asked = request.into_body();
         while let Some(frame) = next(&mut asked).await {
@@ -275,8 +297,8 @@ fn rules_allow_and_nothing_else_does() {
         ("new", Service::Cache, Verb::Read, name("flags2"), false),
         ("new", Service::Cache, Verb::Use, name("flags"), false),
     ] {
-        let found = rights.allow(who, service, verb, &what);
-        assert_eq!(found, allowed, "{who} {service} {verb} {what}");
+        let found = rights.of(who).any(|rule| rule.allows(service, verb, &what));
+        assert_eq!(found, allowed, "{who} {service:?} {verb:?} {what:?}");
     }
 }
 
@@ -303,11 +325,11 @@ fn a_token_is_known_by_its_hash_and_its_name() {
         .collect();
     let old = "00".repeat(32);
     let tokens: Tokens = format!("a.b {old}\na.b {hash}\n").parse().unwrap();
-    assert_eq!(tokens.owner_of("a.b.0123").unwrap().0, "a.b");
+    assert!(tokens.has("a.b", &tokens::hash("a.b.0123")));
     for token in [
         "", "a.b", "a.b.", "a.b.0124", "a.0123", "c.0123", "A.b.0123",
     ] {
-        assert_eq!(tokens.owner_of(token), None, "{token:?}");
+        assert!(!tokens.has("a.b", &tokens::hash(token)), "{token:?}");
     }
     for line in ["a", "a 12", "a b c", &format!("a {}", "é".repeat(32))] {
         assert!(line.parse::<Tokens>().is_err(), "{line:?}");

@@ -5,39 +5,44 @@
 
 use std::{collections::HashMap, str::FromStr};
 
+use lockstep_model::accounts::TokenHash;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
-use subtle::{Choice, ConstantTimeEq as _};
-
-/// SHA-256 of a token.
-pub(super) type Hash = [u8; SHA256_OUTPUT_LEN];
+use subtle::ConstantTimeEq as _;
 
 /// The hashes of everybody's tokens. One may have several, so that they can be replaced one after the other.
 #[derive(Debug, Default)]
-pub(super) struct Tokens(HashMap<String, Vec<Hash>>);
+pub(super) struct Tokens(HashMap<String, Vec<TokenHash>>);
 
 /// A line that is no token's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "tokens, line {line}: must be `WHO HASH`, where HASH is the SHA-256 of the token in 64 hexadecimal digits, as \
-     `lockstepctl token` writes it"
+     `lockstepctl token new` writes it"
 )]
 pub struct TokensError {
     line: usize,
 }
 
-impl Tokens {
-    /// Whose a token is, and its hash. The name stands in it, before the last dot.
-    pub(super) fn owner_of<'a>(&self, token: &'a str) -> Option<(&'a str, Hash)> {
-        let (name, _) = token.rsplit_once('.')?;
-        let shown = digest(&SHA256, token.as_bytes()).as_ref().try_into().ok()?;
-        self.has(name, &shown).then_some((name, shown))
-    }
+/// The hash of a token.
+pub(super) fn hash(token: &str) -> TokenHash {
+    let mut hash = [0; SHA256_OUTPUT_LEN];
+    hash.copy_from_slice(digest(&SHA256, token.as_bytes()).as_ref());
+    TokenHash(hash)
+}
 
+/// Compares in constant time.
+pub(super) fn are_equal(one: &TokenHash, other: &TokenHash) -> bool {
+    one.0.ct_eq(&other.0).into()
+}
+
+impl Tokens {
     /// Whether somebody has the token of this hash.
-    pub(super) fn has(&self, name: &str, shown: &Hash) -> bool {
-        let known = self.0.get(name).into_iter().flatten();
-        let is_one = known.fold(Choice::from(0), |found, hash| found | shown.ct_eq(hash));
-        is_one.into()
+    pub(super) fn has(&self, name: &str, shown: &TokenHash) -> bool {
+        self.0
+            .get(name)
+            .into_iter()
+            .flatten()
+            .any(|hash| are_equal(hash, shown))
     }
 }
 
@@ -57,7 +62,7 @@ impl FromStr for Tokens {
     }
 }
 
-fn entry(line: &str) -> Option<(&str, Hash)> {
+fn entry(line: &str) -> Option<(&str, TokenHash)> {
     let mut words = line.split_whitespace();
     let (name, digits, None) = (words.next()?, words.next()?, words.next()) else {
         return None;
@@ -65,9 +70,9 @@ fn entry(line: &str) -> Option<(&str, Hash)> {
     if digits.len() != 2 * SHA256_OUTPUT_LEN || !digits.is_ascii() {
         return None;
     }
-    let mut hash = Hash::default();
+    let mut hash = [0; SHA256_OUTPUT_LEN];
     for (at, byte) in hash.iter_mut().enumerate() {
         *byte = u8::from_str_radix(digits.get(2 * at..2 * at + 2)?, 16).ok()?;
     }
-    Some((name, hash))
+    Some((name, TokenHash(hash)))
 }

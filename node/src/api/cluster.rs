@@ -40,7 +40,7 @@ impl ClusterService for ClusterServer {
         _request: Request<pb::GetStatusRequest>,
     ) -> Result<Response<pb::GetStatusResponse>, Status> {
         let router = self.entry.router()?;
-        let status = status::cluster(&router, self.entry.ready()).await;
+        let status = status::cluster(&router, self.entry.own_status()).await;
         Ok(Response::new(status))
     }
 
@@ -179,7 +179,7 @@ async fn watch_status(
 ) {
     let mut last = None;
     loop {
-        let status = Some(status::cluster(&router, entry.ready()).await);
+        let status = Some(status::cluster(&router, entry.own_status()).await);
         if status != last {
             last.clone_from(&status);
             let changed = pb::WatchStatusResponse { status };

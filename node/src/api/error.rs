@@ -8,7 +8,7 @@ use std::{collections::HashMap, time::Duration};
 
 use lockstep_model::{
     LockRefusal, MetaRefusal, QueueRefusal, Refusal, SessionId, SessionRefusal,
-    cache::id::NamespaceName, queue::id::QueueName, session::EndReason,
+    accounts::AccountRefusal, cache::id::NamespaceName, queue::id::QueueName, session::EndReason,
 };
 use lockstep_proto::lock::v1 as pb;
 use tonic::{Code, Status};
@@ -34,8 +34,8 @@ pub struct Fault {
     pub metadata: HashMap<String, String>,
     /// The request's field that is wrong, where one is.
     pub field: Option<String>,
-    /// Whether to come back later.
-    pub retry: bool,
+    /// After how many milliseconds to come back; 0 if that will not help.
+    pub retry_ms: u32,
 }
 
 impl Fault {
@@ -47,7 +47,7 @@ impl Fault {
             message: message.into(),
             metadata: HashMap::new(),
             field: None,
-            retry: false,
+            retry_ms: 0,
         }
     }
 
@@ -60,8 +60,14 @@ impl Fault {
 
     /// Trying again later may help.
     #[must_use]
-    pub fn retriable(mut self) -> Self {
-        self.retry = true;
+    pub fn retriable(self) -> Self {
+        self.retry_after(RETRY_AFTER)
+    }
+
+    /// Trying again after this pause may help.
+    #[must_use]
+    pub fn retry_after(mut self, pause: Duration) -> Self {
+        self.retry_ms = u32::try_from(pause.as_millis().max(1)).unwrap_or(u32::MAX);
         self
     }
 
@@ -136,17 +142,12 @@ impl Fault {
     /// For the session stream.
     #[must_use]
     pub fn into_operation_error(self) -> pb::OperationError {
-        let retry_after = if self.retry {
-            RETRY_AFTER
-        } else {
-            Duration::ZERO
-        };
         pb::OperationError {
             code: self.code.into(),
             reason: self.reason.to_owned(),
             message: self.message,
             metadata: self.metadata,
-            retry_after_ms: u64::try_from(retry_after.as_millis()).unwrap_or(u64::MAX),
+            retry_after_ms: self.retry_ms.into(),
         }
     }
 }
@@ -159,8 +160,8 @@ impl From<Fault> for Status {
         if let Some(field) = fault.field {
             details.add_bad_request_violation(field, fault.message.clone());
         }
-        if fault.retry {
-            details.set_retry_info(Some(RETRY_AFTER));
+        if fault.retry_ms > 0 {
+            details.set_retry_info(Some(Duration::from_millis(fault.retry_ms.into())));
         }
         Self::with_error_details(fault.code, fault.message, details)
     }
@@ -305,6 +306,7 @@ impl From<MetaRefusal> for Fault {
     fn from(refusal: MetaRefusal) -> Self {
         let words = refusal.to_string();
         match refusal {
+            MetaRefusal::Accounts(refusal) => refusal.into(),
             MetaRefusal::NoSuchNode { node } => {
                 Self::new(Code::NotFound, "NODE_NOT_FOUND", words).with("node", node)
             }
@@ -368,6 +370,23 @@ impl From<MetaRefusal> for Fault {
             MetaRefusal::NamespaceManaged { name, by } => Self::failed("NAMESPACE_MANAGED", words)
                 .with("namespace", name)
                 .with("manager", by),
+        }
+    }
+}
+
+impl From<AccountRefusal> for Fault {
+    fn from(refusal: AccountRefusal) -> Self {
+        let words = refusal.to_string();
+        match refusal {
+            AccountRefusal::NoSuchUser { .. } => Self::new(Code::NotFound, "NO_SUCH_USER", words),
+            AccountRefusal::NoSuchRole { .. } => Self::failed("NO_SUCH_ROLE", words),
+            AccountRefusal::RoleInUse { .. } => Self::failed("ROLE_IN_USE", words),
+            AccountRefusal::Managed { by, .. } => {
+                Self::failed("MANAGED", words).with("manager", by)
+            }
+            AccountRefusal::TooManyTokens { .. } | AccountRefusal::Full => {
+                Self::new(Code::ResourceExhausted, "ACCOUNTS_FULL", words)
+            }
         }
     }
 }

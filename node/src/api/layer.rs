@@ -21,7 +21,7 @@ use super::error::Fault;
 use crate::{
     access::{Admitted, Authorizer},
     entry::Entry,
-    transport::origin::Origin,
+    transport::origin::Remote,
 };
 
 /// Metadata with the id of the cluster that a call is meant for, as 32 hexadecimal digits. Optional.
@@ -95,10 +95,6 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let (request, admitted) = match self.admit(request) {
-            Ok(admitted) => admitted,
-            Err(fault) => return Box::pin(async move { Ok(Status::from(fault).into_http()) }),
-        };
         let running = Running(Arc::clone(&self.running));
         if self.running.fetch_add(1, Ordering::Relaxed) >= MAX_CALLS {
             let status: Status = Fault::unavailable(
@@ -114,7 +110,12 @@ where
         // The service that was polled ready must be the one that is called.
         let ready = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, ready);
+        let (entry, authorizer) = (self.entry.clone(), self.authorizer.clone());
         Box::pin(async move {
+            let (request, admitted) = match admit(&entry, &authorizer, request).await {
+                Ok(admitted) => admitted,
+                Err(fault) => return Ok(Status::from(fault).into_http()),
+            };
             let method = request.uri().path().trim_start_matches('/').to_owned();
             let began = Instant::now();
             let response = inner.call(request).await.map(blame_the_caller);
@@ -144,17 +145,15 @@ where
     }
 }
 
-impl<S> Seen<S> {
-    fn admit(
-        &self,
-        request: http::Request<Body>,
-    ) -> Result<(http::Request<Body>, Admitted), Fault> {
-        let origin = request.extensions().get::<Origin>().cloned();
-        let origin = origin.unwrap_or(Origin::Anonymous);
-        origin.is_private()?;
-        check_addressee(&self.entry, request.headers())?;
-        self.authorizer.admit(&origin, request)
-    }
+async fn admit(
+    entry: &Entry,
+    authorizer: &Authorizer,
+    request: http::Request<Body>,
+) -> Result<(http::Request<Body>, Admitted), Fault> {
+    let remote = Remote::of(request.extensions());
+    remote.origin.is_private()?;
+    check_addressee(entry, request.headers())?;
+    authorizer.admit(&remote, request).await
 }
 
 /// Leaves a refusal as it is: its handler had no reason to go on.

@@ -467,10 +467,10 @@ async fn execute_all(
                 let router = &router;
                 let sent = sent_at(opened, request.sent_ms);
                 let execute_request = request.execute.unwrap_or_default();
-                let allowed = may_execute(&access, &execute_request);
+                let allowed = may_execute(&access, &execute_request).and_then(|()| access.charge(&execute_request));
                 under_way.push(async move {
                     let executed = match allowed {
-                        Ok(()) => execute(router, execute_request, sent).await,
+                        Ok(_charge) => execute(router, execute_request, sent).await,
                         Err(fault) => Err(fault),
                     };
                     let outcome = match executed {

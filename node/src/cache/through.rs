@@ -145,7 +145,7 @@ fn failed(failure: pb::Failure) -> Fault {
     let reason = reason.copied().unwrap_or("UNKNOWN_OUTCOME");
     let mut fault = Fault::new(Code::from(failure.code), reason, failure.message);
     fault.metadata = failure.metadata;
-    fault.retry = failure.retry_after_ms > 0;
+    fault.retry_ms = u32::try_from(failure.retry_after_ms).unwrap_or(u32::MAX);
     fault
 }
 

@@ -17,7 +17,7 @@ use tower::Service;
 use super::{codec::Answering, refusal::Refusal};
 use crate::{
     api::{error::Fault, layer::Seen},
-    transport::origin::Origin,
+    transport::origin::Remote,
 };
 
 /// The services for clients, with all that guards them.
@@ -83,7 +83,7 @@ impl Calls {
         })
     }
 
-    /// Makes a call for whoever `headers` and `origin` say.
+    /// Makes a call for whoever `headers` and `remote` say.
     ///
     /// # Errors
     /// As the service says; and if it is not offered here, or the message is none.
@@ -93,7 +93,7 @@ impl Calls {
         method: &str,
         message: &[u8],
         headers: &HeaderMap,
-        origin: Origin,
+        remote: Remote,
     ) -> Result<Vec<u8>, Refusal> {
         let types = self.method(service, method)?;
         let mut request = tonic::Request::new(parse(&types, message)?);
@@ -102,7 +102,7 @@ impl Calls {
                 .map_err(|_| Fault::unauthenticated("the token has signs that no token has"))?;
             request.metadata_mut().insert("authorization", shown);
         }
-        request.extensions_mut().insert(origin);
+        request.extensions_mut().insert(remote);
         written(&ask(self.service.clone(), &types, request).await?)
     }
 

@@ -12,11 +12,7 @@ use lockstep_model::{SessionId, session::MAX_LABELS};
 use parking_lot::Mutex;
 
 use super::look;
-use crate::{
-    access::{Access, Verb},
-    api::error::Fault,
-    router::Router,
-};
+use crate::{access::Access, api::error::Fault, router::Router};
 
 /// The label that names it. Clients cannot choose it.
 pub const OWNER: &str = "lockstep.dev/owner";
@@ -41,15 +37,13 @@ impl Owners {
         access: &Access,
         session: SessionId,
     ) -> Result<(), Fault> {
-        let Some(caller) = access.name() else {
+        let Some(owner) = self.other(router, access, session).await? else {
             return Ok(());
         };
-        match self.of(router, session).await? {
-            Some(owner) if owner != *caller => Err(Fault::permission_denied(format!(
-                "session {session} is another client's: open one of your own"
-            ))),
-            Some(_) | None => Ok(()),
-        }
+        access.record_foreign_session(false, &owner);
+        Err(Fault::permission_denied(
+            "the session is another client's: open one of your own",
+        ))
     }
 
     /// Lets its owner end a session, and whoever may administer all locks.
@@ -62,10 +56,27 @@ impl Owners {
         access: &Access,
         session: SessionId,
     ) -> Result<(), Fault> {
-        if access.may_with_all(Verb::Admin) {
-            return Ok(());
+        if let Some(owner) = self.other(router, access, session).await? {
+            access.may_administer()?;
+            access.record_foreign_session(true, &owner);
         }
-        self.check(router, access, session).await
+        Ok(())
+    }
+
+    /// The owner of a session, if that is not the caller.
+    async fn other(
+        &self,
+        router: &Router,
+        access: &Access,
+        session: SessionId,
+    ) -> Result<Owner, Fault> {
+        let Some(caller) = access.name() else {
+            return Ok(None);
+        };
+        Ok(self
+            .of(router, session)
+            .await?
+            .filter(|owner| owner != caller))
     }
 
     async fn of(&self, router: &Router, session: SessionId) -> Result<Owner, Fault> {

@@ -4,6 +4,7 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
+use futures::FutureExt as _;
 use lockstep_model::{
     Answer, Command, LockAnswer, LockName, LockQuery, Priority, Query, Refusal, Reply,
     SessionAnswer, SessionCommand, SessionId, SessionQuery, SessionRefusal, SessionReply,
@@ -94,6 +95,8 @@ impl LockService for LockServer {
             priority: Priority(request.priority),
             labels: convert::labels(request.labels)?,
         });
+        let is_over = |old| look::at_home(&router, old).map(|found| matches!(found, Ok(None)));
+        let _slot = access.session_slot(session, is_over).await?;
         let home = router.directory().home_of(session);
         let epoch = match router.command(home, command).await.map_err(Fault::from)? {
             Reply::Session(SessionReply::Opened { epoch, .. }) => epoch.0,

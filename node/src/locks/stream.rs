@@ -228,9 +228,15 @@ impl SessionStream {
         }
         let router = Arc::clone(&self.router);
         let allowed = self.access.may(Verb::Use, names_of(&operation));
+        let allowed = allowed.and_then(|()| match &operation.operation {
+            Some(pb::operation::Operation::Release(_) | pb::operation::Operation::Renew(_)) => {
+                Ok(None)
+            }
+            Some(_) | None => self.access.charge(&operation),
+        });
         self.pending.push(Box::pin(async move {
             let result = match allowed {
-                Ok(()) => operation::carry_out(&router, request, operation.operation).await,
+                Ok(_charge) => operation::carry_out(&router, request, operation.operation).await,
                 Err(fault) => Err(fault),
             };
             let result = result.unwrap_or_else(|fault| {

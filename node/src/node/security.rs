@@ -4,7 +4,11 @@
 
 use tokio_util::sync::CancellationToken;
 
-use crate::{access::Authorizer, config::Config, transport::tls::Tls};
+use crate::{
+    access::Authorizer,
+    config::{Config, TlsMode},
+    transport::tls::Tls,
+};
 
 /// How this node is protected.
 #[derive(Clone)]
@@ -20,24 +24,30 @@ impl Security {
     /// If certificates, rights or tokens are missing or wrong.
     pub(super) fn open(config: &Config) -> anyhow::Result<Self> {
         let tls = match &config.tls_dir {
-            Some(dir) => Tls::open(dir, &config.name)?,
+            Some(dir) => Tls::open(dir, &config.name, config.tls_mode)?,
             None => Tls::OFF,
         };
-        let authorizer = Authorizer::open(config.auth_dir.as_deref())?;
-        let danger = match (tls.is_on(), config.auth_dir.is_some()) {
-            (true, true) => None,
-            (true, false) => {
+        let authorizer = Authorizer::open(config.auth.as_ref())?;
+        let danger = match (tls.mode(), authorizer.authenticates()) {
+            (Some(TlsMode::Accept | TlsMode::Prefer), _) => Some(
+                "plain text is accepted, and whoever speaks it can pose as a node: set tls_mode to require",
+            ),
+            (Some(TlsMode::Require), true) => None,
+            (Some(TlsMode::Require), false) => {
                 Some("whoever reaches this node may do everything on it: set auth_dir")
             }
-            (false, true) => Some(
+            (None, true) => Some(
                 "every port speaks plain text: tokens can be read on their way, and nodes do not know each other: set tls_dir",
             ),
-            (false, false) => Some(
+            (None, false) => Some(
                 "every port speaks plain text, and whoever reaches this node may do everything on it: set tls_dir and auth_dir",
             ),
         };
         if let Some(danger) = danger {
             tracing::warn!("NOT SECURE: {danger} (docs/security.md)");
+        }
+        if tls.mode().is_some() || authorizer.authenticates() {
+            forbid_core_dumps()?;
         }
         Ok(Self { tls, authorizer })
     }
@@ -49,4 +59,17 @@ impl Security {
             self.authorizer.follow(stop.clone())
         );
     }
+}
+
+/// A core dump would put keys, tokens and values on the disk.
+fn forbid_core_dumps() -> std::io::Result<()> {
+    use rustix::process;
+    // Linux ignores the limit where a program collects the dumps.
+    #[cfg(target_os = "linux")]
+    process::set_dumpable_behavior(process::DumpableBehavior::NotDumpable)?;
+    let none = process::Rlimit {
+        current: Some(0),
+        maximum: Some(0),
+    };
+    Ok(process::setrlimit(process::Resource::Core, none)?)
 }

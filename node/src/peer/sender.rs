@@ -7,7 +7,10 @@ use lockstep_model::NodeId;
 use lockstep_proto::raft::v1 as pb;
 use tonic::{Request, Status};
 
-use crate::{directory::Directory, transport::origin::Origin};
+use crate::{
+    directory::Directory,
+    transport::origin::{Origin, Remote},
+};
 
 /// The node at the other end.
 #[derive(Clone)]
@@ -16,8 +19,7 @@ pub(super) struct Sender(Origin);
 impl Sender {
     /// Of a request.
     pub(super) fn of<T>(request: &Request<T>) -> Self {
-        let origin = request.extensions().get().cloned();
-        Self(origin.unwrap_or(Origin::Anonymous))
+        Self(Remote::of(request.extensions()).origin)
     }
 
     /// Refuses him if he is another node than this one.

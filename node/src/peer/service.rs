@@ -3,23 +3,22 @@
 //! Invariant: a message takes effect only if it is addressed to this cluster, this node, and a
 //! replica that is here.
 
-use std::{
-    collections::BTreeSet,
-    pin::{Pin, pin},
-    sync::Arc,
-    time::Duration,
-};
+mod append;
 
-use futures::{Stream, StreamExt as _, stream};
+use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
+
+use futures::{Stream, StreamExt as _};
 use lockstep_model::{Millis, NodeId, Revision, ShardId, cache::id::NamespaceId};
 use lockstep_proto::raft::v1::{self as pb, peer_service_server::PeerService};
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use self::append::append;
 use super::sender::Sender;
 use crate::{
+    access::{Authorizer, following},
     api::{error::Fault, nodes, served::Served},
     boot_time::BootTime,
     cache::{convert, downlink, inspect, renewal, through},
@@ -38,7 +37,7 @@ use crate::{
     request::RequestError,
     router::Router,
     shard_state, status,
-    transport::origin::Origin,
+    transport::origin::Remote,
     watch::{relay, target::Target},
 };
 
@@ -57,13 +56,15 @@ pub struct PeerServer {
     lobby: Arc<Lobby>,
     entry: Entry,
     partials: Arc<Partials>,
+    authorizer: Authorizer,
 }
 
 impl PeerServer {
     /// A server at this way in.
     #[must_use]
-    pub fn new(lobby: Arc<Lobby>, entry: Entry) -> Self {
+    pub fn new(lobby: Arc<Lobby>, entry: Entry, authorizer: Authorizer) -> Self {
         Self {
+            authorizer,
             lobby,
             entry,
             partials: Arc::new(Partials::new(LIFE)),
@@ -417,6 +418,14 @@ impl PeerService for PeerServer {
         Ok(Response::new(answers))
     }
 
+    async fn refresh_accounts(
+        &self,
+        _: Request<pb::RefreshAccountsRequest>,
+    ) -> Result<Response<pb::RefreshAccountsResponse>, Status> {
+        following::refresh(&*self.router()?, &self.authorizer).await;
+        Ok(Response::new(pb::RefreshAccountsResponse {}))
+    }
+
     async fn probe(
         &self,
         request: Request<pb::ProbeRequest>,
@@ -459,11 +468,9 @@ impl PeerService for PeerServer {
         request: Request<pb::JoinRequest>,
     ) -> Result<Response<pb::JoinResponse>, Status> {
         let router = self.router()?;
-        let origin = request.extensions().get().cloned();
+        let origin = Remote::of(request.extensions()).origin;
         let request = request.into_inner();
-        origin
-            .unwrap_or(Origin::Anonymous)
-            .is_node(Some(&request.name))?;
+        origin.is_node(Some(&request.name))?;
         let joined = joining::admit(&router, request).await?;
         Ok(Response::new(joined))
     }
@@ -533,53 +540,6 @@ impl PeerService for PeerServer {
         let news = relay::serve(self.router()?, replica, target, after, floor);
         Ok(Response::new(news))
     }
-}
-
-/// Hands an append stream to its replica, to its end.
-async fn append(
-    server: &PeerServer,
-    sender: &Sender,
-    mut requests: Streaming<pb::AppendRequest>,
-    answers: &mpsc::Sender<Result<pb::AppendResponse, Status>>,
-) -> Result<(), Status> {
-    let Some(mut first) = requests.message().await? else {
-        return Ok(());
-    };
-    let replica = server.replica(first.to.take())?;
-    sender.votes(first.vote.as_ref(), server.router()?.directory())?;
-    let leader = first.vote.map(|vote| vote.node_id);
-    let decode = move |message: pb::AppendRequest| {
-        if message.vote.map(|vote| vote.node_id) == leader {
-            wire::to_append(message).map_err(malformed)
-        } else {
-            Err(Status::invalid_argument("a stream is one leader's"))
-        }
-    };
-    let (failed, mut failure) = oneshot::channel();
-    let messages = stream::iter([Ok(first)]).chain(requests);
-    let messages = messages.map(move |message| message.and_then(decode));
-    let decoded = stream::unfold((messages, failed), |(mut messages, failed)| async move {
-        match messages.next().await? {
-            Ok(request) => Some((request, (messages, failed))),
-            Err(status) => {
-                let _ = failed.send(status);
-                None
-            }
-        }
-    });
-    // Raft reads them in a task of its own. It would keep the call open after its last answer, until the leader says
-    // something more.
-    let (_answering, over) = oneshot::channel::<()>();
-    let mut results = pin!(replica.raft.stream_append(decoded.take_until(over)));
-    while let Some(result) = results.next().await {
-        let result = result.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
-        let answer = Ok(wire::append_result(&result));
-        if answers.send(answer).await.is_err() {
-            return Ok(());
-        }
-    }
-    // What was understood before is answered first.
-    failure.try_recv().map_or(Ok(()), Err)
 }
 
 fn malformed(missing: wire::Missing) -> Status {

@@ -467,10 +467,10 @@ async fn publish_all(
                 };
                 let (server, router) = (&server, &router);
                 let publish = request.publish.unwrap_or_default();
-                let allowed = access.may(Verb::Use, [publish.queue.as_str()]);
+                let allowed = access.may(Verb::Use, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
                 under_way.push(async move {
                     let published = match allowed {
-                        Ok(()) => server.publisher.publish(router, &server.queues, publish).await,
+                        Ok(_charge) => server.publisher.publish(router, &server.queues, publish).await,
                         Err(fault) => Err(fault),
                     };
                     let outcome = match published {

@@ -205,7 +205,12 @@ impl Acceptor {
             return None;
         };
         let Some(credentials) = self.tls.now() else {
-            return Some(Connection::new(Wire::Plain(stream), Origin::Unasked, seat));
+            return Some(Connection::new(
+                Wire::Plain(stream),
+                Origin::Unasked,
+                from,
+                seat,
+            ));
         };
         let tls = self.tls.clone();
         self.greeted.spawn(async move {

@@ -25,7 +25,7 @@ use tonic::transport::server::Connected;
 
 use super::{
     acceptor::{Place, Room},
-    origin::Origin,
+    origin::{Origin, Remote},
     tls::Proven,
 };
 use crate::metrics;
@@ -56,7 +56,7 @@ impl Order {
 /// An accepted connection.
 pub struct Connection {
     stream: Wire,
-    origin: Origin,
+    remote: Remote,
     seat: Seat,
 }
 
@@ -185,26 +185,34 @@ impl Drop for Seat {
 }
 
 impl Connection {
-    pub(super) const fn new(stream: Wire, origin: Origin, seat: Seat) -> Self {
+    pub(super) const fn new(
+        stream: Wire,
+        origin: Origin,
+        from: std::net::SocketAddr,
+        seat: Seat,
+    ) -> Self {
         Self {
             stream,
-            origin,
+            remote: Remote {
+                origin,
+                address: Some(from),
+            },
             seat,
         }
     }
 
     /// Who is at the other end.
     #[must_use]
-    pub const fn origin(&self) -> &Origin {
-        &self.origin
+    pub const fn remote(&self) -> &Remote {
+        &self.remote
     }
 }
 
 impl Connected for Connection {
-    type ConnectInfo = Origin;
+    type ConnectInfo = Remote;
 
-    fn connect_info(&self) -> Origin {
-        self.origin.clone()
+    fn connect_info(&self) -> Remote {
+        self.remote.clone()
     }
 }
 
@@ -320,7 +328,14 @@ mod tests {
             let (theirs, ours) = tokio::join!(TcpStream::connect(address), self.listener.accept());
             let (ours, _) = ours.unwrap();
             let seat = Seat::take(&self.room);
-            let ours = seat.map(|seat| Connection::new(Wire::Plain(ours), Origin::Unasked, seat));
+            let ours = seat.map(|seat| {
+                Connection::new(
+                    Wire::Plain(ours),
+                    Origin::Unasked,
+                    ([127, 0, 0, 1], 1).into(),
+                    seat,
+                )
+            });
             (theirs.unwrap(), ours)
         }
     }

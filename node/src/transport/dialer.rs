@@ -17,6 +17,7 @@ use super::{
     gathered::Gathered,
     tls::{Expected, Tls, connector},
 };
+use crate::config::TlsMode;
 
 /// Why a channel could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +45,12 @@ impl Dialer {
         }
     }
 
+    /// How its connections are secured.
+    #[must_use]
+    pub const fn tls(&self) -> &Tls {
+        &self.tls
+    }
+
     /// A channel to a peer: connects when first used, and reconnects whenever the connection was lost.
     ///
     /// # Errors
@@ -62,11 +69,13 @@ impl Dialer {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        Ok(if self.tls.is_on() {
-            endpoint.connect_with_connector_lazy(connector(self.tls.clone(), expected))
-        } else {
-            endpoint.connect_with_connector_lazy(plain())
-        })
+        Ok(
+            if matches!(self.tls.mode(), Some(TlsMode::Prefer | TlsMode::Require)) {
+                endpoint.connect_with_connector_lazy(connector(self.tls.clone(), expected))
+            } else {
+                endpoint.connect_with_connector_lazy(plain())
+            },
+        )
     }
 }
 

@@ -17,7 +17,7 @@ use super::{
     origin::Origin,
     tls::{Credentials, Shown, Tls},
 };
-use crate::metrics;
+use crate::{config::TlsMode, metrics};
 
 /// The first byte of TLS: a record of a handshake.
 const HANDSHAKE: u8 = 22;
@@ -35,7 +35,7 @@ pub(super) async fn greet(
     credentials: &Arc<Credentials>,
 ) -> Option<Connection> {
     let room = Arc::clone(&seat.room);
-    match shake_hands(stream, seat, tls, credentials).await {
+    match shake_hands(stream, from, seat, tls, credentials).await {
         Ok(connection) => Some(connection),
         // Who only looks whether the port is open.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
@@ -59,6 +59,7 @@ async fn part(mut stream: TcpStream) {
 
 async fn shake_hands(
     stream: TcpStream,
+    from: SocketAddr,
     mut seat: Seat,
     tls: &Tls,
     credentials: &Arc<Credentials>,
@@ -68,7 +69,12 @@ async fn shake_hands(
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     if first != [HANDSHAKE] {
-        return Ok(Connection::new(Wire::Plain(stream), Origin::Plain, seat));
+        let origin = if tls.mode() == Some(TlsMode::Require) {
+            Origin::Plain
+        } else {
+            Origin::Unasked
+        };
+        return Ok(Connection::new(Wire::Plain(stream), origin, from, seat));
     }
     let config = credentials.server(seat.room.manners.door);
     let shaking = async {
@@ -86,5 +92,10 @@ async fn shake_hands(
     let shown = session.peer_certificates().map(<[_]>::to_vec);
     let origin = Origin::of(shown.as_deref(), &credentials.subject.realm);
     let stream = tls.watch_over(stream, shown, Shown::ByCaller, credentials);
-    Ok(Connection::new(Wire::Tls(Box::new(stream)), origin, seat))
+    Ok(Connection::new(
+        Wire::Tls(Box::new(stream)),
+        origin,
+        from,
+        seat,
+    ))
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: it is decided once, when the connection opens, from the certificate alone.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use lockstep_model::subject::{Realm, Role, Subject};
 use rustls::pki_types::CertificateDer;
@@ -11,10 +11,30 @@ use tonic::Status;
 use super::tls::subject_of;
 use crate::api::error::Fault;
 
+/// The other end of a connection.
+#[derive(Clone, Debug)]
+pub struct Remote {
+    /// Who it is.
+    pub origin: Origin,
+    /// Where it is, for the audit log.
+    pub address: Option<SocketAddr>,
+}
+
+impl Remote {
+    /// Of a request. The listener adds it to each; without it nobody is known.
+    #[must_use]
+    pub fn of(extensions: &http::Extensions) -> Self {
+        extensions.get().cloned().unwrap_or(Self {
+            origin: Origin::Anonymous,
+            address: None,
+        })
+    }
+}
+
 /// Who is at the other end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Nobody asked: this node uses no TLS.
+    /// Nobody asked: this node does not require TLS.
     Unasked,
     /// Somebody who speaks plain text where TLS is spoken. He gets no answer but that.
     Plain,
@@ -85,8 +105,7 @@ impl Origin {
 /// # Errors
 /// For everybody else.
 pub fn nodes_only(call: tonic::Request<()>) -> Result<tonic::Request<()>, Status> {
-    // The listener tells the origin of every call; without it nobody is known.
-    let origin = call.extensions().get().unwrap_or(&Origin::Anonymous);
+    let origin = Remote::of(call.extensions()).origin;
     if let Err(refusal) = origin.is_node(None) {
         tracing::warn!(
             "a call on the peers' port was refused: {}",

@@ -14,12 +14,17 @@ use std::{
     net::Ipv4Addr,
     path::{Path, PathBuf},
     sync::Arc,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
-use lockstep_model::subject::{Realm, Subject};
+use lockstep_authority::Certificate;
+use lockstep_model::{
+    Timestamp,
+    subject::{Realm, Subject},
+};
 use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::{net::TcpStream, sync::watch};
+use tokio::{net::TcpStream, sync::watch, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::sync::CancellationToken;
 use tonic::{codegen::StdError, transport::Uri};
@@ -36,7 +41,10 @@ pub use self::{
     outside::authorities,
 };
 use super::gathered::Gathered;
-use crate::{reload, throttle::Throttle};
+use crate::{config::TlsMode, reload, throttle::Throttle};
+
+/// How often the certificates of open connections are checked for expiry.
+const REVIEW: Duration = Duration::from_secs(60);
 
 /// The node that a connection should lead to, asked whenever one is made; none: any of the cluster.
 pub type Expected = Arc<dyn Fn() -> Option<String> + Send + Sync>;
@@ -68,6 +76,8 @@ struct Files {
     certificate: Vec<u8>,
     key: Vec<u8>,
     authorities: Vec<u8>,
+    /// Empty if there is no `ca.crl`.
+    revocations: Vec<u8>,
 }
 
 impl Files {
@@ -84,6 +94,11 @@ impl Files {
             certificate: read(&format!("{own}.crt"))?,
             key: read(&format!("{own}.key"))?,
             authorities: read("ca.crt")?,
+            revocations: if dir.join("ca.crl").exists() {
+                read("ca.crl")?
+            } else {
+                Vec::new()
+            },
         })
     }
 }
@@ -98,6 +113,7 @@ struct Source {
     name: String,
     now: watch::Sender<Arc<Credentials>>,
     proofs: Proofs,
+    mode: TlsMode,
 }
 
 impl Tls {
@@ -108,7 +124,7 @@ impl Tls {
     ///
     /// # Errors
     /// If they are not there, or cannot be used.
-    pub fn open(dir: &Path, name: &str) -> Result<Self, TlsError> {
+    pub fn open(dir: &Path, name: &str, mode: TlsMode) -> Result<Self, TlsError> {
         let credentials = Credentials::new(Files::read(dir, name)?, Some(name));
         let credentials = credentials.map_err(|source| TlsError::Unusable {
             dir: dir.to_owned(),
@@ -120,13 +136,24 @@ impl Tls {
             name: name.to_owned(),
             now: watch::Sender::new(Arc::new(credentials)),
             proofs: Proofs::default(),
+            mode,
         }))))
     }
 
-    /// False if everything is sent in plain text.
+    /// None if everything is sent in plain text.
     #[must_use]
-    pub const fn is_on(&self) -> bool {
-        self.0.is_some()
+    pub fn mode(&self) -> Option<TlsMode> {
+        self.0.as_ref().map(|source| source.mode)
+    }
+
+    /// Whom the node's certificate names, and when it expires; none without TLS.
+    #[must_use]
+    pub fn certificate(&self) -> Option<(Subject, Timestamp)> {
+        let now = self.now()?;
+        let expires =
+            Certificate::read(&String::from_utf8_lossy(&now.files.certificate))?.expires()?;
+        let millis = expires.duration_since(UNIX_EPOCH).ok()?.as_millis();
+        Some((now.subject.clone(), Timestamp(u64::try_from(millis).ok()?)))
     }
 
     /// What new connections use; none without TLS.
@@ -193,10 +220,14 @@ impl Source {
     }
 }
 
-/// Closes connections whose certificates are not believed any more, whenever there are new credentials.
+/// Closes connections whose certificates are not believed any more: after each change, and every [`REVIEW`].
 async fn review(source: &Arc<Source>, stop: CancellationToken) {
     let mut news = source.now.subscribe();
-    while let Some(Ok(())) = stop.run_until_cancelled(news.changed()).await {
+    while stop
+        .run_until_cancelled(timeout(REVIEW, news.changed()))
+        .await
+        .is_some()
+    {
         let credentials = Arc::clone(&news.borrow_and_update());
         let source = Arc::clone(source);
         // Some 0.1 ms for each connection.

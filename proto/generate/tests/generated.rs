@@ -8,7 +8,8 @@ use std::{fs, path::Path};
 
 use prost::Message as _;
 
-const PROTOS: [&str; 5] = [
+const PROTOS: [&str; 6] = [
+    "lockstep/auth/v1/auth.proto",
     "lockstep/cache/v1/cache.proto",
     "lockstep/cluster/v1/cluster.proto",
     "lockstep/lock/v1/lock.proto",

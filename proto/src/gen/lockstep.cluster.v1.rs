@@ -63,6 +63,25 @@ pub struct NodeStatus {
     /// That its disk is nearly full, in words; empty if it is not, or the node did not answer.
     #[prost(string, tag = "14")]
     pub disk_low: ::prost::alloc::string::String,
+    /// Absent if it did not answer.
+    #[prost(message, optional, tag = "15")]
+    pub security: ::core::option::Option<NodeSecurity>,
+}
+/// How a node is protected.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeSecurity {
+    /// The URI in its certificate; empty without TLS.
+    #[prost(string, tag = "1")]
+    pub certificate_subject: ::prost::alloc::string::String,
+    /// When its certificate expires, as Unix time in milliseconds; 0 without TLS.
+    #[prost(uint64, tag = "2")]
+    pub certificate_expires_at_ms: u64,
+    /// True if callers have to say who they are.
+    #[prost(bool, tag = "3")]
+    pub authenticates: bool,
+    /// The id of the key that protects its data; empty if the data is not encrypted.
+    #[prost(string, tag = "4")]
+    pub encryption_key_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardStatus {

@@ -672,7 +672,13 @@ pub struct ProbeResponse {
     pub shards: u32,
     #[prost(uint32, tag = "14")]
     pub replication_factor: u32,
+    #[prost(message, optional, tag = "15")]
+    pub security: ::core::option::Option<super::super::cluster::v1::NodeSecurity>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefreshAccountsRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefreshAccountsResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FoundRequest {
     /// The callee's id.
@@ -1106,6 +1112,33 @@ pub mod peer_service_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Heartbeat"));
             self.inner.server_streaming(req, path, codec).await
+        }
+        /// Has the callee read the users and roles again, because they have changed.
+        pub async fn refresh_accounts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RefreshAccountsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RefreshAccountsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/RefreshAccounts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "RefreshAccounts"),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Asks for a vote, or with `pre_vote` whether one would be given.
         pub async fn vote(
@@ -1715,6 +1748,14 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<super::HeartbeatRequest>,
         ) -> std::result::Result<tonic::Response<Self::HeartbeatStream>, tonic::Status>;
+        /// Has the callee read the users and roles again, because they have changed.
+        async fn refresh_accounts(
+            &self,
+            request: tonic::Request<super::RefreshAccountsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RefreshAccountsResponse>,
+            tonic::Status,
+        >;
         /// Asks for a vote, or with `pre_vote` whether one would be given.
         async fn vote(
             &self,
@@ -2079,6 +2120,51 @@ pub mod peer_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/RefreshAccounts" => {
+                    #[allow(non_camel_case_types)]
+                    struct RefreshAccountsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::RefreshAccountsRequest>
+                    for RefreshAccountsSvc<T> {
+                        type Response = super::RefreshAccountsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RefreshAccountsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::refresh_accounts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RefreshAccountsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -22,9 +22,18 @@ const MODEL: Crate = Crate {
         // The format, and the texts that it checks.
         &["id/name_error"],
         &["codec"],
-        &["id", "number", "name", "subject", "cow_map", "sequence_set"],
+        &[
+            "id",
+            "number",
+            "name",
+            "rule",
+            "subject",
+            "cow_map",
+            "sequence_set",
+        ],
         // What is spoken of.
         &[
+            "accounts",
             "value",
             "body",
             "page",
@@ -84,6 +93,7 @@ const NODE: Crate = Crate {
         &["router"],
         // What asks shards, wherever they are.
         &[
+            "access/following",
             "api/everywhere",
             "execute",
             "follow",
@@ -100,7 +110,7 @@ const NODE: Crate = Crate {
         &["replica/tend", "placement", "formation"],
         &["entry"],
         // The services.
-        &["locks", "queues"],
+        &["accounts", "locks", "queues"],
         &["cache/convert", "cache/renewal", "cache/definitions"],
         &[
             "cache/borrow",
@@ -141,7 +151,7 @@ const CLIENT: Crate = Crate {
         &["cache/pipe"],
         &["client"],
         // The services.
-        &["cache", "queues", "session", "watch"],
+        &["accounts", "cache", "queues", "session", "watch"],
         &["active_hold", "contents"],
         &["acquire"],
         &["barrier", "election", "guard", "semaphore"],

@@ -28,6 +28,7 @@ mod tag {
     pub(super) const NAMESPACE_TOLD: u8 = 12;
     pub(super) const CLOSE_QUEUE: u8 = 13;
     pub(super) const CONCLUDE_QUEUE: u8 = 14;
+    pub(super) const ACCOUNTS: u8 = 15;
 }
 
 impl Encode for MetaCommand {
@@ -39,6 +40,7 @@ impl Encode for MetaCommand {
                 nodes,
                 placement,
             } => put(out, tag::FOUND, &[cluster, settings, nodes, placement]),
+            Self::Accounts(change) => put(out, tag::ACCOUNTS, &[change]),
             Self::DescribeNode { node } => put(out, tag::DESCRIBE_NODE, &[node]),
             Self::JoinNode { node, nonce } => {
                 out.push(tag::JOIN_NODE);
@@ -129,6 +131,7 @@ impl Decode for MetaCommand {
                 learners: bounded_list(input, "number of learners", 0, MAX_VOTERS as usize)?,
                 as_of: Decode::decode_from(input)?,
             },
+            tag::ACCOUNTS => Self::Accounts(Decode::decode_from(input)?),
             tag => decode_defined(tag, input)?,
         })
     }

@@ -10,7 +10,9 @@ use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     client::Resumption,
     crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _},
+    pki_types::{
+        CertificateDer, CertificateRevocationListDer, PrivateKeyDer, UnixTime, pem::PemObject as _,
+    },
     server::{
         NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier,
         danger::ClientCertVerifier,
@@ -46,11 +48,14 @@ pub enum Unusable {
     #[error("tls.key has no private key in PEM")]
     NoKey,
     /// No authority.
-    #[error("ca.crt has no certificate in PEM")]
+    #[error("ca.crt has no certificate in PEM, or ca.crl is not valid: {0}")]
     NoAuthority(#[from] VerifierBuilderError),
     /// One of the authorities cannot be read. Without it, who is of it would be locked out.
     #[error("ca.crt has something that is no certificate in PEM, or half of one")]
     NotAllAuthorities,
+    /// The revocations cannot be read.
+    #[error("ca.crl is no certificate revocation list in PEM")]
+    NoRevocations,
     /// Nobody, or more than one.
     #[error(
         "the certificate must have one URI, which says whose it is: `lockstepctl certs issue` makes such"
@@ -115,8 +120,13 @@ impl Credentials {
             added.map_err(|_| Unusable::NotAllAuthorities)?;
         }
         let roots = Arc::new(roots);
-        let verifier =
-            || WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
+        let revoked = revocations(&files.revocations)?;
+        // An authority without a list has revoked nothing.
+        let verifier = || {
+            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
+                .with_crls(revoked.clone())
+                .allow_unknown_revocation_status()
+        };
         let mandatory = verifier().build()?;
         let optional = verifier().allow_unauthenticated().build()?;
         // What peers would refuse is not taken into use.
@@ -172,6 +182,7 @@ impl Credentials {
     fn verifier(&self, expected: Option<String>) -> NodeVerifier {
         NodeVerifier {
             roots: Arc::clone(&self.roots),
+            callers: Arc::clone(&self.callers),
             realm: self.subject.realm.clone(),
             expected,
             algorithms: provider().signature_verification_algorithms,
@@ -195,6 +206,14 @@ impl Credentials {
             }
         }
     }
+}
+
+fn revocations(pem: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, Unusable> {
+    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
+    lists
+        .ok()
+        .filter(|lists| pem.is_empty() || !lists.is_empty())
+        .ok_or(Unusable::NoRevocations)
 }
 
 fn server(

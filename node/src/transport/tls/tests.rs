@@ -47,7 +47,7 @@ impl Authority {
     fn node(&self, cluster: &str, name: &str) -> Tls {
         let dir = tempfile::tempdir().unwrap();
         self.issue(dir.path(), cluster, Role::Node, name);
-        Tls::open(dir.path(), name).unwrap()
+        Tls::open(dir.path(), name, TlsMode::Require).unwrap()
     }
 }
 
@@ -74,7 +74,7 @@ async fn call(from: &Tls, to: &Tls, expected: Option<&str>) -> Result<Origin, St
     let answering = async {
         let (mut connection, _) = acceptor.next().await;
         connection.read_u8().await.unwrap();
-        connection.origin().clone()
+        connection.remote().origin.clone()
     };
     let both = async {
         tokio::pin!(answering);
@@ -125,10 +125,13 @@ fn nodes_that_share_a_directory_have_files_of_their_own() {
         }
     }
     for name in ["a", "b"] {
-        let tls = Tls::open(dir, name).unwrap();
+        let tls = Tls::open(dir, name, TlsMode::Require).unwrap();
         assert_eq!(tls.now().unwrap().subject.name(), name);
     }
-    let refused = Tls::open(dir, "c").err().unwrap().to_string();
+    let refused = Tls::open(dir, "c", TlsMode::Require)
+        .err()
+        .unwrap()
+        .to_string();
     assert!(refused.contains("tls.crt"), "{refused}");
 }
 
@@ -139,9 +142,9 @@ async fn plain_text_comes_through_only_to_be_told_so() {
     let mut plain = TcpStream::connect(address).await.unwrap();
     plain.write_all(b"PRI * HTTP/2.0").await.unwrap();
     let (connection, _) = timeout(PATIENCE, acceptor.next()).await.unwrap();
-    assert_eq!(*connection.origin(), Origin::Plain);
-    assert!(connection.origin().is_private().is_err());
-    assert!(connection.origin().is_node(None).is_err());
+    assert_eq!(connection.remote().origin, Origin::Plain);
+    assert!(connection.remote().origin.is_private().is_err());
+    assert!(connection.remote().origin.is_node(None).is_err());
 }
 
 /// Takes what is in a node's directory now; how many connections end by that.
@@ -165,7 +168,7 @@ async fn open_connections_end_with_the_authority_that_they_were_believed_by() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let [a, b] = [("a", &dirs[0]), ("b", &dirs[1])].map(|(name, dir)| {
         old.issue(dir.path(), "one", Role::Node, name);
-        Tls::open(dir.path(), name).unwrap()
+        Tls::open(dir.path(), name, TlsMode::Require).unwrap()
     });
     let (mut acceptor, address) = listen(&b).await;
     let to: Uri = format!("http://{address}").parse().unwrap();
@@ -243,7 +246,11 @@ fn what_does_not_fit_together_is_refused() {
     let authority = Authority::new();
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let refused = |name| Tls::open(dir, name).err().map(|error| error.to_string());
+    let refused = |name| {
+        Tls::open(dir, name, TlsMode::Require)
+            .err()
+            .map(|error| error.to_string())
+    };
     assert!(refused("a").unwrap().contains("tls.crt"));
     authority.issue(dir, "one", Role::Node, "a");
     assert_eq!(refused("a"), None);

@@ -13,7 +13,7 @@ use rustls::{
     },
     crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
-    server::ParsedCertificate,
+    server::{ParsedCertificate, danger::ClientCertVerifier},
 };
 
 use super::subject_of;
@@ -22,6 +22,8 @@ use super::subject_of;
 #[derive(Debug)]
 pub(super) struct NodeVerifier {
     pub(super) roots: Arc<RootCertStore>,
+    /// Knows what is revoked. A node calls with the certificate that it answers with.
+    pub(super) callers: Arc<dyn ClientCertVerifier>,
     pub(super) realm: Realm,
     /// The node's name; none: any of the cluster.
     pub(super) expected: Option<String>,
@@ -47,6 +49,7 @@ impl NodeVerifier {
         let parsed = ParsedCertificate::try_from(certificate)?;
         let algorithms = self.algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, between, now, algorithms)?;
+        self.callers.verify_client_cert(certificate, between, now)?;
         let subject = subject_of(certificate).map_err(other)?;
         self.check(subject).map_err(other)
     }

@@ -1,0 +1,79 @@
+//! `user`, `role` and `token` on the command line.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::Subcommand;
+use lockstep_client::Rule;
+
+use crate::span;
+
+/// What to do with users.
+#[derive(Debug, Subcommand)]
+pub(crate) enum UserAction {
+    /// Add a user, or replace its roles and rules
+    Add {
+        /// The name in its token or certificate, system:serviceaccount:NAMESPACE:NAME, or oidc:SUBJECT
+        name: String,
+        /// A role that it has; repeat it for each
+        #[arg(long = "role", value_name = "ROLE")]
+        roles: Vec<String>,
+        /// What it may do beside its roles, such as 'lock use orders/*'; repeat it for each rule
+        #[arg(long = "allow", value_name = "RULE")]
+        rules: Vec<Rule>,
+    },
+    /// List the users
+    Ls,
+    /// Show a user and its tokens
+    Show {
+        /// The user's name
+        name: String,
+    },
+    /// Delete a user and its tokens
+    Rm {
+        /// The user's name
+        name: String,
+    },
+}
+
+/// What to do with roles.
+#[derive(Debug, Subcommand)]
+pub(crate) enum RoleAction {
+    /// Add a role, or replace its rules
+    Add {
+        /// The role's name
+        name: String,
+        /// What it allows, such as 'lock use orders/*'; repeat it for each rule
+        #[arg(long = "allow", value_name = "RULE", required = true)]
+        rules: Vec<Rule>,
+    },
+    /// List the roles
+    Ls,
+    /// Delete a role that no user has
+    Rm {
+        /// The role's name
+        name: String,
+    },
+}
+
+/// What to do with tokens.
+#[derive(Debug, Subcommand)]
+pub(crate) enum TokenAction {
+    /// Make a token, and write it to standard output: nobody can show it again
+    New {
+        /// Whose it is
+        user: String,
+        /// How long it is valid (30m, 720h) [default: for ever]
+        #[arg(long, value_name = "SPAN", value_parser = span::parse)]
+        ttl: Option<Duration>,
+        /// Add its hash to the nodes' file `tokens` instead of the cluster; this needs no quorum
+        #[arg(long, value_name = "FILE", conflicts_with = "ttl")]
+        add_to: Option<PathBuf>,
+    },
+    /// Revoke a token
+    Revoke {
+        /// Whose it is
+        user: String,
+        /// Its id, as `user show` lists it
+        id: String,
+    },
+}

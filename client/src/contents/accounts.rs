@@ -1,0 +1,114 @@
+//! Users, roles and the hashes of tokens in a backup.
+//!
+//! Invariant: a user that a manifest manages is left out: its manifest brings it back, with the credential in its Secret.
+
+use lockstep_proto::auth::v1 as wire;
+use tonic::Code;
+
+use crate::{
+    accounts::Accounts,
+    error::{Reason, RequestError},
+};
+
+/// The requests that bring them back.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Saved {
+    #[prost(message, repeated, tag = "1")]
+    roles: Vec<wire::PutRoleRequest>,
+    #[prost(message, repeated, tag = "2")]
+    users: Vec<wire::PutUserRequest>,
+    #[prost(message, repeated, tag = "3")]
+    tokens: Vec<wire::AddTokenRequest>,
+}
+
+impl Accounts {
+    /// None if there are none.
+    pub(super) async fn save(&self) -> Result<Option<Saved>, RequestError> {
+        let users = match self
+            .call(
+                wire::ListUsersRequest {},
+                |mut service, request| async move { service.list_users(request).await },
+            )
+            .await
+        {
+            // A version without users.
+            Err(RequestError::Refused(error)) if error.code == Code::Unimplemented => {
+                return Ok(None);
+            }
+            listed => listed?
+                .users
+                .into_iter()
+                .filter(|user| user.manager.is_empty()),
+        };
+        let roles = self
+            .call(
+                wire::ListRolesRequest {},
+                |mut service, request| async move { service.list_roles(request).await },
+            )
+            .await?
+            .roles;
+        let mut tokens = self
+            .call(
+                wire::ExportTokensRequest {},
+                |mut service, request| async move { service.export_tokens(request).await },
+            )
+            .await?
+            .tokens;
+        tokens.retain(|token| token.manager.is_empty());
+        let users = users.map(|mut user| {
+            // One may have been deleted between the two reads.
+            user.roles
+                .retain(|name| roles.iter().any(|role| role.name == *name));
+            wire::PutUserRequest {
+                name: user.name,
+                roles: user.roles,
+                rules: user.rules,
+                manager: user.manager,
+            }
+        });
+        let saved = Saved {
+            users: users.collect(),
+            roles: roles
+                .into_iter()
+                .map(|role| wire::PutRoleRequest {
+                    name: role.name,
+                    rules: role.rules,
+                })
+                .collect(),
+            tokens,
+        };
+        Ok((saved != Saved::default()).then_some(saved))
+    }
+
+    /// Users and roles that exist keep their rules.
+    pub(super) async fn restore(&self, mut saved: Saved) -> Result<(), RequestError> {
+        let (roles, users) = (self.roles().await?, self.users().await?);
+        saved
+            .roles
+            .retain(|role| roles.iter().all(|(name, _)| *name != role.name));
+        saved
+            .users
+            .retain(|saved| users.iter().all(|user| user.name != saved.name));
+        for role in saved.roles {
+            self.call(role, |mut service, request| async move {
+                service.put_role(request).await
+            })
+            .await?;
+        }
+        for user in saved.users {
+            self.call(user, |mut service, request| async move {
+                service.put_user(request).await
+            })
+            .await?;
+        }
+        for token in saved.tokens {
+            let added = self
+                .call(token, |mut service, request| async move {
+                    service.add_token(request).await
+                })
+                .await;
+            super::restore::unless(added.map(drop), &[Reason::Managed, Reason::NoSuchUser])?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,181 @@
+//! Authentication: finds out who calls.
+//!
+//! Invariant: a token decides if there is one, else the certificate. Failed logins are bounded, but the bound never keeps
+//! out a valid certificate or static token.
+
+use std::{num::NonZeroU32, path::PathBuf, sync::Arc};
+
+use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use http::{HeaderMap, header::AUTHORIZATION};
+use lockstep_model::{Timestamp, accounts::TokenHash, subject::Role};
+use tokio::sync::watch;
+use tonic::Code;
+
+use super::{
+    AccessError,
+    audit::{Audit, Call, Event},
+    issuers::Issuers,
+    limits::{Limits, pace},
+    rules::{NEVER, Rules},
+    tokens,
+};
+use crate::{api::error::Fault, clock, config::AuthConfig, transport::origin::Origin};
+
+/// Failed logins a second that are explained and audited. More would let a stranger flood the audit log.
+const FAILURES_PER_SECOND: NonZeroU32 = NonZeroU32::MIN.saturating_add(19);
+/// As many in a burst: a deployment whose pods all start with a wrong token.
+const FAILURES_AT_ONCE: NonZeroU32 = NonZeroU32::MIN.saturating_add(999);
+
+/// Who a caller is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Identity {
+    pub(super) name: Arc<str>,
+    pub(super) proof: Proof,
+    /// When the proof expires.
+    pub(super) until: Timestamp,
+}
+
+/// How the node knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Proof {
+    Certificate,
+    Token(TokenHash),
+    ServiceAccount,
+    Oidc,
+}
+
+impl Proof {
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Certificate => "certificate",
+            Self::Token(_) => "token",
+            Self::ServiceAccount => "service-account",
+            Self::Oidc => "oidc",
+        }
+    }
+}
+
+impl Identity {
+    pub(super) fn has_expired(&self) -> bool {
+        self.until != NEVER && clock::now() >= self.until
+    }
+}
+
+/// All that a node has if it asks who calls.
+pub(super) struct Gate {
+    pub(super) dir: PathBuf,
+    pub(super) rules: watch::Sender<Rules>,
+    pub(super) audit: Audit,
+    pub(super) limits: Limits,
+    issuers: Issuers,
+    failures: DefaultDirectRateLimiter,
+}
+
+impl Gate {
+    pub(super) fn new(config: &AuthConfig, rules: Rules) -> Result<Self, AccessError> {
+        Ok(Self {
+            dir: config.dir.clone(),
+            rules: watch::Sender::new(rules),
+            audit: Audit::open(config).map_err(AccessError::Audit)?,
+            limits: Limits::new(config.limits),
+            issuers: Issuers::new(config)?,
+            failures: RateLimiter::direct(
+                Quota::per_second(FAILURES_PER_SECOND).allow_burst(FAILURES_AT_ONCE),
+            ),
+        })
+    }
+
+    pub(super) async fn identify(
+        &self,
+        origin: &Origin,
+        headers: &HeaderMap,
+        call: Call,
+    ) -> Result<Identity, Fault> {
+        let found = match headers.get(AUTHORIZATION) {
+            Some(shown) => {
+                self.by_token(bearer(shown.to_str().unwrap_or_default()))
+                    .await
+            }
+            None => by_certificate(origin),
+        };
+        if let Err(fault) = &found
+            && fault.code == Code::Unauthenticated
+        {
+            pace(&self.failures, "failed logins")?;
+            self.audit.record(
+                call,
+                None,
+                Event::Unauthenticated {
+                    why: &fault.message,
+                },
+            );
+        }
+        found
+    }
+
+    async fn by_token(&self, token: &str) -> Result<Identity, Fault> {
+        let hash = tokens::hash(token);
+        let (name, _) = token.rsplit_once('.').unwrap_or_default();
+        let (expiry, has_accounts) = {
+            let rules = self.rules.borrow();
+            (rules.expiry(name, &hash), rules.accounts.is_some())
+        };
+        let identity = match expiry {
+            Some(until) => Identity {
+                name: name.into(),
+                proof: Proof::Token(hash),
+                until,
+            },
+            None => match Box::pin(self.issuers.identify(token, hash)).await? {
+                Some(identity) => identity,
+                None if has_accounts => {
+                    return Err(Fault::unauthenticated(
+                        "the token is not known here: it may be misspelt, or was revoked",
+                    ));
+                }
+                None => return Err(not_ready()),
+            },
+        };
+        if identity.has_expired() {
+            return Err(Fault::unauthenticated(
+                "the token has expired: get a new one",
+            ));
+        }
+        Ok(identity)
+    }
+}
+
+/// The token in a header; empty if there is none.
+fn bearer(header: &str) -> &str {
+    match header.split_once(' ') {
+        Some((kind, token)) if kind.eq_ignore_ascii_case("bearer") => token.trim(),
+        Some(_) | None => "",
+    }
+}
+
+fn by_certificate(origin: &Origin) -> Result<Identity, Fault> {
+    let words = match origin {
+        Origin::Certified(subject) if subject.role == Role::Client => {
+            // The transport closes the connection when the certificate expires.
+            return Ok(Identity {
+                name: subject.name().into(),
+                proof: Proof::Certificate,
+                until: NEVER,
+            });
+        }
+        Origin::Certified(subject) => format!("{subject} is no client"),
+        Origin::Stranger(words) => words.to_string(),
+        Origin::Unasked | Origin::Plain | Origin::Anonymous => {
+            "you did not say who you are".to_owned()
+        }
+    };
+    Err(Fault::unauthenticated(format!(
+        "{words}: show a token (LOCKSTEP_TOKEN_FILE), or a client's certificate (LOCKSTEP_CERT and LOCKSTEP_KEY)"
+    )))
+}
+
+/// A refusal would be premature: the users that the cluster has may allow it.
+pub(super) fn not_ready() -> Fault {
+    let words = "this node has not read the cluster's users yet, and its auth_dir does not allow this: try again, or another node";
+    Fault::unavailable("RIGHTS_NOT_READY", words)
+}

@@ -1,0 +1,37 @@
+//! What the audit log shows of a request.
+//!
+//! Invariant: no field of bytes is shown, nor any that may hold a password, a message or a session's id.
+
+use prost::Message as _;
+use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage as _};
+use serde_json::Value;
+
+/// A URL is among them because a password may stand in it by mistake.
+const HIDDEN: [&str; 4] = ["password", "url", "messages", "session_id"];
+/// Larger requests are not decoded, and no line gets longer: more than the largest change of a role.
+const MAX_REQUEST_BYTES: usize = 256 << 10;
+
+/// The request in protobuf's JSON, without what is hidden; null if it is too large or cannot be decoded.
+pub(super) fn redacted(kind: &MessageDescriptor, request: &[u8]) -> Value {
+    let mut message = DynamicMessage::new(kind.clone());
+    if request.len() > MAX_REQUEST_BYTES || message.merge(request).is_err() {
+        return Value::Null;
+    }
+    redact(&mut message);
+    serde_json::to_value(message).unwrap_or_default()
+}
+
+fn redact(message: &mut DynamicMessage) {
+    for field in message.descriptor().fields() {
+        if field.kind() == Kind::Bytes || field.is_map() || HIDDEN.contains(&field.name()) {
+            message.clear_field(&field);
+        }
+    }
+    for (_, value) in message.fields_mut() {
+        value.as_message_mut().into_iter().for_each(redact);
+        let items = value.as_list_mut().into_iter().flatten();
+        items
+            .filter_map(prost_reflect::Value::as_message_mut)
+            .for_each(redact);
+    }
+}
