@@ -408,9 +408,8 @@ async fn a_backlog_that_filled_the_disk_gives_the_space_back() -> anyhow::Result
     with_cluster(options, LIMIT * 2, async |cluster| {
         let mut client = connect(cluster, 0).await?;
         create(&mut client, "q", pb::QueueSettings::default()).await?;
-        // Twice, because the second round reuses segments. Both sizes stay in the journal: see docs/internals/state.md
-        // for what smaller entries can do to a disk as small as this.
-        for bytes in [500_000, 100_000] {
+        // Entries that stay in the journal, and entries that go into tables.
+        for bytes in [500_000, 3_500] {
             let noise = || {
                 let mut data = vec![0_u8; bytes];
                 rand::fill(data.as_mut_slice());

@@ -23,6 +23,8 @@ const SEGMENT_SHARE: u64 = 16;
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 * MIB..=64 * MIB;
 /// Below this fraction of free space, commands that grow the state are refused.
 const LOW_SHARE: u64 = 10;
+/// Lower bound of that mark, in segments: four for a compaction (see `engine`), one for a flush, and one for the journal.
+const LOW_SEGMENTS: u64 = 6;
 /// Upper bound of that mark: enough for all shards' snapshots and for compactions.
 const MAX_LOW_BYTES: u64 = 512 * MIB;
 
@@ -52,7 +54,9 @@ impl Budget {
             .max(MIN_LOG_BYTES);
         let segment = (log / SEGMENT_SHARE).clamp(*SEGMENT_BYTES.start(), *SEGMENT_BYTES.end());
         let ballast = 2 * segment;
-        let low = (volume / LOW_SHARE).min(MAX_LOW_BYTES).max(ballast);
+        let low = (volume / LOW_SHARE)
+            .min(MAX_LOW_BYTES)
+            .max(LOW_SEGMENTS * segment);
         Self {
             log,
             segment,
@@ -82,7 +86,7 @@ mod tests {
                 let budget = Budget::of(volume, configured);
                 assert!(budget.log <= volume / 4, "{volume} {configured:?}");
                 assert!(budget.log >= MIN_LOG_BYTES);
-                assert!(budget.low < budget.ample && budget.ample < volume / 4);
+                assert!(budget.low < budget.ample && budget.ample < (volume / 4).max(40 * MIB));
             }
         }
         assert_eq!(Budget::of(100 << 30, None).log, DEFAULT_LOG_BYTES);

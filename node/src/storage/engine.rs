@@ -34,10 +34,10 @@ use super::{
 /// flushed to a table file, and so are written to the device once. Half a segment of the journal, because
 /// RocksDB recovers from a full disk only when so much is free.
 const LOG_BUFFER_BYTES: u64 = 32 << 20;
-/// The sizes of a table file and of the first level, in memtables of the log. On a large volume these are RocksDB's
-/// defaults; a small one cannot wait for so much garbage before it compacts.
-const TABLE_BUFFERS: u64 = 2;
-const LEVEL_BUFFERS: u64 = 8;
+/// The sizes of a table file and of the first level, in memtables of the log. A compaction of new tables reads
+/// the whole first level too, whatever its own limit, and the volume must have room for the copy.
+const TABLE_BUFFERS: u64 = 1;
+const LEVEL_BUFFERS: u64 = 4;
 /// Memtables of the small families.
 const SMALL_BUFFER_BYTES: usize = 4 << 20;
 /// All memtables together: bounds memory whatever the number of shards, since shards share them.
