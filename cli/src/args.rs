@@ -183,6 +183,12 @@ pub(crate) enum Action {
     },
     /// Show who the cluster takes you for, and what you may do
     Whoami,
+    /// Make keys for encryption at rest, and see which the nodes use
+    Encryption {
+        /// What to do
+        #[command(subcommand)]
+        action: EncryptionAction,
+    },
     /// List shards
     Shard {
         /// What to do with them
@@ -299,6 +305,18 @@ pub(crate) struct NodeChange {
     pub(crate) timeout: Duration,
 }
 
+/// What to do about encryption at rest.
+#[derive(Debug, Subcommand)]
+pub(crate) enum EncryptionAction {
+    /// Put a new key at the top of a key file, which is created if there is none
+    Keygen {
+        /// The key file
+        file: PathBuf,
+    },
+    /// Show which key protects each node's data
+    Status,
+}
+
 /// What to do with shards.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ShardAction {
@@ -335,6 +353,9 @@ pub(crate) enum BackupAction {
     Save {
         /// The file to write; - is standard output
         file: PathBuf,
+        /// Encrypt it with the first key in this file
+        #[arg(long, value_name = "FILE")]
+        encryption_key_file: Option<PathBuf>,
     },
     /// Load a backup into a new, unused cluster
     ///
@@ -344,6 +365,9 @@ pub(crate) enum BackupAction {
     Restore {
         /// The file to read; - is standard input
         file: PathBuf,
+        /// Decrypt it with a key in this file
+        #[arg(long, value_name = "FILE")]
+        encryption_key_file: Option<PathBuf>,
     },
 }
 

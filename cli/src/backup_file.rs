@@ -8,6 +8,8 @@
 //! Invariant: the last record is handed out only if the checksum of the whole file matches. A damaged byte
 //! is detected wherever it is.
 
+pub(crate) mod sealed;
+
 use std::{
     fmt,
     io::{self, Read, Write},
@@ -42,6 +44,9 @@ pub(crate) enum FileError {
     /// It does not begin like one.
     #[error("this is not a backup, or it was written by a later version of lockstepctl")]
     NoBackup,
+    /// It needs a key.
+    #[error("the backup is encrypted: give --encryption-key-file")]
+    Encrypted,
     /// It is damaged or cut off.
     #[error("the backup is damaged: {0}; nothing was restored, use another copy")]
     Damaged(String),
@@ -165,6 +170,7 @@ impl<R: Read> Reader<R> {
         };
         match reader.take() {
             Ok(magic) if magic == MAGIC => {}
+            Ok(sealed::MAGIC) => return Err(FileError::Encrypted),
             Ok(_) | Err(FileError::Damaged(_)) => return Err(FileError::NoBackup),
             Err(error) => return Err(error),
         }

@@ -8,6 +8,7 @@ pub(crate) mod certs;
 pub(crate) mod completions;
 pub(crate) mod deadlocks;
 pub(crate) mod elect;
+pub(crate) mod encryption;
 pub(crate) mod leader;
 pub(crate) mod lock;
 pub(crate) mod node;

@@ -186,3 +186,9 @@ impl From<AcquireError> for Failure {
         }
     }
 }
+
+impl From<lockstep_envelope::KeyFileError> for Failure {
+    fn from(error: lockstep_envelope::KeyFileError) -> Self {
+        Self::Usage(error.to_string())
+    }
+}

@@ -25,8 +25,8 @@ use lockstep_client::{Client, ClientConfig, Release};
 
 use self::{
     args::{
-        Action, Args, BarrierAction, ElectAction, LeaderAction, LockAction, SemaphoreAction,
-        SessionAction, ShardAction, TokenAction,
+        Action, Args, BarrierAction, ElectAction, EncryptionAction, LeaderAction, LockAction,
+        SemaphoreAction, SessionAction, ShardAction, TokenAction,
     },
     exit::Failure,
     output::Output,
@@ -92,6 +92,9 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
                     ..
                 },
         } => command::token::print(&command::token::add_to_file(&user, &file)?, output)?,
+        Action::Encryption {
+            action: EncryptionAction::Keygen { file },
+        } => command::encryption::keygen(&file, output)?,
         Action::Recover {
             data_dirs,
             lost,
@@ -118,6 +121,7 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::Role { .. }
         | Action::Token { .. }
         | Action::Whoami
+        | Action::Encryption { .. }
         | Action::Session { .. }
         | Action::Node { .. }
         | Action::Shard { .. }
@@ -198,6 +202,7 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         Action::Role { action } => command::accounts::role(&client, action, output).await?,
         Action::Token { action } => command::token::act(&client, action, output).await?,
         Action::Whoami => command::accounts::who_am_i(&client, output).await?,
+        Action::Encryption { .. } => command::encryption::status(&client, output).await?,
         Action::Node { action } => command::node::act(&client, action, output).await?,
         Action::Shard {
             action: ShardAction::Ls,

@@ -107,6 +107,8 @@ pub struct Config {
     pub auth: Option<AuthConfig>,
     /// Whether plain text is still spoken beside TLS.
     pub tls_mode: TlsMode,
+    /// The keys of the data directory; none: it is not encrypted.
+    pub encryption_key_file: Option<PathBuf>,
     /// What to log: a tracing filter.
     pub log: String,
     /// How to log.
@@ -286,6 +288,7 @@ impl Checker {
             tls_dir: raw.tls_dir,
             auth,
             tls_mode,
+            encryption_key_file: raw.encryption_key_file,
             log: raw.log,
             log_format,
         })

@@ -4,6 +4,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use lockstep_proto::cluster::v1::NodeLifecycle;
+
 use crate::{api::error::Fault, formation::Lobby, router::Router, status};
 
 /// The way in. Cheap to clone.
@@ -52,6 +54,41 @@ impl Entry {
             ready: self.ready(),
             security: self.lobby.security(),
         }
+    }
+
+    /// Checks that every node encrypts its disk. That then stays so: such nodes let no other kind join.
+    ///
+    /// # Errors
+    /// If one does not, or does not answer.
+    pub async fn demand_encryption(&self) -> Result<(), Fault> {
+        let nodes = status::cluster(&*self.router()?, self.own_status())
+            .await
+            .nodes;
+        for node in nodes
+            .iter()
+            .filter(|node| node.lifecycle() != NodeLifecycle::Lost)
+        {
+            let name = &node.name;
+            let silent = || {
+                Fault::unavailable(
+                    "NODE_UNREACHABLE",
+                    format!("{name} does not say whether it encrypts its disk: try again"),
+                )
+            };
+            if node
+                .security
+                .as_ref()
+                .ok_or_else(silent)?
+                .encryption_key_id
+                .is_empty()
+            {
+                return Err(Fault::invalid(
+                    "settings.require_encryption",
+                    format!("{name} does not encrypt its disk: see encryption_key_file"),
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Whether this node is ready to serve.

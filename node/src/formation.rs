@@ -173,7 +173,11 @@ impl Lobby {
                 .unwrap_or_default(),
             certificate_expires_at_ms: expires.map_or(0, |at| at.0),
             authenticates: self.config.auth.is_some(),
-            encryption_key_id: String::new(),
+            encryption_key_id: self
+                .storage
+                .key_id()
+                .map(|id| id.to_string())
+                .unwrap_or_default(),
         }
     }
 

@@ -221,7 +221,7 @@ async fn open_doors(
     let peers = transport::listen(config.peer_listen, transport::PEERS, shares.peers, tls).await?;
     let health = transport::listen(config.http_listen, transport::HTTP, shares.http, tls).await?;
     let mut tasks = JoinSet::new();
-    let following = security.clone().follow(stop.clone());
+    let following = security.clone().follow(Arc::clone(storage), stop.clone());
     let following = async {
         following.await;
         Ok(())

@@ -46,6 +46,9 @@ pub struct Asked {
     /// repeat it for each
     #[arg(long, value_name = "NODE_ID")]
     pub lost: Vec<u64>,
+    /// The keys of encrypted directories
+    #[arg(long, value_name = "FILE", env = "LOCKSTEP_ENCRYPTION_KEY_FILE")]
+    pub encryption_key_file: Option<PathBuf>,
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
@@ -71,7 +74,7 @@ pub enum Format {
 pub async fn run(asked: &Asked) -> anyhow::Result<()> {
     let mut directories = Vec::new();
     for path in &asked.data_dirs {
-        directories.push(Directory::open(path).await?);
+        directories.push(Directory::open(path, asked.encryption_key_file.as_deref()).await?);
     }
     let lost = asked.lost.iter().copied().map(NodeId).collect();
     let fresh = ClusterId(rand::random());

@@ -21,6 +21,7 @@
 mod ballast;
 mod body_store;
 mod budget;
+mod cipher;
 mod claim;
 mod collector;
 mod committed_record;
@@ -68,12 +69,14 @@ mod tests;
 
 use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
 
+use lockstep_envelope::{KeyId, Keyring};
 use lockstep_model::ShardId;
 use parking_lot::Mutex;
 
 pub use self::{
     body_store::BodyStore,
     budget::Budget,
+    cipher::KeyMismatch,
     claim::AlreadyOpen,
     corrupt::{CorruptRecord, RecordId},
     drop_shard::DropShardError,
@@ -203,6 +206,20 @@ impl Storage {
     #[must_use]
     pub fn corruptions(&self) -> Vec<CorruptRecord> {
         self.shared.records.damage.all()
+    }
+
+    /// The id of the user's key that opens the directory; none if it is not encrypted.
+    #[must_use]
+    pub fn key_id(&self) -> Option<KeyId> {
+        self.shared.records.cipher.key_id()
+    }
+
+    /// From now on the current one of these keys opens the directory. Blocks.
+    ///
+    /// # Errors
+    /// If they lack the present key, or the disk fails.
+    pub fn rotate_key(&self, keys: &Keyring) -> io::Result<()> {
+        self.shared.records.cipher.rotate(keys)
     }
 
     /// The writer's counters.

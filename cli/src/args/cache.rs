@@ -198,6 +198,9 @@ pub(crate) struct NamespaceOptions {
     /// [default: true]
     #[arg(long, value_name = "BOOL")]
     pub(crate) near_cache: Option<bool>,
+    /// Refuse unless every node encrypts its disk [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) require_encryption: Option<bool>,
     /// A Redis behind the namespace, redis://[USER@]HOST[:PORT][/DATABASE] or with TLS rediss://..., as the nodes
     /// reach it: keys that the cluster does not have are read from it, and what changes is written to it
     /// [default: none]

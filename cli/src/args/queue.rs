@@ -115,6 +115,9 @@ pub(crate) struct SettingOptions {
     /// Serve only the first consumer of each partition [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) single_active_consumer: Option<bool>,
+    /// Refuse unless every node encrypts its disk [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) require_encryption: Option<bool>,
     /// Most messages of a partition; 0 for no limit [default: 0]
     #[arg(long, value_name = "N")]
     pub(crate) max_length: Option<u64>,

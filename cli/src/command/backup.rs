@@ -11,11 +11,12 @@ use std::{
 };
 
 use lockstep_client::{BackupPart, BackupPartKind, Client, Content, ContentKind};
+use lockstep_envelope::Keyring;
 use tokio::sync::mpsc;
 
 use crate::{
     args::{BackupAction, Format},
-    backup_file::{FileError, Reader, Record, Writer},
+    backup_file::{FileError, Reader, Record, Writer, sealed::Sealed},
     exit::Failure,
     new_file::NewFile,
     output::Output,
@@ -31,10 +32,23 @@ pub(crate) async fn act(
     action: BackupAction,
     output: &Output,
 ) -> Result<(), Failure> {
+    let (BackupAction::Save {
+        encryption_key_file,
+        ..
+    }
+    | BackupAction::Restore {
+        encryption_key_file,
+        ..
+    }) = &action;
+    let keys = encryption_key_file
+        .as_deref()
+        .map(Keyring::read)
+        .transpose()?;
+    let keys = keys.as_ref();
     match action {
-        BackupAction::Save { file } if is_dash(&file) => print(client, output).await,
-        BackupAction::Save { file } => save(client, &file, output).await,
-        BackupAction::Restore { file } => restore(client, file, output).await,
+        BackupAction::Save { file, .. } if is_dash(&file) => print(client, keys, output).await,
+        BackupAction::Save { file, .. } => save(client, &file, keys, output).await,
+        BackupAction::Restore { file, .. } => restore(client, file, keys, output).await,
     }
 }
 
@@ -44,14 +58,14 @@ fn is_dash(file: &Path) -> bool {
 }
 
 /// Writes a backup to standard output. What is said about it goes to standard error.
-async fn print(client: &Client, output: &Output) -> Result<(), Failure> {
+async fn print(client: &Client, keys: Option<&Keyring>, output: &Output) -> Result<(), Failure> {
     if output.is_terminal() {
         let words = "a backup is not for a terminal: name a file, or pipe it";
         return Err(Failure::Usage(words.to_owned()));
     }
     // One that nobody reads to its end is no backup: that is an error, unlike elsewhere.
     let failed = |error: io::Error| cannot(Path::new("standard output"), "be written", &error);
-    let (saved, _) = write(client, output.bytes(), output, failed).await?;
+    let saved = write(client, Sealed::new(output.bytes(), keys), output, failed).await?;
     output.progress(format_args!(
         "saved {} shards of cluster {} with {}: {} bytes",
         saved.shards, saved.cluster_id, saved.held, saved.file_bytes
@@ -59,7 +73,12 @@ async fn print(client: &Client, output: &Output) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn save(client: &Client, file: &Path, output: &Output) -> Result<(), Failure> {
+async fn save(
+    client: &Client,
+    file: &Path,
+    keys: Option<&Keyring>,
+    output: &Output,
+) -> Result<(), Failure> {
     let failed = |error: io::Error| {
         if error.kind() == io::ErrorKind::AlreadyExists {
             Failure::Usage(format!("{} exists: name another file", file.display()))
@@ -68,7 +87,8 @@ async fn save(client: &Client, file: &Path, output: &Output) -> Result<(), Failu
         }
     };
     let (new, out) = NewFile::create(file).map_err(failed)?;
-    let (mut saved, out) = write(client, out, output, failed).await?;
+    let mut saved = write(client, Sealed::new(&out, keys), output, failed).await?;
+    saved.file_bytes = out.metadata().map_err(failed)?.len();
     saved.file = file.display().to_string();
     new.finish(&out).map_err(failed)?;
     match output.format() {
@@ -85,13 +105,13 @@ async fn save(client: &Client, file: &Path, output: &Output) -> Result<(), Failu
     }
 }
 
-/// Writes a whole backup; what there is to say of it, and where it was written.
+/// Writes a whole backup; what there is to say of it.
 async fn write<W: Write>(
     client: &Client,
     out: W,
     output: &Output,
     failed: impl Fn(io::Error) -> Failure,
-) -> Result<(BackupSaved, W), Failure> {
+) -> Result<BackupSaved, Failure> {
     let mut writer = Writer::new(BufWriter::new(out)).map_err(&failed)?;
     let mut saved = BackupSaved {
         file: String::new(),
@@ -126,12 +146,9 @@ async fn write<W: Write>(
             "namespace {namespace} is not in the backup: create it anew, with the password of its Redis"
         ));
     }
-    let (bytes, out) = writer.finish().map_err(&failed)?;
+    let (bytes, _) = writer.finish().map_err(&failed)?;
     saved.file_bytes = bytes;
-    let out = out
-        .into_inner()
-        .map_err(|error| failed(error.into_error()))?;
-    Ok((saved, out))
+    Ok(saved)
 }
 
 /// Adds a piece to what there is.
@@ -145,13 +162,19 @@ fn count(held: &mut Held, content: &Content) {
     }
 }
 
-async fn restore(client: &Client, file: PathBuf, output: &Output) -> Result<(), Failure> {
-    let name = file.clone();
-    let opened = tokio::task::spawn_blocking(move || check(&name));
+async fn restore(
+    client: &Client,
+    file: PathBuf,
+    keys: Option<&Keyring>,
+    output: &Output,
+) -> Result<(), Failure> {
+    let (name, own_keys) = (file.clone(), keys.cloned());
+    let opened = tokio::task::spawn_blocking(move || check(&name, own_keys.as_ref()));
     let opened = opened
         .await
         .map_err(|error| Failure::Other(error.to_string()))??;
-    let reader = Reader::new(BufReader::new(opened)).map_err(|error| no_backup(&file, &error))?;
+    let reader = Reader::new(Sealed::new(BufReader::new(opened), keys))
+        .map_err(|error| no_backup(&file, &error))?;
     let (parts, outgoing) = mpsc::channel(PARTS_AHEAD);
     let (contents, mut pieces) = mpsc::channel(PARTS_AHEAD);
     // Reading blocks. What it has read is sent meanwhile.
@@ -203,11 +226,11 @@ fn open(name: &Path) -> io::Result<File> {
 }
 
 /// Reads a backup to its end, to see that it is whole.
-fn check(name: &Path) -> Result<File, Failure> {
+fn check(name: &Path, keys: Option<&Keyring>) -> Result<File, Failure> {
     let unreadable = |error: io::Error| cannot(name, "be read", &error);
     let mut file = open(name).map_err(unreadable)?;
     let damaged = |error: FileError| no_backup(name, &error);
-    let mut reader = Reader::new(BufReader::new(&file)).map_err(damaged)?;
+    let mut reader = Reader::new(Sealed::new(BufReader::new(&file), keys)).map_err(damaged)?;
     while reader.next().map_err(damaged)?.is_some() {}
     file.rewind().map_err(unreadable)?;
     Ok(file)

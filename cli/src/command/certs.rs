@@ -164,14 +164,15 @@ fn random_id() -> Result<String, Failure> {
 }
 
 /// Writes a file in the place of the one that is there, whole, and for its owner alone.
-fn replace(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
+pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     let next = path.with_extension("next");
     let written = || {
         let _left_over = fs::remove_file(&next);
         let (new, mut file): (NewFile, File) = NewFile::create(&next)?;
         file.write_all(bytes)?;
         new.finish(&file)?;
-        fs::rename(&next, path)
+        fs::rename(&next, path)?;
+        File::open(fs::canonicalize(path)?.with_file_name(""))?.sync_all()
     };
     written().map_err(|error| cannot_write(path, &error))
 }

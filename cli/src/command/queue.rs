@@ -94,6 +94,10 @@ impl SettingOptions {
                 setting.clone_from(option);
             }
         }
+        set(
+            &mut settings.require_encryption,
+            self.require_encryption.as_ref(),
+        );
         set(&mut settings.visibility, self.visibility.as_ref());
         set(&mut settings.max_deliveries, self.max_deliveries.as_ref());
         set(

@@ -157,6 +157,7 @@ pub(crate) struct Settings {
     pub(crate) max_value_bytes: u32,
     pub(crate) max_bytes: Option<u64>,
     pub(crate) near_cache: bool,
+    pub(crate) require_encryption: bool,
     /// The URL of the Redis behind it.
     pub(crate) redis: Option<String>,
 }
@@ -312,6 +313,7 @@ impl From<&NamespaceSettings> for Settings {
             max_value_bytes: settings.max_value_bytes,
             max_bytes: settings.max_bytes,
             near_cache: settings.near_cache,
+            require_encryption: settings.require_encryption,
             redis: settings.redis.as_ref().map(|redis| redis.url.clone()),
         }
     }

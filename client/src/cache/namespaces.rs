@@ -100,6 +100,8 @@ pub struct NamespaceSettings {
     pub redis: Option<Redis>,
     /// Whether clients may have near caches ([`crate::Cache::with_near_cache`]). Default true.
     pub near_cache: bool,
+    /// True if it may exist only where every node encrypts its disk.
+    pub require_encryption: bool,
 }
 
 /// Who writes a key, and when that is acknowledged.
@@ -135,6 +137,7 @@ impl Default for NamespaceSettings {
             max_bytes: None,
             redis: None,
             near_cache: true,
+            require_encryption: false,
         }
     }
 }
@@ -319,6 +322,7 @@ impl From<&NamespaceSettings> for wire::NamespaceSettings {
             max_value_bytes: settings.max_value_bytes,
             max_bytes: settings.max_bytes.unwrap_or_default(),
             no_near_cache: !settings.near_cache,
+            require_encryption: settings.require_encryption,
             redis: settings.redis.as_ref().map(|redis| wire::Redis {
                 url: redis.url.clone(),
                 password: redis.password.clone().unwrap_or_default(),
@@ -348,6 +352,7 @@ impl From<wire::NamespaceSettings> for NamespaceSettings {
             },
             max_bytes: (settings.max_bytes > 0).then_some(settings.max_bytes),
             near_cache: !settings.no_near_cache,
+            require_encryption: settings.require_encryption,
             redis: settings.redis.map(|redis| Redis {
                 url: redis.url,
                 password: Some(redis.password).filter(|password| !password.is_empty()),
@@ -381,6 +386,7 @@ mod tests {
             default_ttl: Some(Duration::from_secs(60)),
             max_bytes: Some(7),
             near_cache: false,
+            require_encryption: true,
             ..NamespaceSettings::default()
         };
         let sent = wire::NamespaceSettings::from(&settings);

@@ -33,6 +33,8 @@ pub struct QueueSettings {
     pub single_active_consumer: bool,
     /// Deliver nothing.
     pub paused: bool,
+    /// True if it may exist only where every node encrypts its disk.
+    pub require_encryption: bool,
     /// Most messages of a partition. Default none.
     pub max_length: Option<u64>,
     /// Most bytes of a partition's messages. Default none.
@@ -56,6 +58,7 @@ impl Default for QueueSettings {
             dead_letter_queue: None,
             single_active_consumer: false,
             paused: false,
+            require_encryption: false,
             max_length: None,
             max_bytes: None,
             overflow: Overflow::Reject,
@@ -75,6 +78,7 @@ impl From<&QueueSettings> for wire::QueueSettings {
             dead_letter_queue: settings.dead_letter_queue.clone().unwrap_or_default(),
             single_active_consumer: settings.single_active_consumer,
             paused: settings.paused,
+            require_encryption: settings.require_encryption,
             max_length: settings.max_length.unwrap_or_default(),
             max_bytes: settings.max_bytes.unwrap_or_default(),
             overflow: match settings.overflow {
@@ -106,6 +110,7 @@ impl From<wire::QueueSettings> for QueueSettings {
             dead_letter_queue: Some(settings.dead_letter_queue).filter(|name| !name.is_empty()),
             single_active_consumer: settings.single_active_consumer,
             paused: settings.paused,
+            require_encryption: settings.require_encryption,
             max_length: bound(settings.max_length),
             max_bytes: bound(settings.max_bytes),
             overflow,

@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 
 use super::id::{PartitionNumber, QueueId};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, check_count, put_count, tagged},
+    codec::{
+        Decode, DecodeError, Encode, Reader, check_bounds, check_count, flags, put_count,
+        put_flags, tagged,
+    },
     id::Millis,
 };
 
@@ -67,6 +70,8 @@ pub struct Definition {
     pub single_active: bool,
     /// Nothing is delivered.
     pub paused: bool,
+    /// True if it may exist only where every node encrypts its disk.
+    pub require_encryption: bool,
     /// Most deliveries that a consumer may have of a partition: 1..=[`MAX_IN_FLIGHT`].
     pub max_in_flight: u32,
     /// Most messages of a partition, dead ones among them: 1..=[`MAX_LENGTH`].
@@ -94,6 +99,7 @@ impl Default for Definition {
             dead_letter: None,
             single_active: false,
             paused: false,
+            require_encryption: false,
             max_in_flight: MAX_IN_FLIGHT,
             max_length: MAX_LENGTH,
             max_bytes: MAX_BYTES,
@@ -120,6 +126,7 @@ impl Encode for Definition {
             dead_letter,
             single_active,
             paused,
+            require_encryption,
             max_in_flight,
             max_length,
             max_bytes,
@@ -142,14 +149,14 @@ impl Encode for Definition {
         overflow.encode_into(out);
         max_message_bytes.encode_into(out);
         id_window.encode_into(out);
-        closed.encode_into(out);
+        put_flags(out, *closed, *require_encryption);
     }
 }
 
 impl Decode for Definition {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let partitions = bounded(input, "number of partitions", 1, MAX_PARTITIONS.into())?;
-        let definition = Self {
+        let mut definition = Self {
             // It was just bounded.
             partitions: u32::try_from(partitions).unwrap_or(MAX_PARTITIONS),
             hosted: decode_hosted(input, partitions)?,
@@ -164,8 +171,10 @@ impl Decode for Definition {
             overflow: Decode::decode_from(input)?,
             max_message_bytes: u32::decode_from(input)?,
             id_window: Millis(bounded(input, "id window in ms", 0, MAX_ID_WINDOW.0)?),
-            closed: Decode::decode_from(input)?,
+            closed: false,
+            require_encryption: false,
         };
+        (definition.closed, definition.require_encryption) = flags(input)?;
         let Self {
             max_deliveries,
             max_in_flight,

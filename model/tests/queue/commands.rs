@@ -57,6 +57,7 @@ pub(crate) fn definition() -> impl Strategy<Value = Definition> {
             dead_letter,
             single_active,
             paused,
+            require_encryption: single_active,
             max_in_flight,
             max_length,
             max_bytes,

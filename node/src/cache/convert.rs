@@ -109,6 +109,12 @@ pub fn definition(
     if settings.max_value_bytes as usize > most {
         return Err(bad("max_value_bytes", format!("must be at most {most}")));
     }
+    if settings.require_encryption && settings.redis.is_some() {
+        return Err(bad(
+            "require_encryption",
+            "cannot cover what Redis keeps: leave out one of the two".to_owned(),
+        ));
+    }
     if settings.max_bytes > MAX_BYTES {
         return Err(bad("max_bytes", format!("must be at most {MAX_BYTES}")));
     }
@@ -122,6 +128,7 @@ pub fn definition(
         },
         max_bytes: or(settings.max_bytes, MAX_BYTES),
         near_cache: !settings.no_near_cache,
+        require_encryption: settings.require_encryption,
         ..Definition::default()
     })
 }
@@ -204,6 +211,7 @@ pub fn namespace(record: &NamespaceRecord) -> pb::Namespace {
             bytes => bytes,
         },
         no_near_cache: !definition.near_cache,
+        require_encryption: definition.require_encryption,
         redis: definition.redis.as_ref().map(|redis| pb::Redis {
             url: redis.url.as_str().to_owned(),
             password: String::new(),

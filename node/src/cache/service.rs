@@ -90,6 +90,9 @@ impl CacheServer {
             None => None,
         };
         definition.redis = convert::redis(&name, redis, present.as_ref())?;
+        if definition.require_encryption {
+            self.entry.demand_encryption().await?;
+        }
         let command = MetaCommand::DefineNamespace {
             name: name.clone(),
             manager: manager.clone(),

@@ -50,6 +50,7 @@ pub(super) const KEYS: &[&str] = &[
     "limit_streams",
     "limit_sessions",
     "limit_mib_in_flight",
+    "encryption_key_file",
     "log",
     "log_format",
 ];
@@ -139,6 +140,8 @@ pub struct Raw {
     pub limit_sessions: u32,
     /// Size of one caller's unanswered requests.
     pub limit_mib_in_flight: u32,
+    /// Encrypt the data directory with the first key in this file.
+    pub encryption_key_file: Option<PathBuf>,
     /// A tracing filter.
     pub log: String,
     /// `text` or `json`.
@@ -188,6 +191,7 @@ impl Default for Raw {
             limit_streams: 20_000,
             limit_sessions: 20_000,
             limit_mib_in_flight: 256,
+            encryption_key_file: None,
             log: "info,openraft=warn".to_owned(),
             log_format: "text".to_owned(),
         }

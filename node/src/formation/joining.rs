@@ -32,6 +32,7 @@ impl Lobby {
     ) -> Result<Option<Identity>, FormationError> {
         let request = pb::JoinRequest {
             nonce: self.nonce().await?,
+            encrypts: self.storage.key_id().is_some(),
             name: self.config.name.clone(),
             client_address: self.config.client_advertise.clone(),
             peer_address: self.config.peer_advertise.clone(),
@@ -88,6 +89,11 @@ impl Lobby {
 /// # Errors
 /// If another living node has its name or address, the meta shard refuses, or has no leader.
 pub async fn admit(router: &Router, request: pb::JoinRequest) -> Result<pb::JoinResponse, Status> {
+    if router.storage.key_id().is_some() && !request.encrypts {
+        return Err(Status::failed_precondition(
+            "this cluster encrypts its disks: set encryption_key_file, and empty the data directory",
+        ));
+    }
     let view = tables(router).await?;
     for old in &view.nodes {
         let same_name = old.name == request.name;

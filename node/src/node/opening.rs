@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use lockstep_envelope::Keyring;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -62,7 +63,14 @@ pub(super) async fn open(
 /// `None` if there is no disk space.
 async fn try_open(config: &Config) -> anyhow::Result<Option<Storage>> {
     let (dir, budget) = (config.data_dir.clone(), config.log_budget);
-    match tokio::task::spawn_blocking(move || Storage::open_with(&dir, budget)).await? {
+    let keys = config
+        .encryption_key_file
+        .as_deref()
+        .map(Keyring::read)
+        .transpose()?;
+    match tokio::task::spawn_blocking(move || Storage::open_with(&dir, budget, keys.as_ref()))
+        .await?
+    {
         Ok(storage) => Ok(Some(storage)),
         Err(error) if error.is_full() => {
             tracing::debug!(%error, "the storage is not open yet");

@@ -2,11 +2,17 @@
 //!
 //! Invariant: what is not protected is said at the start, in one line.
 
+use std::{path::PathBuf, sync::Arc};
+
+use lockstep_envelope::Keyring;
+use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     access::Authorizer,
     config::{Config, TlsMode},
+    reload,
+    storage::Storage,
     transport::tls::Tls,
 };
 
@@ -15,6 +21,8 @@ use crate::{
 pub(super) struct Security {
     pub(super) tls: Tls,
     pub(super) authorizer: Authorizer,
+    /// The key file, and what it had at the start.
+    keys: Option<(PathBuf, Keyring)>,
 }
 
 impl Security {
@@ -46,15 +54,33 @@ impl Security {
         if let Some(danger) = danger {
             tracing::warn!("NOT SECURE: {danger} (docs/security.md)");
         }
-        if tls.mode().is_some() || authorizer.authenticates() {
+        let keys = config
+            .encryption_key_file
+            .clone()
+            .map(|file| Keyring::read(&file).map(|keys| (file, keys)))
+            .transpose()?;
+        if tls.mode().is_some() || keys.is_some() || authorizer.authenticates() {
             forbid_core_dumps()?;
         }
-        Ok(Self { tls, authorizer })
+        Ok(Self {
+            tls,
+            authorizer,
+            keys,
+        })
     }
 
-    /// Takes new certificates, rights and tokens until cancelled.
-    pub(super) async fn follow(self, stop: CancellationToken) {
+    /// Takes new certificates, rights, tokens and keys until cancelled.
+    pub(super) async fn follow(self, storage: Arc<Storage>, stop: CancellationToken) {
+        let rotating = async {
+            let Some((file, used)) = self.keys else {
+                return;
+            };
+            let read = move || Keyring::read(&file).map_err(std::io::Error::other);
+            let take = |keys| block_in_place(|| storage.rotate_key(&keys));
+            reload::keep_current("encryption keys", used, read, take, stop.clone()).await;
+        };
         tokio::join!(
+            rotating,
             self.tls.follow(stop.clone()),
             self.authorizer.follow(stop.clone())
         );

@@ -95,6 +95,7 @@ pub fn definition(
         dead_letter,
         single_active: settings.single_active_consumer,
         paused: settings.paused,
+        require_encryption: settings.require_encryption,
         max_in_flight: count(
             "max_in_flight",
             settings.max_in_flight,
@@ -182,6 +183,7 @@ pub fn queue(record: &QueueRecord, dead_letter: Option<QueueName>) -> pb::Queue 
             .unwrap_or_default(),
         single_active_consumer: definition.single_active,
         paused: definition.paused,
+        require_encryption: definition.require_encryption,
         max_length: bound(definition.max_length, MAX_LENGTH),
         max_bytes: bound(definition.max_bytes, MAX_BYTES),
         overflow: overflow.into(),

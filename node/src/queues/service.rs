@@ -121,6 +121,9 @@ impl QueueServer {
             defaults = convert::defaults_of_repetition(&present.definition, &settings);
         }
         let definition = convert::definition(&settings, defaults, dead_letter_id)?;
+        if definition.require_encryption {
+            self.entry.demand_encryption().await?;
+        }
         let command = MetaCommand::DefineQueue {
             name: name.clone(),
             manager: manager.clone(),

@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
+use lockstep_envelope::Keyring;
 use lockstep_model::ShardId;
 
 use super::mark::Mark;
@@ -38,19 +39,20 @@ impl Directory {
     ///
     /// # Errors
     /// If a node is running on it, it belongs to no cluster, or the node's own records are damaged.
-    pub async fn open(path: &Path) -> anyhow::Result<Self> {
+    pub async fn open(path: &Path, key_file: Option<&Path>) -> anyhow::Result<Self> {
         ensure!(
             path.join("db").is_dir(),
             "{} is no data directory of a node",
             path.display()
         );
+        let keys = key_file.map(Keyring::read).transpose()?;
         let owned = path.to_owned();
-        let found = tokio::task::spawn_blocking(move || Self::look(owned)).await?;
+        let found = tokio::task::spawn_blocking(move || Self::look(owned, keys.as_ref())).await?;
         found.with_context(|| format!("data directory {}", path.display()))
     }
 
-    fn look(path: PathBuf) -> anyhow::Result<Self> {
-        let storage = Storage::open(&path)?;
+    fn look(path: PathBuf, keys: Option<&Keyring>) -> anyhow::Result<Self> {
+        let storage = Storage::open_with(&path, None, keys)?;
         let Some(identity) = Identity::load(&storage)? else {
             bail!("it belongs to no cluster: leave it out");
         };

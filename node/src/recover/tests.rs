@@ -154,6 +154,7 @@ async fn recover(directories: &[&TempDir]) -> anyhow::Result<()> {
 
 async fn recover_without(lost: &[u64], directories: &[&TempDir]) -> anyhow::Result<()> {
     run(&Asked {
+        encryption_key_file: None,
         data_dirs: directories.iter().map(|dir| dir.path().into()).collect(),
         lost: lost.to_vec(),
         yes: true,
@@ -166,7 +167,7 @@ async fn recover_without(lost: &[u64], directories: &[&TempDir]) -> anyhow::Resu
 async fn recover_in_part(paths: &[&TempDir], placed: usize) {
     let mut directories = Vec::new();
     for dir in paths {
-        directories.push(Directory::open(dir.path()).await.unwrap());
+        directories.push(Directory::open(dir.path(), None).await.unwrap());
     }
     let fresh = ClusterId(rand::random());
     let (plan, _) = readable::plan(&mut directories, &BTreeSet::new(), fresh)

@@ -108,7 +108,7 @@ impl Storage {
                 let key = log_entry::key(shard, entry.log_id.index);
                 (key.to_vec(), log_entry::encode(&key, entry))
             });
-            let adopted = Engine::write_table(&table, records, || {})
+            let adopted = Engine::write_table(&table, &shared.records.cipher, records, || {})
                 .and_then(|()| shared.records.engine.adopt_table(Family::Body, &table));
             match &adopted {
                 Ok(()) => crash::point(Point::SnapshotInstallBodies),

@@ -22,6 +22,7 @@ use rocksdb::{
 };
 
 use super::{
+    cipher::Cipher,
     family::Family,
     high_water::Group,
     journal::Place,
@@ -72,6 +73,9 @@ pub enum EngineError {
     /// A column family is not there, though opening creates all of them.
     #[error("column family {0} is missing from the database")]
     NoFamily(&'static str),
+    /// A record could not be encrypted.
+    #[error(transparent)]
+    Seal(#[from] lockstep_envelope::SealError),
     /// The journal could not be written.
     #[error("the journal cannot be written: {0}")]
     Journal(String),
@@ -93,6 +97,7 @@ impl EngineError {
             Self::RocksDb(error) => error.kind() == rocksdb::ErrorKind::Corruption,
             Self::Full(_)
             | Self::NoFamily(_)
+            | Self::Seal(_)
             | Self::Journal(_)
             | Self::Segment(_)
             | Self::Flush(_)
@@ -106,6 +111,7 @@ impl EngineError {
             Self::Full(_) => true,
             Self::RocksDb(_)
             | Self::NoFamily(_)
+            | Self::Seal(_)
             | Self::Journal(_)
             | Self::Segment(_)
             | Self::Flush(_)
@@ -329,6 +335,7 @@ impl Engine {
     /// Where the file cannot be written; it is then of no use.
     pub(crate) fn write_table(
         path: &Path,
+        cipher: &Cipher,
         records: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
         wrote: impl Fn(),
     ) -> Result<(), EngineError> {
@@ -336,7 +343,7 @@ impl Engine {
         let mut file = SstFileWriter::create(&options);
         file.open(path)?;
         for (key, value) in records {
-            file.put(key, value)?;
+            file.put(&key, cipher.seal(&key, value)?)?;
             wrote();
         }
         Ok(file.finish()?)

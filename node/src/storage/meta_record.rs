@@ -32,6 +32,11 @@ pub const MAX_NAME_BYTES: usize = 128;
 /// Most bytes in one record: it is read and written whole.
 pub const MAX_META_BYTES: usize = 1 << 20;
 
+/// True for the storage's own records: two numbers, which are never encrypted.
+pub(crate) fn is_own(key: &[u8]) -> bool {
+    key.starts_with(RESERVED.as_bytes())
+}
+
 /// The value of a record.
 pub(crate) fn encode(key: &[u8], bytes: &[u8]) -> Vec<u8> {
     record::seal(Kind::Meta, key, |out| out.extend_from_slice(bytes))

@@ -9,8 +9,11 @@ use std::{
     sync::Arc,
 };
 
+use lockstep_envelope::Keyring;
+
 use super::{
     Shared, Storage,
+    cipher::{Cipher, KeyMismatch},
     claim::Claims,
     collector::Collector,
     corrupt::Damage,
@@ -40,6 +43,14 @@ pub enum OpenError {
     InUse {
         /// The directory.
         path: PathBuf,
+    },
+    /// The key file does not fit.
+    #[error("{path} cannot be opened: {why}")]
+    Key {
+        /// The directory.
+        path: PathBuf,
+        /// How it does not.
+        why: KeyMismatch,
     },
     /// The file system refused.
     #[error("{path} cannot be used: {source}")]
@@ -108,6 +119,7 @@ impl OpenError {
             Self::Io { source, .. } => space::is_full(source),
             Self::Engine { source, .. } | Self::Read(ReadError::Engine(source)) => source.is_full(),
             Self::InUse { .. }
+            | Self::Key { .. }
             | Self::Damaged { .. }
             | Self::LostWrites { .. }
             | Self::Read(ReadError::Corrupt(_))
@@ -122,17 +134,28 @@ impl Storage {
     /// # Errors
     /// As [`Storage::open_with`].
     pub fn open(dir: &Path) -> Result<Self, OpenError> {
-        Self::open_with(dir, None)
+        Self::open_with(dir, None, None)
     }
 
     /// Opens the storage in a directory, or creates it. Replays the journal, so it may take some
     /// seconds after a crash. Blocks. All shards' logs are to have `log_budget` bytes on disk, or what is
-    /// usual: see [`super::Budget`].
+    /// usual: see [`super::Budget`]. With `keys` it is encrypted.
     ///
     /// # Errors
     /// See [`OpenError`]. Nothing is repaired or cut off to avoid one.
-    pub fn open_with(dir: &Path, log_budget: Option<u64>) -> Result<Self, OpenError> {
+    pub fn open_with(
+        dir: &Path,
+        log_budget: Option<u64>,
+        keys: Option<&Keyring>,
+    ) -> Result<Self, OpenError> {
         let layout = layout::make(dir)?;
+        let has_data = layout
+            .database
+            .read_dir()
+            .map_err(refused(dir))?
+            .next()
+            .is_some();
+        let cipher = Arc::new(Cipher::open(dir, has_data, keys)?);
         let space = Space::open(dir, log_budget).map_err(|source| OpenError::Io {
             path: dir.to_owned(),
             source,
@@ -151,6 +174,7 @@ impl Storage {
         })?;
         let records = Records {
             engine: Arc::new(engine),
+            cipher,
             segments: Arc::new(Segments::new(layout.journal.clone())),
             damage: Damage::new(&path),
         };
@@ -159,7 +183,7 @@ impl Storage {
         let stats = Arc::new(StorageStats::default());
         let garbage = Arc::default();
         let writer = Writer::start(
-            Arc::clone(&records.engine),
+            &records,
             Arc::clone(&space),
             Arc::clone(&stats),
             high_water,

@@ -83,6 +83,9 @@ pub enum Problem {
         /// The checksum of its key and bytes.
         computed: u32,
     },
+    /// It is not what was encrypted under its key.
+    #[error("it fails authentication: it was changed, or moved from another place")]
+    Forged,
     /// A later version of the software wrote it.
     #[error(
         "its format version {found} is newer than {VERSION}, the latest that this software knows"

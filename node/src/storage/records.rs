@@ -8,11 +8,12 @@ use std::{io, sync::Arc};
 use lockstep_model::ShardId;
 
 use super::{
+    cipher::Cipher,
     corrupt::{CorruptRecord, Damage, RecordId},
     engine::{Engine, EngineError},
     family::Family,
     journal::{Pinned, Segments},
-    log_entry, place_record,
+    log_entry, meta_record, place_record,
     record::Problem,
 };
 use crate::raft::types::Entry;
@@ -42,6 +43,7 @@ impl From<ReadError> for io::Error {
 pub(crate) struct Records {
     pub(crate) engine: Arc<Engine>,
     pub(crate) segments: Arc<Segments>,
+    pub(crate) cipher: Arc<Cipher>,
     pub(crate) damage: Damage,
 }
 
@@ -59,7 +61,14 @@ impl Records {
             Err(error) => return Err(self.failed(record, error)),
         };
         let Some(value) = value else { return Ok(None) };
-        match decode(key, &value) {
+        let decoded = if family == Family::Meta && meta_record::is_own(key) {
+            decode(key, &value)
+        } else {
+            self.cipher
+                .unseal(key, &value)
+                .and_then(|value| decode(key, &value))
+        };
+        match decoded {
             Ok(decoded) => Ok(Some(decoded)),
             Err(problem) => Err(self.corrupt(record, problem)),
         }
@@ -73,10 +82,11 @@ impl Records {
         key: &[u8],
         value: &[u8],
     ) -> Result<Entry, ReadError> {
+        let decode = |value: &[u8]| log_entry::decode(key, &self.cipher.unseal(key, value)?);
         let decoded = match place_record::find(key, value) {
-            Ok(None) => log_entry::decode(key, value),
+            Ok(None) => decode(value),
             Ok(Some(place)) => match pinned.read(place) {
-                Ok(value) => log_entry::decode(key, &value),
+                Ok(value) => decode(&value),
                 Err(error)
                     if matches!(
                         error.kind(),

@@ -361,7 +361,7 @@ pub(crate) fn store_chunks(
     if !bytes.is_empty() {
         let table = table_path(scratch, shard, generation);
         let wrote = || crash::point(origin.chunk_written());
-        let adopted = Engine::write_table(&table, chunks, wrote)
+        let adopted = Engine::write_table(&table, &records.cipher, chunks, wrote)
             .and_then(|()| records.engine.adopt_table(Family::Snapshot, &table));
         if let Err(error) = adopted {
             // What there is of it must not take the room that it lacked. It may not be there at all.
@@ -424,8 +424,11 @@ pub(crate) fn load(
         records.check_end(head_record(), found.status())?;
         return Ok(None);
     };
-    let head =
-        decode_head(&key, value).map_err(|problem| records.corrupt(head_record(), problem))?;
+    let head = records
+        .cipher
+        .unseal(&key, value)
+        .and_then(|value| decode_head(&key, &value))
+        .map_err(|problem| records.corrupt(head_record(), problem))?;
 
     let mut bytes = Vec::with_capacity(usize::try_from(head.bytes).unwrap_or(0));
     found.seek(generation_key(shard, head.generation));
@@ -436,8 +439,12 @@ pub(crate) fn load(
             records.check_end(record(), found.status())?;
             return Err(records.corrupt(record(), Problem::Missing));
         };
+        let value = records
+            .cipher
+            .unseal(&key, value)
+            .map_err(|problem| records.corrupt(record(), problem))?;
         let chunk =
-            decode_chunk(&key, value).map_err(|problem| records.corrupt(record(), problem))?;
+            decode_chunk(&key, &value).map_err(|problem| records.corrupt(record(), problem))?;
         bytes.extend_from_slice(chunk);
         found.next();
     }

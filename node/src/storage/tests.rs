@@ -3,6 +3,7 @@
 mod bodies;
 mod corruption;
 mod cuts;
+mod encryption;
 mod large_entries;
 mod log;
 mod machine;

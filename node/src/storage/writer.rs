@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
+    cipher::Cipher,
     engine::{Engine, EngineError},
     family::Family,
     flusher::Flusher,
@@ -30,6 +31,7 @@ use super::{
     journal::{Journal, Place},
     op::Op,
     place_record,
+    records::Records,
     space::{self, Space, Writes},
     stats::{GroupSize, StorageStats},
 };
@@ -122,6 +124,7 @@ enum Message {
 /// The handle to the writer thread. Dropping it writes what waits, and ends the thread.
 pub(crate) struct Writer {
     queue: mpsc::Sender<Message>,
+    cipher: Arc<Cipher>,
     space: Arc<Space>,
     thread: Mutex<Option<WriterThread>>,
 }
@@ -129,7 +132,7 @@ pub(crate) struct Writer {
 impl Writer {
     /// Starts the thread. The database has all that is in the journal.
     pub(crate) fn start(
-        engine: Arc<Engine>,
+        records: &Records,
         space: Arc<Space>,
         stats: Arc<StorageStats>,
         high_water: HighWater,
@@ -137,6 +140,7 @@ impl Writer {
         garbage: Arc<Garbage>,
     ) -> io::Result<Self> {
         let (queue, waiting) = mpsc::channel(QUEUE_REQUESTS);
+        let engine = Arc::clone(&records.engine);
         let closing = Arc::clone(&space);
         let writing = Writing {
             flusher: Flusher::new(Arc::clone(&engine), Arc::clone(&space)),
@@ -154,6 +158,7 @@ impl Writer {
         Ok(Self {
             queue,
             space: closing,
+            cipher: Arc::clone(&records.cipher),
             thread: Mutex::new(Some(thread)),
         })
     }
@@ -163,7 +168,15 @@ impl Writer {
     ///
     /// # Errors
     /// [`WriteFailed::Stopped`]; then `done` is never called.
-    pub(crate) async fn submit(&self, request: Request) -> Result<(), WriteFailed> {
+    pub(crate) async fn submit(&self, mut request: Request) -> Result<(), WriteFailed> {
+        for op in &mut request.ops {
+            if let Op::Put(_, key, value) = op {
+                *value = self
+                    .cipher
+                    .seal(key, std::mem::take(value))
+                    .map_err(EngineError::from)?;
+            }
+        }
         self.queue
             .send(Message::Write(request))
             .await

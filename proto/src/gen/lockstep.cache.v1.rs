@@ -24,6 +24,9 @@ pub struct NamespaceSettings {
     /// Refuse near caches, so that no client can delay a writer.
     #[prost(bool, tag = "7")]
     pub no_near_cache: bool,
+    /// Refuse these settings unless every node encrypts its disk. Not with `redis`.
+    #[prost(bool, tag = "8")]
+    pub require_encryption: bool,
 }
 /// Redis is a server that the nodes reach.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

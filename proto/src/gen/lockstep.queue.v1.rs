@@ -39,6 +39,9 @@ pub struct QueueSettings {
     /// Most deliveries that a consumer may have of a partition at a time: 1 to 4,096, which is the default.
     #[prost(uint32, tag = "12")]
     pub max_in_flight: u32,
+    /// Refuse these settings unless every node encrypts its disk.
+    #[prost(bool, tag = "13")]
+    pub require_encryption: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Queue {

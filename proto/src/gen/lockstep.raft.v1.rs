@@ -727,6 +727,9 @@ pub struct JoinRequest {
     pub zone: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub version: ::prost::alloc::string::String,
+    /// True if the caller encrypts its disk.
+    #[prost(bool, tag = "7")]
+    pub encrypts: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinResponse {

@@ -100,6 +100,9 @@ impl NamespaceOptions {
         if let Some(bytes) = self.max_bytes {
             settings.max_bytes = (bytes > 0).then_some(bytes);
         }
+        settings.require_encryption = self
+            .require_encryption
+            .unwrap_or(settings.require_encryption);
         settings.near_cache = self.near_cache.unwrap_or(settings.near_cache);
         self.apply_redis(settings)
     }
@@ -220,6 +223,10 @@ fn in_words(info: &NamespaceInfo, colour: bool) -> String {
         (
             "max bytes in a shard",
             bound.map_or("none".to_owned(), |bytes| bytes.to_string()),
+        ),
+        (
+            "requires encryption",
+            settings.require_encryption.to_string(),
         ),
         ("near cache", settings.near_cache.to_string()),
     ] {

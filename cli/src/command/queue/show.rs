@@ -146,6 +146,10 @@ fn in_words(info: &QueueInfo, colour: bool) -> String {
             "single active consumer",
             settings.single_active_consumer.to_string(),
         ),
+        (
+            "requires encryption",
+            settings.require_encryption.to_string(),
+        ),
         ("max length of a partition", number(settings.max_length)),
         ("max bytes of a partition", number(settings.max_bytes)),
         ("overflow", row::overflow(settings.overflow).to_owned()),

@@ -6,7 +6,7 @@
 use super::{command::MAX_TTL, redis::Redis};
 use crate::{
     cache::id::MAX_VALUE_BYTES,
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, put},
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds, flags, put, put_flags},
     id::Millis,
 };
 
@@ -47,6 +47,8 @@ pub struct Definition {
     pub max_bytes: u64,
     /// True if clients may have agents of their own.
     pub near_cache: bool,
+    /// True if it may exist only where every node encrypts its disk.
+    pub require_encryption: bool,
     /// What is behind it, if anything. A namespace has one from its beginning to its end, or never.
     pub redis: Option<Redis>,
 }
@@ -60,6 +62,7 @@ impl Default for Definition {
             max_value_bytes: DEFAULT_VALUE_BYTES,
             max_bytes: MAX_BYTES,
             near_cache: true,
+            require_encryption: false,
             redis: None,
         }
     }
@@ -101,27 +104,29 @@ impl Encode for Definition {
             max_value_bytes,
             max_bytes,
             near_cache,
+            require_encryption,
             redis,
         } = self;
         write_policy.encode_into(out);
         default_ttl.encode_into(out);
         max_value_bytes.encode_into(out);
         max_bytes.encode_into(out);
-        near_cache.encode_into(out);
+        put_flags(out, *near_cache, *require_encryption);
         redis.encode_into(out);
     }
 }
 
 impl Decode for Definition {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let definition = Self {
+        let mut definition = Self {
             write_policy: Decode::decode_from(input)?,
             default_ttl: Decode::decode_from(input)?,
             max_value_bytes: Decode::decode_from(input)?,
             max_bytes: Decode::decode_from(input)?,
-            near_cache: Decode::decode_from(input)?,
-            redis: Decode::decode_from(input)?,
+            ..Self::default()
         };
+        (definition.near_cache, definition.require_encryption) = flags(input)?;
+        definition.redis = Decode::decode_from(input)?;
         let Self {
             default_ttl,
             max_value_bytes,

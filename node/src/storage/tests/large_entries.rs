@@ -22,7 +22,7 @@ const ENTRIES: u64 = 320;
 
 /// With segments of 4 MiB.
 fn open(dir: &Path) -> Storage {
-    Storage::open_with(dir, Some(16 << 20)).unwrap()
+    Storage::open_with(dir, Some(16 << 20), None).unwrap()
 }
 
 /// Of 64 KiB each, which do not compress.
