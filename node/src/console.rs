@@ -4,35 +4,43 @@
 //! they do there. It changes nothing where nobody has to say who he is. Nothing is gathered while nobody looks. The
 //! pages, and the cluster's health on them, wait for no majority.
 
-mod call;
-mod codec;
-mod door;
+mod events;
 mod files;
+mod login;
+mod offer;
 mod queues;
-mod refusal;
 
 use std::{sync::Arc, time::Duration};
 
 use axum::{
     Router as Routes,
     body::Bytes,
-    extract::{ConnectInfo, DefaultBodyLimit, Path, State},
-    http::{HeaderMap, header},
-    middleware::{from_fn_with_state, map_response},
+    extract::{DefaultBodyLimit, Path, State},
+    http::request::Parts,
+    middleware::{from_fn_with_state, map_request, map_response},
     response::{IntoResponse as _, Response},
-    routing::{any, post},
+    routing::{any, get, post},
 };
-use prost_reflect::DescriptorError;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::Semaphore, time::timeout};
+use tokio_util::sync::CancellationToken;
 
 use self::{
-    call::{Calls, ClientService},
-    door::Door,
+    events::Latest,
+    offer::{Offer, offer},
     queues::Holdings,
-    refusal::Refusal,
 };
-use crate::{api::error::Fault, entry::Entry, transport::origin::Remote};
+use crate::{
+    access::{Audited, Authorizer},
+    api::error::Fault,
+    entry::Entry,
+    gateway::{
+        Calls,
+        door::{self, Door},
+        is_json, json,
+        refusal::Refusal,
+    },
+};
 
 /// Largest request: names and prefixes.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
@@ -48,34 +56,41 @@ pub struct Console {
     calls: Arc<Calls>,
     holdings: Arc<Holdings>,
     room: Arc<Semaphore>,
-    door: Door,
+    authorizer: Authorizer,
+    latest: Arc<Latest>,
+    stop: CancellationToken,
 }
 
 impl Console {
-    /// A console that calls `service`. `asks_who_calls`: whether callers have to say who they are.
-    ///
-    /// # Errors
-    /// If the services cannot be described: a mistake in this program.
+    /// A console that makes these calls. Its streams of events end with `stop`.
+    #[must_use]
     pub fn new(
         entry: Entry,
-        service: ClientService,
-        asks_who_calls: bool,
-    ) -> Result<Self, DescriptorError> {
-        Ok(Self {
-            door: Door::new(entry.clone(), asks_who_calls),
+        calls: Arc<Calls>,
+        authorizer: Authorizer,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
             entry,
-            calls: Arc::new(Calls::new(service, asks_who_calls)?),
+            calls,
             holdings: Arc::default(),
             room: Arc::new(Semaphore::new(MAX_CALLS)),
-        })
+            authorizer,
+            latest: Arc::default(),
+            stop,
+        }
     }
 
     /// What the port for HTTP answers.
     pub fn routes(self) -> Routes {
-        let door = self.door.clone();
+        let door = Door::new(self.entry.clone(), self.authorizer.authenticates());
         Routes::new()
             .route("/api/queues", post(queues))
             .route("/api/{service}/{method}", post(call))
+            .route("/api/events", get(events::serve))
+            .route("/api/login", post(login::login))
+            .route("/api/logout", post(login::logout))
+            .layer(map_request(login::show_token))
             .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
             .with_state(self)
             .merge(files::routes())
@@ -111,50 +126,36 @@ pub fn waiting(reason: &str) -> Routes {
 /// A call of a client, in JSON.
 async fn call(
     State(console): State<Console>,
-    ConnectInfo(remote): ConnectInfo<Remote>,
     Path((service, method)): Path<(String, String)>,
-    headers: HeaderMap,
+    mut head: Parts,
     message: Bytes,
 ) -> Result<Response, Refusal> {
-    is_json(&headers)?;
-    let asked = console
-        .calls
-        .call(&service, &method, &message, &headers, remote);
+    is_json(&head.headers)?;
+    if offer(&service, &method, console.authorizer.authenticates())? == Offer::Action {
+        head.extensions.insert(Audited);
+    }
+    let asked = console.calls.call(&service, &method, &message, &head);
     console.answer(asked).await.map(json)
 }
 
 /// A page of the table of all queues.
 async fn queues(
     State(console): State<Console>,
-    ConnectInfo(remote): ConnectInfo<Remote>,
-    headers: HeaderMap,
+    head: Parts,
     message: Bytes,
 ) -> Result<Response, Refusal> {
-    is_json(&headers)?;
+    is_json(&head.headers)?;
     let asked = async {
         let asked = parse(&message)?;
         // Whoever may list queues may see what they hold.
-        let (service, method) = ("lockstep.queue.v1.QueueService", "ListQueues");
+        let (service, method) = (offer::QUEUE, "ListQueues");
         let one = br#"{"pageSize":1}"#;
-        console
-            .calls
-            .call(service, method, one, &headers, remote)
-            .await?;
+        console.calls.call(service, method, one, &head).await?;
         let router = console.entry.router()?;
         let table = console.holdings.table(&router).await?;
         written(&table.page(&asked))
     };
     console.answer(asked).await.map(json)
-}
-
-/// A page of another site can send a form here, but no JSON: for that the browser asks first, and gets no answer.
-fn is_json(headers: &HeaderMap) -> Result<(), Refusal> {
-    let kind = headers.get(header::CONTENT_TYPE);
-    let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    if kind.split(';').next().map(str::trim) == Some("application/json") {
-        return Ok(());
-    }
-    Err(Fault::invalid("content-type", "must be application/json").into())
 }
 
 fn parse<T: DeserializeOwned>(message: &[u8]) -> Result<T, Refusal> {
@@ -164,12 +165,4 @@ fn parse<T: DeserializeOwned>(message: &[u8]) -> Result<T, Refusal> {
 
 fn written(answer: &impl Serialize) -> Result<Vec<u8>, Refusal> {
     serde_json::to_vec(answer).map_err(|error| Refusal::internal(&error))
-}
-
-fn json(text: Vec<u8>) -> Response {
-    let headers = [
-        (header::CONTENT_TYPE, "application/json"),
-        (header::CACHE_CONTROL, "no-store"),
-    ];
-    (headers, text).into_response()
 }

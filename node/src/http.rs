@@ -1,4 +1,4 @@
-//! Health checks, metrics and the console over HTTP.
+//! Health checks, metrics, the gateway and the console over HTTP.
 //!
 //! Invariants: no health check waits for a quorum, a peer or the disk. Health is everybody's to ask about; what is
 //! measured has names, and is for those who may read the cluster.
@@ -21,6 +21,7 @@ use crate::{
     access::Authorizer,
     console::{self, Console},
     entry::Entry,
+    gateway::{self, Calls},
     scrape,
     storage::{STORAGE_STOPPED, Storage},
     transport::{Acceptor, origin::Remote},
@@ -42,9 +43,17 @@ pub async fn serve(
     entry: Entry,
     storage: Arc<Storage>,
     authorizer: Authorizer,
-    console: Console,
+    calls: Calls,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
+    let calls = Arc::new(calls);
+    let console = Console::new(
+        entry.clone(),
+        Arc::clone(&calls),
+        authorizer.clone(),
+        stop.clone(),
+    );
+    let gateway = gateway::routes(entry.clone(), calls, authorizer.clone(), stop.clone());
     let routes = Routes::new()
         .route("/healthz", get(alive))
         .route("/readyz", get(ready))
@@ -54,6 +63,7 @@ pub async fn serve(
             storage,
             authorizer,
         })
+        .merge(gateway)
         .merge(console.routes());
     answer(listener, routes, stop).await
 }
@@ -94,9 +104,11 @@ async fn answer(
 
 async fn refuse_plain_text(
     ConnectInfo(remote): ConnectInfo<Remote>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
+    // Where calls in gRPC have it.
+    request.extensions_mut().insert(remote.clone());
     match remote.origin.is_private() {
         Ok(()) => next.run(request).await,
         Err(fault) => (StatusCode::BAD_REQUEST, format!("{}\n", fault.message)).into_response(),

@@ -22,6 +22,7 @@ pub mod entry;
 pub mod execute;
 pub mod follow;
 pub mod formation;
+pub mod gateway;
 pub mod http;
 pub mod identity;
 pub mod locks;

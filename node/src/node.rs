@@ -33,11 +33,11 @@ use crate::{
     cache::{Cache, renewal, service::CacheServer, uplink},
     clock,
     config::Config,
-    console::Console,
     directory::Directory,
     entry::Entry,
     follow,
     formation::Lobby,
+    gateway::Calls,
     http,
     identity::Identity,
     locks::{chase, owner::Owners, service::LockServer},
@@ -234,9 +234,7 @@ async fn open_doors(
     tasks.spawn(listener("the listener for peers", serving));
     let (reporter, services) = client_services(config, entry, &security.authorizer, stop)?;
     let calls = CallLayer::new(entry.clone(), security.authorizer.clone());
-    let asks_who_calls = config.auth.is_some();
-    let console = calls.layer(services.clone());
-    let console = Console::new(entry.clone(), console, asks_who_calls)?;
+    let over_http = Calls::new(calls.layer(services.clone()))?;
     let reporting = report_health(reporter, entry.clone(), stop.clone());
     let serving = serve_clients(clients, calls, services, reporting, stop.clone());
     tasks.spawn(listener("the listener for clients", serving));
@@ -247,7 +245,7 @@ async fn open_doors(
         entry.clone(),
         storage,
         authorizer,
-        console,
+        over_http,
         stop.clone(),
     );
     let serving = async { serving.await.map_err(anyhow::Error::new) };

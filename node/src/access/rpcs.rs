@@ -138,7 +138,7 @@ const SERVICES: [(&str, Service, Methods); 5] = [
     ),
 ];
 /// Between nodes, on a port of its own.
-const PEERS: &str = "lockstep.raft.v1.PeerService";
+pub const PEERS: &str = "lockstep.raft.v1.PeerService";
 
 /// The field of a request that names a session.
 const SESSION: &str = "session_id";

@@ -123,6 +123,7 @@ const NODE: Crate = Crate {
         &["cache/service"],
         // All together.
         &["api", "replica_host"],
+        &["gateway"],
         &["console"],
         &["http"],
         &["peer/service"],

@@ -1,6 +1,8 @@
-//! Why a call of the console was not done, in JSON: `code`, `reason` and `message`, as gRPC clients get them.
+//! Why a call over HTTP was not done, in JSON: `code`, `reason` and `message`, as gRPC clients get them.
 //!
 //! Invariant: codes are written, and mapped to those of HTTP, as the Connect protocol has it.
+
+use std::{collections::BTreeMap, time::Duration};
 
 use axum::{
     http::{StatusCode, header},
@@ -14,18 +16,22 @@ use crate::{api::error::Fault, router::RouteError};
 
 /// A refusal.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Refusal {
+pub(crate) struct Refusal {
     code: &'static str,
     /// As in docs/errors.md; empty if there is none.
     reason: String,
     message: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    metadata: BTreeMap<String, String>,
+    #[serde(skip)]
+    retry: Option<Duration>,
     #[serde(skip)]
     status: StatusCode,
 }
 
 impl Refusal {
     /// A mistake in this program.
-    pub(super) fn internal(error: &impl ToString) -> Self {
+    pub(crate) fn internal(error: &impl ToString) -> Self {
         Status::internal(error.to_string()).into()
     }
 }
@@ -33,10 +39,17 @@ impl Refusal {
 impl From<Status> for Refusal {
     fn from(status: Status) -> Self {
         let info = status.get_details_error_info();
+        let (reason, metadata) = info
+            .map(|info| (info.reason, info.metadata.into_iter().collect()))
+            .unwrap_or_default();
         let (code, http) = spoken(status.code());
         Self {
             code,
-            reason: info.map(|info| info.reason).unwrap_or_default(),
+            reason,
+            metadata,
+            retry: status
+                .get_details_retry_info()
+                .and_then(|info| info.retry_delay),
             message: status.message().to_owned(),
             status: http,
         }
@@ -62,7 +75,10 @@ impl IntoResponse for Refusal {
             (header::CONTENT_TYPE, "application/json"),
             (header::CACHE_CONTROL, "no-store"),
         ];
-        (self.status, headers, text).into_response()
+        let retry = self
+            .retry
+            .map(|pause| [(header::RETRY_AFTER, pause.as_secs() + 1)]);
+        (self.status, headers, retry, text).into_response()
     }
 }
 

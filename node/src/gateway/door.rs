@@ -1,4 +1,4 @@
-//! What keeps other sites out of the console.
+//! What keeps other sites out of the gateway and the console.
 //!
 //! Invariants: every answer carries the headers that keep a browser from running, framing or guessing anything. Where
 //! nobody has to say who he is, the console is reached only by names that nobody outside can own: a page of a stranger
@@ -35,13 +35,13 @@ const HEADERS: [(HeaderName, &str); 5] = [
 
 /// Knows by which names the console may be reached.
 #[derive(Clone)]
-pub(super) struct Door {
+pub(crate) struct Door {
     entry: Entry,
     asks_who_calls: bool,
 }
 
 impl Door {
-    pub(super) fn new(entry: Entry, asks_who_calls: bool) -> Self {
+    pub(crate) fn new(entry: Entry, asks_who_calls: bool) -> Self {
         Self {
             entry,
             asks_who_calls,
@@ -95,7 +95,7 @@ fn is_private(host: &str) -> bool {
 }
 
 /// Refuses requests that came by a stranger's name.
-pub(super) async fn guard(State(door): State<Door>, request: Request, next: Next) -> Response {
+pub(crate) async fn guard(State(door): State<Door>, request: Request, next: Next) -> Response {
     let answer = match door.admit(request.headers().get(header::HOST)) {
         Ok(()) => next.run(request).await,
         Err(fault) => Refusal::from(fault).into_response(),
@@ -104,7 +104,7 @@ pub(super) async fn guard(State(door): State<Door>, request: Request, next: Next
 }
 
 /// Adds the headers that every answer has.
-pub(super) async fn protect(mut answer: Response) -> Response {
+pub(crate) async fn protect(mut answer: Response) -> Response {
     for (name, value) in HEADERS {
         answer
             .headers_mut()

@@ -1,0 +1,152 @@
+//! The services over HTTP and JSON, in the unary form of the Connect protocol: `POST /package.Service/Method`.
+//!
+//! Invariants: a call is judged like the same call in gRPC. No body is read before its caller is known. Calls are bounded
+//! in number, bytes and time.
+
+mod call;
+mod codec;
+pub(crate) mod door;
+mod openapi;
+pub(crate) mod refusal;
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Router as Routes,
+    body::{Body, HttpBody as _, to_bytes},
+    extract::{Path, State},
+    http::{HeaderMap, header, request::Parts},
+    middleware::from_fn_with_state,
+    response::{IntoResponse as _, Response},
+    routing::{get, post},
+};
+use tokio::{sync::Semaphore, time::timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+pub use self::call::Calls;
+use self::{door::Door, refusal::Refusal};
+use crate::{access::Authorizer, api::error::Fault, entry::Entry, transport::origin::Remote};
+
+/// Largest request: two of the largest messages, in base64. Larger values need gRPC.
+const MAX_REQUEST_BYTES: u32 = 3 << 20;
+/// Bytes of all requests at once.
+const ROOM_BYTES: usize = 64 << 20;
+/// What a request counts at least, so there are at most 4,096.
+const MIN_REQUEST_BYTES: u32 = 16 << 10;
+/// Longest call, waits included: proxies give up after a minute.
+const MAX_WAIT: Duration = Duration::from_secs(55);
+
+struct Gateway {
+    calls: Arc<Calls>,
+    authorizer: Authorizer,
+    room: Semaphore,
+    stop: CancellationToken,
+}
+
+/// What the port for HTTP answers for the gateway. Calls that wait end with `stop`.
+pub fn routes(
+    entry: Entry,
+    calls: Arc<Calls>,
+    authorizer: Authorizer,
+    stop: CancellationToken,
+) -> Routes {
+    let door = Door::new(entry, authorizer.authenticates());
+    let methods = calls.methods();
+    let described = bytes::Bytes::from(openapi::describe(&methods).to_string());
+    let room = Semaphore::new(ROOM_BYTES);
+    Routes::new()
+        .route("/openapi.json", get(move || async { json(described) }))
+        .route("/lockstep.{service}/{method}", post(call))
+        .with_state(Arc::new(Gateway {
+            calls,
+            authorizer,
+            room,
+            stop,
+        }))
+        .route_layer(from_fn_with_state(door, door::guard))
+}
+
+async fn call(
+    State(gateway): State<Arc<Gateway>>,
+    Path((service, method)): Path<(String, String)>,
+    head: Parts,
+    body: Body,
+) -> Result<Response, Refusal> {
+    is_json(&head.headers)?;
+    let patience = patience(&head.headers)?;
+    gateway
+        .authorizer
+        .authenticate(&Remote::of(&head.extensions), &head.headers, "Gateway")
+        .await?;
+    let length = body
+        .size_hint()
+        .exact()
+        .and_then(|length| u32::try_from(length).ok());
+    let length = length
+        .unwrap_or(MAX_REQUEST_BYTES)
+        .clamp(MIN_REQUEST_BYTES, MAX_REQUEST_BYTES);
+    let _room = gateway.room.try_acquire_many(length).map_err(|_| {
+        Fault::unavailable(
+            "OVERLOADED",
+            "the gateway has too many calls under way: try again",
+        )
+    })?;
+    let answering = async {
+        let message = to_bytes(body, length as usize).await;
+        let message = message.map_err(|_| {
+            Fault::invalid(
+                "body",
+                format!("must be whole, and have at most {MAX_REQUEST_BYTES} bytes"),
+            )
+        })?;
+        gateway
+            .calls
+            .call(&format!("lockstep.{service}"), &method, &message, &head)
+            .await
+    };
+    match gateway
+        .stop
+        .run_until_cancelled(timeout(patience, answering))
+        .await
+    {
+        Some(Ok(answer)) => answer.map(json),
+        Some(Err(_)) => {
+            let words = format!(
+                "no answer within {patience:?}; the call may have taken effect: repeat it with the same serial, or look first"
+            );
+            Err(Fault::new(Code::DeadlineExceeded, "NO_ANSWER", words).into())
+        }
+        None => {
+            Err(Fault::unavailable("SHUTTING_DOWN", "this node is stopping: use another").into())
+        }
+    }
+}
+
+fn patience(headers: &HeaderMap) -> Result<Duration, Fault> {
+    const NAME: &str = "connect-timeout-ms";
+    let Some(given) = headers.get(NAME) else {
+        return Ok(MAX_WAIT);
+    };
+    let millis = given.to_str().ok().and_then(|text| text.parse().ok());
+    let millis = millis.ok_or_else(|| Fault::invalid(NAME, "must be a number of milliseconds"))?;
+    Ok(Duration::from_millis(millis).min(MAX_WAIT))
+}
+
+/// A page of another site can send a form here, but no JSON: for that the browser asks first, and gets no answer.
+pub(crate) fn is_json(headers: &HeaderMap) -> Result<(), Refusal> {
+    let kind = headers.get(header::CONTENT_TYPE);
+    let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    if kind.split(';').next().map(str::trim) == Some("application/json") {
+        return Ok(());
+    }
+    Err(Fault::invalid("content-type", "must be application/json").into())
+}
+
+pub(crate) fn json(text: impl Into<Body>) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    (headers, text.into()).into_response()
+}
