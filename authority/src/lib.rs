@@ -4,6 +4,7 @@
 //! are made here, and given to who asked for the certificate and nobody else.
 
 mod certificate;
+mod revocation;
 
 use std::{
     fmt,

@@ -18,7 +18,7 @@ use lockstep_client::SessionId;
 pub(crate) use self::{
     accounts::{RoleAction, TokenAction, UserAction},
     cache::{CacheAction, NamespaceAction, NamespaceOptions, PolicyOption, PutOptions},
-    certs::{CertsAction, Issue},
+    certs::{CertsAction, Init, Issue},
     lock::{BarrierAction, ElectAction, LockAction, SemaphoreAction},
     queue::{ConsumeOptions, OverflowOption, PublishOptions, QueueAction, SettingOptions},
     run::{ElectRun, LockRun, RunTerms, SemaphoreRun},
@@ -221,6 +221,9 @@ pub(crate) enum Action {
         /// it; repeat it for each
         #[arg(long, value_name = "NODE_ID")]
         lost: Vec<u64>,
+        /// The keys of encrypted directories
+        #[arg(long, value_name = "FILE")]
+        encryption_key_file: Option<PathBuf>,
         /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,

@@ -100,11 +100,13 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
             lost,
             yes,
             node_program,
+            encryption_key_file,
         } => {
             return Err(command::recover::hand_over(
                 &data_dirs,
                 &lost,
                 yes,
+                encryption_key_file,
                 node_program,
                 output,
             ));

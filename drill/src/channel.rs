@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use lockstep_harness::credentials;
 use tonic::transport::{Channel, Endpoint};
 
 /// How long connecting may take.
@@ -19,5 +20,5 @@ pub(crate) fn open(endpoint: &str) -> anyhow::Result<Channel> {
     let endpoint = endpoint
         .http2_keep_alive_interval(SILENCE / 2)
         .keep_alive_timeout(SILENCE);
-    Ok(endpoint.connect_timeout(CONNECT).connect_lazy())
+    Ok(credentials::channel(&endpoint.connect_timeout(CONNECT)))
 }

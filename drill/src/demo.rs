@@ -10,13 +10,17 @@ mod queue;
 mod readers;
 mod stage;
 
-use std::{fs, io, path::PathBuf};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use anyhow::Context;
-use lockstep_client::{Client, ClientConfig};
+use lockstep_client::Client;
 use lockstep_harness::{
-    cluster::{Cluster, ClusterOptions, Ports},
+    cluster::{Cluster, ClusterOptions, Ports, Protection},
     console::{Style, say, styled},
+    credentials::{self, client_config},
 };
 
 use self::stage::Stage;
@@ -58,15 +62,29 @@ impl Demo {
             endpoints.join(", ")
         ));
         if let Ok(addresses) = self.cluster.addresses(0) {
-            say(format_args!("  the console: http://{}/", addresses.http));
+            say(format_args!("  the console: https://{}/", addresses.http));
+            say(
+                "    (your browser does not know its authority; sign in with the token in the file below)",
+            );
         }
         say("  in another terminal:");
-        // The first node has the port that lockstepctl asks by default, unless that was taken.
-        let first = endpoints.first().map_or("127.0.0.1:7400", String::as_str);
-        let to = match first {
-            "127.0.0.1:7400" => String::new(),
-            other => format!(" --endpoints {other}"),
-        };
+        if let Some(programs) = std::env::current_exe()
+            .ok()
+            .as_deref()
+            .and_then(Path::parent)
+        {
+            say(format_args!(
+                "    export PATH=$PATH:'{}'",
+                programs.display()
+            ));
+        }
+        say(format_args!(
+            "    export LOCKSTEP_ENDPOINTS={}",
+            endpoints.join(",")
+        ));
+        for (name, file) in credentials::environment() {
+            say(format_args!("    export {name}='{}'", file.display()));
+        }
         for command in [
             "status --watch",
             "lock run my-job -- sh -c 'echo working under token $LOCKSTEP_TOKEN; sleep 30'",
@@ -74,7 +92,7 @@ impl Demo {
             "session ls",
             "cache top",
         ] {
-            say(format_args!("    lockstepctl{to} {command}"));
+            say(format_args!("    lockstepctl {command}"));
         }
     }
 
@@ -93,6 +111,7 @@ async fn start(options: &DemoOptions) -> anyhow::Result<Cluster> {
         dir: Some(options.dir.clone()),
         ports: Ports::Friendly,
         own_group: true,
+        protection: Protection::Tls,
         ..ClusterOptions::new("demo")
     };
     if !options.keep {
@@ -106,7 +125,7 @@ async fn start(options: &DemoOptions) -> anyhow::Result<Cluster> {
         .env
         .insert("LOCKSTEP_LOG".to_owned(), "info".to_owned());
     say(format_args!(
-        "Starting three nodes. Data and logs: {}",
+        "Starting three nodes, with TLS and authentication. Data and logs: {}",
         options.dir.display()
     ));
     let cluster = Cluster::start(cluster).await?;
@@ -126,7 +145,7 @@ fn remove(removed: io::Result<()>) -> anyhow::Result<()> {
 }
 
 async fn walk(cluster: &mut Cluster) -> anyhow::Result<()> {
-    let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+    let client = Client::connect(client_config(cluster.endpoints())).await?;
     let stage = Stage::new(client);
     contention::show(&stage).await?;
     readers::show(&stage).await?;

@@ -11,6 +11,7 @@ mod metrics;
 mod node;
 mod options;
 mod ports;
+mod protection;
 mod report;
 mod status;
 mod tools;
@@ -35,7 +36,7 @@ pub use self::{
     http::{HttpAnswer, get},
     members::SETTLE_LIMIT,
     metrics::Samples,
-    options::{ClusterOptions, Ports},
+    options::{ClusterOptions, Ports, Protection},
     ports::{NodeAddresses, PortBlock},
     status::Leadership,
     volume::Medium,
@@ -105,6 +106,7 @@ impl Cluster {
                 (dir.path().to_owned(), Some(dir))
             }
         };
+        let protection = protection::set_up(&options, &dir).await?;
         let ports = PortBlock::reserve(options.ports, options.nodes)?;
         let addresses: Vec<_> = (0..options.nodes).map(|at| ports.node(at)).collect();
         let peers: Vec<_> = addresses.iter().map(|node| node.peer).collect();
@@ -116,7 +118,14 @@ impl Cluster {
         let mut nodes = Vec::with_capacity(options.nodes);
         let mut volumes = Vec::new();
         for (at, addresses) in addresses.into_iter().enumerate() {
-            let mut env = options::node_env(&options, at, &peers, addresses, links.as_ref());
+            let mut env = protection.clone();
+            env.extend(options::node_env(
+                &options,
+                at,
+                &peers,
+                addresses,
+                links.as_ref(),
+            ));
             if options.own_clocks {
                 env.extend(clock::env(&dir, at)?);
             }

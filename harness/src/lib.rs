@@ -2,6 +2,7 @@
 //!
 //! - [`cluster`]: starts, kills, pauses, wipes and asks nodes; [`link`]: cuts the network between them.
 //! - [`poll`]: waits for a condition; [`console`]: talks to the person in front of the terminal.
+//! - [`credentials`]: how clients get into a protected cluster.
 //! - [`redis`]: a real Redis, for namespaces that have one behind them.
 //! - [`figure`]: how every drill and benchmark reports.
 //!
@@ -9,6 +10,7 @@
 
 pub mod cluster;
 pub mod console;
+pub mod credentials;
 pub mod figure;
 pub mod link;
 pub mod poll;

@@ -5,8 +5,11 @@
 //! that its turns go round all leaders.
 
 use anyhow::{Context, ensure};
-use lockstep_client::{Client, ClientConfig, LockGuard, Mode, Session, SessionOptions};
-use lockstep_harness::cluster::{Cluster, ClusterOptions, Leadership};
+use lockstep_client::{Client, LockGuard, Mode, Session, SessionOptions};
+use lockstep_harness::{
+    cluster::{Cluster, ClusterOptions, Leadership},
+    credentials::client_config,
+};
 use lockstep_model::{LockName, ShardId, ring::Ring};
 
 use super::{Access, CLIENTS_PER_CONNECTION, Lock, OWN_LOCKS, Peer, PeerClient};
@@ -65,7 +68,7 @@ impl Lockstep {
         let (cluster, servers) = start_nodes(options).await?;
         let mut clients = Vec::new();
         for _ in 0..most_clients.div_ceil(CLIENTS_PER_CONNECTION) {
-            let config = ClientConfig::new(cluster.endpoints());
+            let config = client_config(cluster.endpoints());
             clients.push(Client::connect(config).await?);
         }
         Ok(Self {
@@ -104,7 +107,7 @@ impl Lockstep {
     /// # Errors
     /// If no node answers.
     pub async fn client(&self) -> anyhow::Result<Client> {
-        Ok(Client::connect(ClientConfig::new(self.cluster.endpoints())).await?)
+        Ok(Client::connect(client_config(self.cluster.endpoints())).await?)
     }
 
     /// Names for the locks of a client, one on each shard. Where the turns begin differs from

@@ -10,15 +10,13 @@ pub(crate) enum CertsAction {
     /// Make the authority of a new cluster: ca.crt, which everybody gets, and ca.key, which nobody gets
     ///
     /// Do this once, before the cluster is founded. Who has ca.key can be any node and any client.
-    Init {
-        /// Where to write them
+    Init(Init),
+    /// Revoke a certificate: writes ca.crl beside the authority, for every node's tls_dir
+    Revoke {
+        /// Where the authority is
         dir: PathBuf,
-        /// Names the cluster in its certificates [default: random]
-        #[arg(long, value_name = "ID")]
-        cluster: Option<String>,
-        /// How long the authority is valid
-        #[arg(long, value_name = "N", default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
-        days: u32,
+        /// The certificate, in PEM
+        certificate: PathBuf,
     },
     /// Make a certificate for a node or a client, or a new one in its place
     ///
@@ -57,4 +55,32 @@ pub(crate) struct Issue {
     /// Where to write it [default: a directory of that name beside the authority]
     #[arg(long, value_name = "DIR")]
     pub(crate) to: Option<PathBuf>,
+}
+
+/// An authority to make.
+#[derive(Debug, Args)]
+pub(crate) struct Init {
+    /// Where to write them
+    pub(crate) dir: PathBuf,
+    /// Names the cluster in its certificates [default: random]
+    #[arg(long, value_name = "ID")]
+    pub(crate) cluster: Option<String>,
+    /// How long the authority is valid
+    #[arg(long, value_name = "N", default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    pub(crate) days: u32,
+    /// Also set up the nodes PREFIX1, PREFIX2, ...: writes `nodes` (their tls_dir and auth_dir), and `admin` and `monitor`
+    /// (a certificate and a token each). Repeat it to renew the certificates
+    #[arg(long, value_name = "PREFIX,...", value_delimiter = ',')]
+    pub(crate) nodes: Vec<String>,
+    /// How many nodes
+    #[arg(long, value_name = "N", default_value_t = 3, requires = "nodes")]
+    pub(crate) count: u8,
+    /// Where clients reach them, beside their names and localhost
+    #[arg(
+        long,
+        value_name = "HOST,...",
+        value_delimiter = ',',
+        requires = "nodes"
+    )]
+    pub(crate) address: Vec<String>,
 }

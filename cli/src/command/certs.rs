@@ -3,6 +3,8 @@
 //! Invariant: a private key is readable by its owner alone, and what replaces a file is whole. The authority's key
 //! replaces none.
 
+mod bundle;
+
 use std::{
     fs::{self, File},
     io::Write as _,
@@ -16,7 +18,7 @@ use ring::rand::SystemRandom;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 use crate::{
-    args::{CertsAction, Format, Issue},
+    args::{CertsAction, Format, Init, Issue},
     exit::Failure,
     new_file::NewFile,
     output::Output,
@@ -33,14 +35,22 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// Does it.
 pub(crate) fn act(action: CertsAction, output: &Output) -> Result<(), Failure> {
     match action {
-        CertsAction::Init { dir, cluster, days } => init(&dir, cluster, days, output),
+        CertsAction::Init(asked) if asked.nodes.is_empty() => init(&asked, output),
+        CertsAction::Init(asked) => {
+            if !asked.dir.join(AUTHORITY).exists() {
+                init(&asked, output)?;
+            }
+            bundle::write(&asked)
+        }
+        CertsAction::Revoke { dir, certificate } => revoke(&dir, &certificate, output),
         CertsAction::Issue(asked) => issue(&asked, output),
         CertsAction::Show { files } => show(&files, output),
     }
 }
 
-fn init(dir: &Path, cluster: Option<String>, days: u32, output: &Output) -> Result<(), Failure> {
-    let cluster = cluster.map_or_else(random_id, Ok)?;
+fn init(asked: &Init, output: &Output) -> Result<(), Failure> {
+    let (dir, days) = (&asked.dir, asked.days);
+    let cluster = asked.cluster.clone().map_or_else(random_id, Ok)?;
     let realm = Realm::new(DOMAIN, &cluster).map_err(usage)?;
     let made = Authority::found(&realm, in_days(days)).map_err(other)?;
     fs::create_dir_all(dir).map_err(|error| cannot_write(dir, &error))?;
@@ -53,40 +63,98 @@ fn init(dir: &Path, cluster: Option<String>, days: u32, output: &Output) -> Resu
         written.map_err(|error| cannot_write(&path, &error))?;
     }
     let dir = dir.display();
-    output.progress(format_args!(
-        "{dir} has the authority of {realm}; next: lockstepctl certs issue {dir} --node NAME --address HOST"
-    ));
+    output.progress(format_args!("{dir} has the authority of {realm}"));
     Ok(())
 }
 
+/// An authority that `certs init` made.
+struct Issuer {
+    authority: Authority,
+    realm: Realm,
+    pem: Vec<u8>,
+}
+
+impl Issuer {
+    fn read(dir: &Path) -> Result<Self, Failure> {
+        let (pem, key) = (read(&dir.join(AUTHORITY))?, read(&dir.join(AUTHORITY_KEY))?);
+        let realm = realm_of(&pem)?;
+        let authority = Authority::of(&realm, &String::from_utf8_lossy(&key)).map_err(other)?;
+        Ok(Self {
+            authority,
+            realm,
+            pem,
+        })
+    }
+
+    /// Writes `STEM.crt` and `STEM.key`.
+    fn issue(
+        &self,
+        role: Role,
+        name: &str,
+        hosts: &[String],
+        days: u32,
+        to: &Path,
+        stem: &str,
+    ) -> Result<Subject, Failure> {
+        let subject = Subject::new(self.realm.clone(), role, name).map_err(usage)?;
+        let issued = self.authority.issue(&subject, hosts, in_days(days));
+        let issued = issued.map_err(|error| {
+            if matches!(error, AuthorityError::Host(_)) {
+                Failure::Usage(format!("--address: {error}"))
+            } else {
+                other(error)
+            }
+        })?;
+        fs::create_dir_all(to).map_err(|error| cannot_write(to, &error))?;
+        replace(&to.join(format!("{stem}.key")), issued.key.as_bytes())?;
+        replace(
+            &to.join(format!("{stem}.crt")),
+            issued.certificate.as_bytes(),
+        )?;
+        Ok(subject)
+    }
+}
+
 fn issue(asked: &Issue, output: &Output) -> Result<(), Failure> {
-    let authority_pem = read(&asked.dir.join(AUTHORITY))?;
-    let key = read(&asked.dir.join(AUTHORITY_KEY))?;
-    let realm = realm_of(&authority_pem)?;
-    let authority = Authority::of(&realm, &String::from_utf8_lossy(&key)).map_err(other)?;
+    let issuer = Issuer::read(&asked.dir)?;
     let (role, name) = match (&asked.node, &asked.client) {
         (Some(name), _) => (Role::Node, name),
         (None, Some(name)) => (Role::Client, name),
         (None, None) => return Err(Failure::Usage("give --node or --client".to_owned())),
     };
-    let subject = Subject::new(realm, role, name).map_err(usage)?;
-    let issued = authority.issue(&subject, &asked.address, in_days(asked.days));
-    let issued = issued.map_err(|error| {
-        if matches!(error, AuthorityError::Host(_)) {
-            Failure::Usage(format!("--address: {error}"))
-        } else {
-            other(error)
-        }
-    })?;
     let to = asked.to.clone().unwrap_or_else(|| asked.dir.join(name));
-    fs::create_dir_all(&to).map_err(|error| cannot_write(&to, &error))?;
-    replace(&to.join("ca.crt"), &authority_pem)?;
-    replace(&to.join("tls.key"), issued.key.as_bytes())?;
-    replace(&to.join("tls.crt"), issued.certificate.as_bytes())?;
+    let subject = issuer.issue(role, name, &asked.address, asked.days, &to, "tls")?;
+    replace(&to.join(AUTHORITY), &issuer.pem)?;
     output.progress(format_args!(
         "{} has the certificate of {subject}",
         to.display()
     ));
+    Ok(())
+}
+
+/// Adds a certificate to `revoked.crt`, and lists all of these in `ca.crl`.
+fn revoke(dir: &Path, certificate: &Path, output: &Output) -> Result<(), Failure> {
+    let (issuer, record) = (Issuer::read(dir)?, dir.join("revoked.crt"));
+    let new = read(certificate)?;
+    let parsed = lockstep_authority::Certificate::read(&String::from_utf8_lossy(&new));
+    if !parsed.is_some_and(|parsed| {
+        parsed.is_believed(&String::from_utf8_lossy(&issuer.pem), SystemTime::now())
+    }) {
+        return Err(usage(format_args!(
+            "{} is no valid certificate of this authority",
+            certificate.display()
+        )));
+    }
+    let before = if record.exists() {
+        read(&record)?
+    } else {
+        Vec::new()
+    };
+    let all = [before, new].join(&b'\n');
+    let list = issuer.authority.revocation_list(&all).map_err(other)?;
+    replace(&record, &all)?;
+    replace(&dir.join("ca.crl"), list.as_bytes())?;
+    output.progress("next: copy ca.crl into the tls_dir of every node");
     Ok(())
 }
 

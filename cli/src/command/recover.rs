@@ -19,6 +19,7 @@ pub(crate) fn hand_over(
     data_dirs: &[PathBuf],
     lost: &[u64],
     yes: bool,
+    key_file: Option<PathBuf>,
     program: Option<PathBuf>,
     output: &Output,
 ) -> Failure {
@@ -30,6 +31,9 @@ pub(crate) fn hand_over(
     }
     for node in lost {
         command.arg("--lost").arg(node.to_string());
+    }
+    if let Some(file) = key_file {
+        command.arg("--encryption-key-file").arg(file);
     }
     if yes {
         command.arg("--yes");

@@ -12,7 +12,10 @@ use lockstep_drill::drill::{
     clock, deadlock, descriptors, disk_full, driver_kill, kill, load, lose_disk, partition, pause,
     queue, recover, removed_voter, restore, roll, scale,
 };
-use lockstep_harness::{cluster::ClusterOptions, console::say};
+use lockstep_harness::{
+    cluster::{ClusterOptions, Protection},
+    console::say,
+};
 
 /// Breaks a cluster on purpose, again and again, and judges what its clients saw.
 #[derive(Parser)]
@@ -20,6 +23,9 @@ use lockstep_harness::{cluster::ClusterOptions, console::say};
 struct Cli {
     #[command(subcommand)]
     drill: Drill,
+    /// With TLS, authentication and encrypted disks.
+    #[arg(long, global = true)]
+    protected: bool,
 }
 
 #[derive(Subcommand)]
@@ -138,7 +144,7 @@ impl Asked {
 async fn main() -> ExitCode {
     let cli = Cli::parse();
     let ran = tokio::select! {
-        ran = run(&cli.drill) => ran,
+        ran = run(&cli) => ran,
         stopped = tokio::signal::ctrl_c() => {
             stopped.context("waiting for Ctrl-C").and(Err(anyhow::anyhow!("stopped by Ctrl-C")))
         }
@@ -154,12 +160,17 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run(drill: &Drill) -> anyhow::Result<Outcome> {
+async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
     let cluster = |name: &str| ClusterOptions {
         own_group: true,
+        protection: if cli.protected {
+            Protection::Encrypted
+        } else {
+            Protection::Off
+        },
         ..ClusterOptions::new(name)
     };
-    match drill {
+    match &cli.drill {
         Drill::Kill(asked) => kill(asked.options(), cluster("kill")).await,
         Drill::Pause(asked) => pause(asked.options(), cluster("pause")).await,
         Drill::Clock(asked) => clock(asked.options(), cluster("clock")).await,

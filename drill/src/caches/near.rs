@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use lockstep_client::{Cache, Client, ClientConfig};
+use lockstep_harness::credentials::client_config;
 use tokio::time::timeout;
 
 use super::ANSWER_LIMIT;
@@ -22,7 +23,7 @@ impl NearCaches {
         for endpoint in endpoints {
             let config = ClientConfig {
                 only_endpoints: true,
-                ..ClientConfig::new([endpoint.clone()])
+                ..client_config([endpoint.clone()])
             };
             let client = timeout(ANSWER_LIMIT, Client::connect(config)).await;
             let client = client.ok().and_then(Result::ok);

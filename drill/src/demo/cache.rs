@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use lockstep_client::{Cache, CacheKeyInfo, Client, ClientConfig, LineState, NamespaceSettings};
-use lockstep_harness::{cluster::Cluster, poll::until};
+use lockstep_harness::{cluster::Cluster, credentials::client_config, poll::until};
 
 use super::stage::Stage;
 
@@ -22,7 +22,7 @@ pub(super) async fn show(stage: &Stage, cluster: &mut Cluster) -> anyhow::Result
     for endpoint in cluster.endpoints() {
         let config = ClientConfig {
             only_endpoints: true,
-            ..ClientConfig::new([endpoint])
+            ..client_config([endpoint])
         };
         nodes.push(Client::connect(config).await?.cache(NAMESPACE));
     }

@@ -7,8 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
 use futures::future::join_all;
-use lockstep_client::{Client, ClientConfig, SessionOptions};
-use lockstep_harness::{cluster::ClusterOptions, console::say, figure::Goal};
+use lockstep_client::{Client, SessionOptions};
+use lockstep_harness::{
+    cluster::ClusterOptions, console::say, credentials::client_config, figure::Goal,
+};
 use tokio::time::sleep;
 
 use super::{DrillOptions, Exercise, Going, Outcome};
@@ -79,7 +81,7 @@ pub async fn clock(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Re
 
 async fn connect(exercise: &Exercise) -> anyhow::Result<Client> {
     let endpoints = exercise.cluster.endpoints();
-    Ok(Client::connect(ClientConfig::new(endpoints)).await?)
+    Ok(Client::connect(client_config(endpoints)).await?)
 }
 
 /// How many of some new sessions were opened in the future, by their listing.

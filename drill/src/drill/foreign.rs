@@ -9,6 +9,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use anyhow::Context;
 use lockstep_harness::{
     console::say,
+    credentials,
     figure::{Figures, Goal},
     poll::{TimedOut, until},
 };
@@ -188,7 +189,7 @@ fn channel(endpoint: &str) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{endpoint}"))
         .with_context(|| format!("{endpoint} is not HOST:PORT"))?;
     let endpoint = endpoint.connect_timeout(CALL_LIMIT / 5);
-    Ok(endpoint.timeout(CALL_LIMIT).connect_lazy())
+    Ok(credentials::channel(&endpoint.timeout(CALL_LIMIT)))
 }
 
 /// How many data shards there are, as the first node that knows says.

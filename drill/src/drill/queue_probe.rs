@@ -8,8 +8,8 @@ use std::{
 };
 
 use anyhow::{Context, bail};
-use lockstep_client::{Client, ClientConfig, LockGuard, Session, SessionOptions};
-use lockstep_harness::poll::until;
+use lockstep_client::{Client, LockGuard, Session, SessionOptions};
+use lockstep_harness::{credentials::client_config, poll::until};
 use tokio::{task::JoinSet, time::timeout};
 
 use crate::{
@@ -46,7 +46,7 @@ impl QueueProbe {
     ) -> anyhow::Result<Self> {
         let lock = arena.quiet.get(&shard).cloned();
         let lock = lock.with_context(|| format!("there is no shard {shard}"))?;
-        let client = Client::connect(ClientConfig::new(endpoints.to_vec())).await?;
+        let client = Client::connect(client_config(endpoints.to_vec())).await?;
         let holder = client.open_session(SessionOptions::default()).await?;
         let scribe = Scribe::new(arena, ClientId(FIRST_CLIENT), &holder);
         let nobody_looks = OnceLock::new();

@@ -9,10 +9,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use lockstep_client::{Client, ClientConfig, LockGuard, Session, SessionOptions};
+use lockstep_client::{Client, LockGuard, Session, SessionOptions};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, LEADER_LIMIT, SETTLE_LIMIT},
     console::say,
+    credentials::client_config,
     link::LinkMode,
     poll::{TimedOut, until},
 };
@@ -244,7 +245,7 @@ impl Grants {
         let present = present
             .iter()
             .filter_map(|node| endpoints.get(*node).cloned());
-        let client = Client::connect(ClientConfig::new(present.collect::<Vec<_>>())).await?;
+        let client = Client::connect(client_config(present.collect::<Vec<_>>())).await?;
         let options = SessionOptions {
             ttl: TTL,
             ..SessionOptions::default()

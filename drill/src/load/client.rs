@@ -5,8 +5,8 @@
 use std::sync::{Arc, OnceLock};
 
 use futures::future::join_all;
-use lockstep_client::{Client, ClientConfig, LockGuard, SessionOptions};
-use lockstep_harness::poll::until;
+use lockstep_client::{Client, LockGuard, SessionOptions};
+use lockstep_harness::{credentials::client_config, poll::until};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -43,7 +43,7 @@ enum Next {
 
 impl LoadClient {
     pub(super) async fn run(mut self) -> anyhow::Result<()> {
-        let config = ClientConfig::new(self.endpoints.clone());
+        let config = client_config(self.endpoints.clone());
         let client = until("a client connects", PATIENCE, || async {
             let connected = Client::connect(config.clone()).await;
             connected.map_err(|error| error.to_string())

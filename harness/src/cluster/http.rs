@@ -8,9 +8,10 @@ use std::{
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
     time::timeout,
 };
+
+use crate::credentials;
 
 /// Health checks answer from what a node knows: one that takes longer is as good as silent.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -30,7 +31,7 @@ pub struct HttpAnswer {
 /// If there is no answer within a second, or it is not HTTP.
 pub async fn get(address: SocketAddr, path: &str) -> std::io::Result<HttpAnswer> {
     let exchange = async {
-        let mut stream = TcpStream::connect(address).await?;
+        let mut stream = credentials::connect(&address.ip().to_string(), address.port()).await?;
         let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut answer = Vec::new();

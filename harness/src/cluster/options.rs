@@ -14,6 +14,17 @@ pub enum Ports {
     Friendly,
 }
 
+/// How a cluster is protected. Its files are in `pki`, in the cluster's directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protection {
+    /// Not at all.
+    Off,
+    /// TLS on every port, and callers say who they are.
+    Tls,
+    /// Its disks are encrypted too.
+    Encrypted,
+}
+
 /// What to start.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
@@ -34,6 +45,8 @@ pub struct ClusterOptions {
     pub volumes: Option<Medium>,
     /// Where data and logs go and stay. None: a temporary directory, kept only if something fails.
     pub dir: Option<PathBuf>,
+    /// How it is protected.
+    pub protection: Protection,
     /// Which ports.
     pub ports: Ports,
     /// Whether the nodes are a process group of their own, so that Ctrl-C reaches this program alone,
@@ -59,6 +72,7 @@ impl ClusterOptions {
             volumes: None,
             dir: None,
             ports: Ports::Free,
+            protection: Protection::Off,
             own_group: false,
             descriptors: None,
             env: BTreeMap::new(),
@@ -83,6 +97,13 @@ impl ClusterOptions {
     #[must_use]
     pub fn with_volumes(mut self, medium: Medium) -> Self {
         self.volumes = Some(medium);
+        self
+    }
+
+    /// Protected in this way.
+    #[must_use]
+    pub const fn with_protection(mut self, protection: Protection) -> Self {
+        self.protection = protection;
         self
     }
 

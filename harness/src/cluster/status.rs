@@ -64,12 +64,16 @@ impl Leadership {
 }
 
 impl Cluster {
-    pub(super) fn channel(&self, at: usize, limit: Duration) -> anyhow::Result<Channel> {
+    /// A connection with one node, whose calls end after `limit`.
+    ///
+    /// # Errors
+    /// If there is no such node.
+    pub fn channel(&self, at: usize, limit: Duration) -> anyhow::Result<Channel> {
         let address = self.node(at)?.addresses().client;
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .connect_timeout(STATUS_LIMIT)
             .timeout(limit);
-        Ok(endpoint.connect_lazy())
+        Ok(crate::credentials::channel(&endpoint))
     }
 
     /// The plain lock API of one node, without the SDK's retries. Calls end after ten seconds.

@@ -11,7 +11,8 @@ use std::{
 use anyhow::{Context, ensure};
 use tokio::{process::Command, time::timeout};
 
-use super::{Cluster, READY_LIMIT, binary};
+use super::{Cluster, Protection, READY_LIMIT, binary};
+use crate::credentials;
 
 impl Cluster {
     /// The data directory of a node.
@@ -27,23 +28,7 @@ impl Cluster {
     /// # Errors
     /// If it is not beside the node program, takes too long, or fails; with what it says.
     pub async fn lockstepctl(&self, arguments: &[&str]) -> anyhow::Result<String> {
-        let program = binary::node_program()?.with_file_name("lockstepctl");
-        let mut command = Command::new(&program);
-        command
-            .args(arguments)
-            .env("LOCKSTEP_ENDPOINTS", self.endpoints().join(","))
-            .kill_on_drop(true);
-        let ran = timeout(READY_LIMIT, command.output()).await;
-        let ran = ran.with_context(|| format!("lockstepctl {arguments:?} takes too long"))?;
-        let ran = ran.with_context(|| format!("starting {}", program.display()))?;
-        let said = String::from_utf8_lossy(&ran.stdout).into_owned();
-        ensure!(
-            ran.status.success(),
-            "lockstepctl {arguments:?}: {}: {said}{}",
-            ran.status,
-            String::from_utf8_lossy(&ran.stderr)
-        );
-        Ok(said)
+        lockstepctl(arguments, &self.endpoints().join(",")).await
     }
 
     /// Runs a script of `bash` that finds the built programs in its path and the cluster in its environment;
@@ -66,6 +51,7 @@ impl Cluster {
             .current_dir(dir)
             .env("PATH", path)
             .env("LOCKSTEP_ENDPOINTS", self.endpoints().join(","))
+            .envs(credentials::environment())
             .kill_on_drop(true);
         let ran = timeout(READY_LIMIT, command.output()).await;
         let ran = ran.context("it takes too long")?.context("starting bash")?;
@@ -85,6 +71,12 @@ impl Cluster {
     /// As [`Self::lockstepctl`].
     pub async fn recover(&self, nodes: &[usize]) -> anyhow::Result<String> {
         let mut arguments = vec!["recover".to_owned(), "--yes".to_owned()];
+        if self.options.protection == Protection::Encrypted {
+            arguments.push(format!(
+                "--encryption-key-file={}/pki/keys",
+                self.dir.display()
+            ));
+        }
         for at in nodes {
             let dir = self.data_dir(*at)?;
             arguments.push("--data-dir".to_owned());
@@ -93,4 +85,25 @@ impl Cluster {
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
         self.lockstepctl(&arguments).await
     }
+}
+
+pub(super) async fn lockstepctl(arguments: &[&str], endpoints: &str) -> anyhow::Result<String> {
+    let program = binary::node_program()?.with_file_name("lockstepctl");
+    let mut command = Command::new(&program);
+    command
+        .args(arguments)
+        .env("LOCKSTEP_ENDPOINTS", endpoints)
+        .envs(credentials::environment())
+        .kill_on_drop(true);
+    let ran = timeout(READY_LIMIT, command.output()).await;
+    let ran = ran.with_context(|| format!("lockstepctl {arguments:?} takes too long"))?;
+    let ran = ran.with_context(|| format!("starting {}", program.display()))?;
+    let said = String::from_utf8_lossy(&ran.stdout).into_owned();
+    ensure!(
+        ran.status.success(),
+        "lockstepctl {arguments:?}: {}: {said}{}",
+        ran.status,
+        String::from_utf8_lossy(&ran.stderr)
+    );
+    Ok(said)
 }

@@ -320,8 +320,13 @@ pub async fn connect_to_self(
     name: &str,
     stream: TcpStream,
 ) -> anyhow::Result<TlsStream<TcpStream>> {
-    let credentials = Credentials::new(Files::read(dir, name)?, None)?;
-    let own = Some(credentials.subject.name().to_owned());
+    // A name with a placeholder would need DNS. Any certificate of a shared directory lets this program ask.
+    let any = fs::read_dir(dir)?
+        .flatten()
+        .find_map(|file| Some(file.file_name().to_str()?.strip_suffix(".key")?.to_owned()));
+    let any = any.filter(|_| name.contains('{'));
+    let credentials = Credentials::new(Files::read(dir, any.as_deref().unwrap_or(name))?, None)?;
+    let own = any.is_none().then(|| credentials.subject.name().to_owned());
     Ok(credentials.connect(stream, Door::Http, own).await?)
 }
 

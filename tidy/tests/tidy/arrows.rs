@@ -185,7 +185,7 @@ const CLI: Crate = Crate {
 const HARNESS: Crate = Crate {
     src: "harness/src/",
     layers: &[
-        &["console", "figure", "link", "poll"],
+        &["console", "credentials", "figure", "link", "poll"],
         &["cluster"],
         &["redis"],
     ],

@@ -7,7 +7,8 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use lockstep_client::{AcquireError, Client, ClientConfig, Mode, SessionOptions};
+use lockstep_client::{AcquireError, Client, Mode, SessionOptions};
+use lockstep_harness::credentials::client_config;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio::task::JoinSet;
 
@@ -38,7 +39,7 @@ pub(super) async fn ordered(
     wanted: u64,
     rng: &mut StdRng,
 ) -> anyhow::Result<Went> {
-    let client = Client::connect(ClientConfig::new(endpoints.to_vec())).await?;
+    let client = Client::connect(client_config(endpoints.to_vec())).await?;
     let counts = Arc::new(Counts::default());
     let mut going = JoinSet::new();
     for _ in 0..clients {

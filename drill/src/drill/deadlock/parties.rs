@@ -5,7 +5,8 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
 
 use anyhow::Context;
-use lockstep_client::{Client, ClientConfig, Priority, Session, SessionId, SessionOptions};
+use lockstep_client::{Client, Priority, Session, SessionId, SessionOptions};
+use lockstep_harness::credentials::client_config;
 use rand::{
     Rng as _,
     rngs::StdRng,
@@ -36,7 +37,7 @@ pub(super) struct Parties {
 impl Parties {
     /// Opens the sessions, and finds locks on every shard.
     pub(super) async fn gather(endpoints: &[String], rng: &mut StdRng) -> anyhow::Result<Self> {
-        let client = Client::connect(ClientConfig::new(endpoints.to_vec())).await?;
+        let client = Client::connect(client_config(endpoints.to_vec())).await?;
         let mut parties = Self {
             sessions: Vec::new(),
             bystanders: Vec::new(),
