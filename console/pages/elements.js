@@ -60,6 +60,8 @@ export const Nothing = ({ columns, children }) => html`<tr class="nothing"><td c
 export function Prefix({ value, label, onChange }) {
   const field = useRef();
   const waiting = useRef();
+  // What is typed but not searched for yet: the page is drawn again every second, and must not take it away.
+  const [draft, keep] = useState();
   useKeys((event) => {
     if (event.key !== '/') return;
     event.preventDefault();
@@ -68,11 +70,15 @@ export function Prefix({ value, label, onChange }) {
   const typed = (event) => {
     const text = event.target.value;
     clearTimeout(waiting.current);
-    waiting.current = setTimeout(() => onChange(text), 200);
+    keep(text);
+    waiting.current = setTimeout(() => {
+      onChange(text);
+      keep(undefined);
+    }, 200);
   };
   return html`<label class="prefix"
     ><span>${label}</span
-    ><input ref=${field} type="search" value=${value} onInput=${typed} autocomplete="off" spellcheck="false" placeholder="prefix, such as orders/" maxlength="512"
+    ><input ref=${field} type="search" value=${draft ?? value} onInput=${typed} autocomplete="off" spellcheck="false" placeholder="prefix, such as orders/" maxlength="512"
   /></label>`;
 }
 
