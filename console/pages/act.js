@@ -48,7 +48,8 @@ function Question({ act, close }) {
  * shell, `run`, and if need be `input`, what to ask for, or the `name` that must be typed.
  */
 export function Act({ act }) {
-  const [asks, set] = useState(false);
-  return html`<button type="button" onClick=${() => set(true)}>${act.label}…</button>
-    ${asks && html`<${Question} act=${act} close=${() => set(false)} />`}`;
+  // As it was when the button was pressed: an open question must not turn into its opposite.
+  const [asked, set] = useState();
+  return html`<button type="button" onClick=${() => set(act)}>${act.label}…</button>
+    ${asked && html`<${Question} act=${act.label === asked.label ? act : asked} close=${() => set(undefined)} />`}`;
 }

@@ -1,7 +1,7 @@
 // The frame around all pages: where one can go, and how the cluster is.
 
-import { html, render, useEffect, useRef, useState } from './view.js';
-import { cluster, isSignedIn, signIn } from './calls.js';
+import { html, render, useEffect, useRef } from './view.js';
+import { signOut, whoAmI } from './calls.js';
 import { CachePage } from './cache.js';
 import { Changes } from './changes.js';
 import { Cluster } from './cluster.js';
@@ -14,6 +14,7 @@ import { Health, Overview } from './overview.js';
 import { Queues } from './queues.js';
 import { to, useRoute } from './route.js';
 import { SignIn } from './signin.js';
+import { useStatus } from './status.js';
 
 const PAGES = [
   ['overview', 'Overview'],
@@ -23,8 +24,8 @@ const PAGES = [
   ['cluster', 'Cluster'],
 ];
 
-/** How often the cluster is asked how it is. The node asks the others, which takes it a while if one is gone. */
-const HEALTH_MS = 1_000;
+/** How often the node is asked who calls: another tab may have signed in as somebody else. */
+const CALLER_MS = 30_000;
 
 /** What is to be said first. A node that does not answer is worse than anything that it said before. */
 function findingsOf(seen) {
@@ -47,7 +48,7 @@ function useSince(words) {
   return first.current.at;
 }
 
-const Head = ({ page, seen, findings }) => html`
+const Head = ({ page, seen, findings, caller }) => html`
   <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById('main').focus(); }}>Skip to content</a>
   <header class="head">
     <span class="name">Lockstep</span>
@@ -57,7 +58,7 @@ const Head = ({ page, seen, findings }) => html`
     ${findings.length > 0 &&
     html`<a class="chip" href=${to('overview')}><${Sign} level=${findings[0].level} />${inAWord(findings[0])}</a>`}
     ${seen.data && html`<span class="by">as ${nameOf(seen.data.nodes, seen.data.answeredBy)} sees it</span>`}
-    ${isSignedIn() && html`<button type="button" onClick=${() => { signIn(''); location.reload(); }}>Sign out</button>`}
+    ${caller && html`<button type="button" onClick=${() => signOut().then(() => location.reload(), (fault) => alert(`You are still signed in: ${fault.message}.`))}>Sign out ${caller}</button>`}
   </header>
 `;
 
@@ -67,8 +68,8 @@ const Unknown = ({ seen, findings, since }) =>
 
 function App() {
   const { page, at } = useRoute();
-  const [turn, again] = useState(0);
-  const seen = useLive((signal) => cluster('GetStatus', {}, signal), turn, HEALTH_MS);
+  const seen = useStatus();
+  const caller = useLive(whoAmI, seen.fault?.code, CALLER_MS).data;
   const changes = useRef(new Changes());
   const findings = findingsOf(seen);
   const since = useSince(findings[0]?.words);
@@ -80,9 +81,7 @@ function App() {
   useEffect(() => {
     document.title = `${findings[0] && findings[0].level !== 'good' ? `${inAWord(findings[0])} – ` : ''}${known[1]} – Lockstep`;
   });
-  if (seen.fault?.code === 'unauthenticated') {
-    return html`<${SignIn} fault=${seen.fault} again=${() => again(turn + 1)} />`;
-  }
+  if (seen.fault?.code === 'unauthenticated') return html`<${SignIn} />`;
   const happened = seen.data ? changes.current.see(seen.data, seen.at) : [];
   const status = seen.data;
   const unknown = html`<${Unknown} seen=${seen} findings=${findings} since=${since} />`;
@@ -94,7 +93,7 @@ function App() {
     cluster: () => (status ? html`<${Problem} seen=${seen} /><${Cluster} status=${status} />` : unknown),
   };
   return html`
-    <${Head} page=${known[0]} seen=${seen} findings=${findings} />
+    <${Head} page=${known[0]} seen=${seen} findings=${findings} caller=${caller} />
     <main id="main" tabindex="-1">
       <h1 class="hidden">${known[1]}</h1>
       ${pages[known[0]]()}

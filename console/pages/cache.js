@@ -2,6 +2,7 @@
 
 import { html, useRef } from './view.js';
 import { cache } from './calls.js';
+import { Chart } from './chart.js';
 import { Details, Figure, Nothing, Problem, Table } from './elements.js';
 import { useLive } from './live.js';
 import { to } from './route.js';
@@ -37,6 +38,10 @@ function Activity({ seen }) {
       <${Figure} name="Taken back by others" value=${count(of.recalls)} />
       <${Figure} name="Memory" value=${bytes(of.bytes)} note=${Number(of.evictions) > 0 && `${count(of.evictions)} keys made room`} />
     </dl>
+    <div class="charts">
+      <${Chart} title="Answers a second" counters at=${seen.at} lines=${{ 'from memory': hits, 'from another node': misses }} />
+      <${Chart} title="Changes a second" counters at=${seen.at} lines=${{ writes: Number(of.writes), 'taken back': Number(of.recalls) }} />
+    </div>
     <${Table} caption="Keys by state" columns=${['State', { name: 'Keys', number: true }, { name: 'Share', number: true }, 'Meaning']}>
       ${[
         ['modified', 'this node has it alone, and a write is under way'],

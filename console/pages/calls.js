@@ -1,11 +1,11 @@
 // Calls to the node that served this page.
 //
-// The token of whoever signed in is kept here and nowhere else: it is gone when the page is.
+// Signing in trades the token for a cookie that no script can read; the page keeps no secret.
 
 /** Longer than the node itself waits for the cluster. */
 const PATIENCE_MS = 15_000;
 
-let token = '';
+let caller = '';
 /** How far this machine's clock is behind the node's. */
 let behindMs = 0;
 
@@ -18,11 +18,16 @@ export class Fault extends Error {
   }
 }
 
-export const signIn = (shown) => {
-  token = shown;
-};
+export const signIn = (token) => call('login', { token });
+export const signOut = () => call('logout');
 
-export const isSignedIn = () => token !== '';
+/** Asks the node who calls; empty where it does not ask callers. */
+export async function whoAmI(signal) {
+  caller = (await auth('WhoAmI', {}, signal)).name;
+  return caller;
+}
+
+export const isSignedIn = () => caller !== '';
 
 /** The time by the node's clock, to the second. */
 export const now = () => Date.now() + behindMs;
@@ -30,7 +35,6 @@ export const now = () => Date.now() + behindMs;
 /** Calls `name`, such as `lockstep.lock.v1.LockService/ListLocks`; its answer. */
 export async function call(name, message = {}, signal = undefined) {
   const headers = { 'content-type': 'application/json' };
-  if (token) headers.authorization = `Bearer ${token}`;
   const limit = AbortSignal.timeout(PATIENCE_MS);
   let response;
   let answer;
@@ -41,7 +45,7 @@ export async function call(name, message = {}, signal = undefined) {
       body: JSON.stringify(message),
       signal: signal ? AbortSignal.any([signal, limit]) : limit,
     });
-    answer = await response.json();
+    answer = JSON.parse((await response.text()) || '{}');
   } catch {
     throw new Fault('no_answer', '', 'the node that served this page does not answer');
   }
@@ -52,6 +56,7 @@ export async function call(name, message = {}, signal = undefined) {
   throw new Fault(answer.code, answer.reason, answer.message);
 }
 
+export const auth = (method, message, signal) => call(`lockstep.auth.v1.AuthService/${method}`, message, signal);
 export const cluster = (method, message, signal) => call(`lockstep.cluster.v1.ClusterService/${method}`, message, signal);
 export const locks = (method, message, signal) => call(`lockstep.lock.v1.LockService/${method}`, message, signal);
 export const queues = (method, message, signal) => call(`lockstep.queue.v1.QueueService/${method}`, message, signal);

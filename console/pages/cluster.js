@@ -2,9 +2,10 @@
 
 import { html } from './view.js';
 import { Act, Actions } from './act.js';
-import { cluster } from './calls.js';
+import { cluster, isSignedIn } from './calls.js';
 import { Nothing, Table } from './elements.js';
 import { moves, nameOf, quoted, shardName } from './health.js';
+import { Certificates, Users } from './security.js';
 import { count, several } from './words.js';
 
 /** What a node is to a shard. */
@@ -45,6 +46,18 @@ function Moves({ status }) {
   `;
 }
 
+const transfer = ({ name, nodeId }) => ({
+  label: `Transfer leads of ${name}`,
+  title: `Let other nodes lead the shards of ${name}`,
+  words: 'The leads come back in time, unless you drain or stop the node.',
+  line: `lockstepctl leader transfer ${quoted(name)}`,
+  run: async () => {
+    const { transferred, kept } = await cluster('TransferLeaders', { nodeId });
+    const rest = kept.length > 0 ? ` It still leads ${several(kept.length, 'shard')}: nobody took over in time.` : '';
+    return `${several(transferred.length, 'lead')} transferred.${rest}`;
+  },
+});
+
 /** What can be done with nodes. */
 const Changes = ({ status }) => html`<${Actions}>
   ${status.nodes.map((node) => {
@@ -72,6 +85,9 @@ export const Cluster = ({ status }) => html`
   <${Shards} status=${status} />
   <${Moves} status=${status} />
   <${Changes} status=${status} />
+  <${Actions}>${status.nodes.map((node) => html`<${Act} key=${node.nodeId} act=${transfer(node)} />`)}<//>
+  <${Certificates} status=${status} />
+  ${isSignedIn() && html`<${Users} />`}
   <h2>The cluster</h2>
   <dl class="facts">
     <dt>cluster</dt><dd class="code">${status.clusterId}</dd>

@@ -3,6 +3,7 @@
 import { html, useRef } from './view.js';
 import { Act, Actions } from './act.js';
 import { holdings, isSignedIn, queues } from './calls.js';
+import { Chart } from './chart.js';
 import { Details, Figure, Nothing, Prefix, Problem, Table } from './elements.js';
 import { quoted } from './health.js';
 import { useLive } from './live.js';
@@ -187,11 +188,21 @@ function Queue({ name, at }) {
   <//>`;
 }
 
+/** All queues that were found, over time. A sum that lacks a shard is left out. */
+function Charts({ seen }) {
+  const { all, ageMs, silentShards } = seen.data;
+  const sum = (what) => (silentShards.length > 0 ? null : all[what]);
+  return html`<div class="charts">
+    <${Chart} title="Backlog" at=${seen.at - ageMs} lines=${{ ready: sum('ready'), 'in flight': sum('inFlight') }} />
+    <${Chart} title="Messages a second" counters at=${seen.at - ageMs} lines=${{ published: sum('published'), acknowledged: sum('acknowledged') }} />
+  </div>`;
+}
+
 export function Queues({ at }) {
   const { prefix = '', order = 'name' } = at;
   const skip = Number(at.skip) || 0;
   const asked = { prefix, order, skip, rows: PAGE_SIZE };
-  const seen = useLive((signal) => holdings(asked, signal), JSON.stringify(asked));
+  const seen = useLive(async (signal) => ({ ...(await holdings(asked, signal)), prefix }), JSON.stringify(asked));
   const rate = useRates(seen);
   const { rows = [], found = 0, all, silentShards = [] } = seen.data ?? {};
   const sort = (by, name) => html`<${Sorted} by=${by} order=${order} at=${at}>${name}<//>`;
@@ -210,6 +221,7 @@ export function Queues({ at }) {
           <${Figure} name="Oldest" value=${all.oldestAgeMs > 0 ? span(all.oldestAgeMs) : '–'} />
           <${Figure} name="Size" value=${bytes(all.bytes)} />
         </dl>`}
+        ${found > 0 && html`<${Charts} key=${seen.data.prefix} seen=${seen} />`}
         <${Table} caption="Queues" columns=${[sort('name', 'Queue'), ...COLUMNS.map(([by, name]) => sort(by, name)), { name: 'In / s', number: true }, { name: 'Done / s', number: true }]}>
           ${seen.data && rows.length === 0 && html`<${Nothing} columns="9">${prefix ? `No queue begins with “${prefix}”.` : html`There is no queue. <code>lockstepctl queue create NAME</code> makes one.`}<//>`}
           ${rows.map((row) => html`<${Row} key=${row.name} row=${row} rate=${rate} at=${at} />`)}

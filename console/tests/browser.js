@@ -28,7 +28,7 @@ function program() {
 export const launch = () =>
   chromium.launch({
     executablePath: program(),
-    args: ['--disable-gpu', '--no-first-run', '--disable-background-networking', '--disable-component-update'],
+    args: ['--disable-gpu', '--disable-lcd-text', '--no-first-run', '--disable-background-networking', '--disable-component-update'],
   });
 
 /** A page, and all that went wrong in it: errors, and what the content security policy refused. */
@@ -40,8 +40,32 @@ export async function open(browser, url, options = {}) {
   page.on('console', (line) => {
     if (line.type() === 'error' && !line.text().startsWith('Failed to load resource')) wrong.push(line.text());
   });
+  await page.addInitScript(countCalls);
   await page.goto(url);
   return { page, wrong };
+}
+
+/** Runs in the page. The network is never idle, because the stream of events stays open. */
+function countCalls() {
+  const { fetch } = globalThis;
+  globalThis.unanswered = 0;
+  globalThis.fetch = (...args) => {
+    globalThis.unanswered += 1;
+    return fetch(...args).finally(() => (globalThis.unanswered -= 1));
+  };
+}
+
+/** Once the page has its status, and has drawn all answers without making another call. */
+export async function loaded(page) {
+  await page.locator('.chip').waitFor();
+  await page.evaluate(async () => {
+    for (let calm = 0; calm < 5; calm = globalThis.unanswered > 0 ? 0 : calm + 1) await new Promise(requestAnimationFrame);
+  });
+}
+
+export async function signIn(page, token) {
+  await page.getByLabel('Token').fill(token);
+  await page.getByRole('button', { name: 'Sign in' }).click();
 }
 
 /** Fails with all that axe finds. */

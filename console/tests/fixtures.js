@@ -5,7 +5,8 @@ import { randomUUID } from 'node:crypto';
 /** All times are before this one, so that pictures of the pages are always the same. */
 export const NOW = Date.parse('2026-03-14T14:02:00Z');
 
-const GET_STATUS = 'lockstep.cluster.v1.ClusterService/GetStatus';
+export const GET_STATUS = 'lockstep.cluster.v1.ClusterService/GetStatus';
+const AUTH = 'lockstep.auth.v1.AuthService';
 const LOCK = 'lockstep.lock.v1.LockService';
 const QUEUE = 'lockstep.queue.v1.QueueService';
 const CACHE = 'lockstep.cache.v1.CacheService';
@@ -42,6 +43,12 @@ function node(id, changes = {}) {
     shardsPlaced: 9,
     notReady: '',
     diskLow: '',
+    security: {
+      certificateSubject: `spiffe://example.org/lockstep/demo/node/node-${id}`,
+      certificateExpiresAtMs: String(NOW + (id === 3 ? 3.5 : 61.5) * 86_400_000),
+      authenticates: true,
+      encryptionKeyId: '9c41e07a',
+    },
     ...changes,
   };
 }
@@ -221,6 +228,13 @@ const NAMESPACES = [
   namespace('sessions', { defaultTtlMs: '86400000' }),
 ];
 
+const rule = (service, verb, names) => ({ service, verb, names });
+
+const USERS = [
+  { name: 'ops', roles: [], rules: [rule('*', 'admin', '*')], tokens: [{ id: '5e0b7c21d94a8f36', expiresAtMs: '0' }], manager: '' },
+  { name: 'orders', roles: ['shop'], rules: [], tokens: [{ id: 'a17f03c86be2d450', expiresAtMs: String(NOW + 86_400_000) }], manager: 'SyncUser shop/orders' },
+];
+
 /** A page of queues, as the node makes it. */
 function table(rows, { prefix = '', order = 'name', skip = 0, rows: most = 0 }) {
   const found = rows.filter((row) => row.name.startsWith(prefix));
@@ -258,6 +272,10 @@ function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlock
   const missing = new Refused(404, 'not_found', 'NOT_FOUND', 'there is no such thing');
   return {
     [GET_STATUS]: status(of),
+    'lockstep.cluster.v1.ClusterService/TransferLeaders': ({ nodeId }) => (nodeId === '2' ? { transferred: [1, 4], kept: [7] } : missing),
+    [`${AUTH}/WhoAmI`]: { name: '' },
+    [`${AUTH}/ListUsers`]: { users: USERS },
+    [`${AUTH}/ListRoles`]: { roles: [{ name: 'shop', rules: [rule('lock', 'use', 'orders/*'), rule('queue', 'use', 'mails')] }] },
     [`${LOCK}/ListLocks`]: (asked) => {
       const { rows, next } = page(locks, asked);
       return { locks: rows, nextPageToken: next };
@@ -320,7 +338,10 @@ function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlock
   };
 }
 
-const away = (id) => node(id, { reachable: false, ready: false, shardsHeld: 0, shardsLed: 0 });
+/** As somebody sees it who has signed in. */
+export const signedIn = (of, name = 'ops') => ({ ...of, [`${AUTH}/WhoAmI`]: { name } });
+
+const away = (id) => node(id, { reachable: false, ready: false, shardsHeld: 0, shardsLed: 0, security: undefined });
 
 /** Names that would do something if they were taken for HTML, a path or a pattern. */
 const HOSTILE = [
@@ -347,7 +368,8 @@ function hostile() {
     cycle: [{ ...wait('1', name, '2'), owner: name }, { ...wait('2', name, '1'), owner: name }],
   }));
   const [name] = HOSTILE;
-  const bad = (id) => ({ name: HOSTILE[id], zone: name, version: name, clientAddress: name, notReady: name, ready: false, diskLow: name });
+  const security = { ...node(1).security, certificateSubject: name, encryptionKeyId: name };
+  const bad = (id) => ({ name: HOSTILE[id], zone: name, version: name, clientAddress: name, notReady: name, ready: false, diskLow: name, security });
   const of = cluster({
     locks,
     sessions,
@@ -361,7 +383,10 @@ function hostile() {
   const settings = { ...SETTINGS, deadLetterQueue: name, overflow: name };
   of[`${QUEUE}/GetQueue`] = ({ name: asked }) => ({ queue: { name: asked, settings, revision: '1', manager: name }, partitions: [] });
   of[`${CACHE}/Inspect`] = { ...of[`${CACHE}/Inspect`], home: name, lines: [{ node: name, state: name, directory: name }] };
-  return of;
+  const rules = [rule(name, name, name)];
+  of[`${AUTH}/ListUsers`] = { users: HOSTILE.map((one) => ({ name: one, roles: HOSTILE, rules, tokens: [{ id: name, expiresAtMs: '0' }], manager: name })) };
+  of[`${AUTH}/ListRoles`] = { roles: [{ name, rules }] };
+  return signedIn(of, name);
 }
 
 export const HOSTILE_NAMES = HOSTILE;
@@ -408,7 +433,7 @@ export const fixtures = {
 export const TOKEN = `orders.${randomUUID()}`;
 
 /** Asks who calls. */
-export const guarded = (of) => (headers) =>
-  headers.authorization === `Bearer ${TOKEN}`
-    ? of
-    : new Refused(401, 'unauthenticated', 'UNAUTHENTICATED', headers.authorization ? 'the token is not known here' : 'you did not say who you are');
+export const guarded = (of) => (token) =>
+  token === TOKEN
+    ? { ...signedIn(of), login: {}, logout: {} }
+    : new Refused(401, 'unauthenticated', 'UNAUTHENTICATED', token ? 'the token is not known here' : 'you did not say who you are');

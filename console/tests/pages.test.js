@@ -5,8 +5,9 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 
-import { isAccessible, launch, open } from './browser.js';
-import { HOSTILE_NAMES, NOW, TOKEN, fixtures, guarded } from './fixtures.js';
+import { isAccessible, launch, loaded, open, signIn } from './browser.js';
+import { GET_STATUS, HOSTILE_NAMES, NOW, Refused, TOKEN, fixtures, guarded, signedIn } from './fixtures.js';
+import { until } from './nodes.js';
 import { start } from './server.js';
 
 const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'queues', 'queues?queue=mails', 'cache', 'cache?namespace=flags&key=a', 'cluster'];
@@ -30,17 +31,26 @@ async function on(fixture, path, look, options) {
   }
 }
 
-/** Once the page shows its data. On a busy machine the network can be idle before anything is drawn. */
-async function loaded(page) {
-  await page.locator('main:not(:has(.loading))').waitFor();
-  await page.waitForLoadState('networkidle');
-}
+/** Runs `look` on each of these pages in turn. */
+const onEach = (fixture, paths, look, options) =>
+  on(
+    fixture,
+    paths[0],
+    async (page, server) => {
+      for (const path of paths) {
+        await page.goto(`${server.url}#/${path}`);
+        await loaded(page);
+        await look(page, path);
+      }
+    },
+    options,
+  );
 
 test('vendored files are what their list says', () => {
   const vendor = new URL('../pages/vendor/', import.meta.url);
   const lines = readFileSync(new URL('LICENSES.txt', vendor), 'utf8').matchAll(/^([0-9a-f]{64}) {2}(\S+)/gm);
   const found = [...lines];
-  assert.equal(found.length, 3);
+  assert.equal(found.length, 5);
   for (const [, hash, file] of found) {
     assert.equal(createHash('sha256').update(readFileSync(new URL(file, vendor))).digest('hex'), hash, file);
   }
@@ -50,13 +60,7 @@ for (const colorScheme of ['light', 'dark']) {
   test(`axe has nothing against any page, ${colorScheme}`, async () => {
     const bare = PAGES.filter((path) => !path.includes('?'));
     for (const [fixture, paths] of Object.entries({ healthy: PAGES, lost: bare, moving: ['cluster'], empty: ['queues'] })) {
-      for (const path of paths) {
-        const look = async (page) => {
-          await loaded(page);
-          await isAccessible(page, `${fixture}, ${path}`);
-        };
-        await on(fixtures[fixture], path, look, { colorScheme });
-      }
+      await onEach(signedIn(fixtures[fixture]), paths, (page, path) => isAccessible(page, `${fixture}, ${path}`), { colorScheme });
     }
     const signingIn = async (page) => {
       await page.getByLabel('Token').waitFor();
@@ -70,14 +74,11 @@ test('names are text, whatever they are', async () => {
   const [name] = HOSTILE_NAMES;
   const at = encodeURIComponent(name);
   const paths = [...PAGES.filter((path) => !path.includes('?')), `locks?lock=${at}`, 'locks?session=0000000000000001', `queues?queue=${at}`, `cache?namespace=${at}&key=${at}`];
-  for (const path of paths) {
-    await on(fixtures.hostile, path, async (page) => {
-      await loaded(page);
-      await page.getByText(name).first().waitFor();
-      assert.equal(await page.evaluate(() => globalThis.hit), undefined, path);
-      assert.equal(await page.locator('main img, main script, main [onerror], a[href^="javascript:"]').count(), 0, path);
-    });
-  }
+  await onEach(fixtures.hostile, paths, async (page, path) => {
+    await page.locator('main').getByText(name).first().waitFor();
+    assert.equal(await page.evaluate(() => globalThis.hit), undefined, path);
+    assert.equal(await page.locator('body img, body script, [onerror], a[href^="javascript:"]').count(), 0, path);
+  });
 });
 
 test('a name cannot hide what it is', async () => {
@@ -93,6 +94,7 @@ test('the sentence follows the cluster, and says what happened', async () => {
     await page.getByRole('cell', { name: 'node-1 leads shards 2, 5 and 8' }).waitFor();
     server.fixture = fixtures.lost;
     await sentence.getByText('No shard has a majority').waitFor({ timeout: 3_000 });
+    assert.ok(!server.calls.includes(GET_STATUS), 'it all came as events');
     await server.stop();
     await sentence.getByText('The node that served this page does not answer').waitFor({ timeout: 3_000 });
   });
@@ -104,19 +106,47 @@ test('without a majority every page loads and says what is missing', async () =>
   }
 });
 
-test('whoever has to say who he is gives a token, which the page forgets', async () => {
+test('a node that refuses the stream is asked again and again instead', async () => {
+  const events = new Refused(503, 'unavailable', 'OVERLOADED', 'too many viewers');
+  await on({ ...fixtures.healthy, events }, '', async (page, server) => {
+    await page.getByText('All 3 nodes are ready').waitFor();
+    server.fixture = { ...fixtures.degraded, events };
+    await page.getByText('node-3 does not answer').waitFor();
+  });
+});
+
+test('signing in lasts until signing out, and no script can read the token', async () => {
   await on(guarded(fixtures.healthy), 'locks', async (page) => {
-    const enter = async (token) => {
-      await page.getByLabel('Token').fill(token);
-      await page.getByRole('button', { name: 'Sign in' }).click();
-    };
-    await enter('wrong');
+    await signIn(page, 'wrong');
     await page.getByRole('alert').getByText('the token is not known here').waitFor();
-    await enter(TOKEN);
+    await signIn(page, TOKEN);
     await page.getByRole('link', { name: 'orders/42' }).waitFor();
     assert.equal(await page.evaluate(() => localStorage.length + sessionStorage.length + document.cookie.length), 0);
     await page.reload();
+    await page.getByRole('button', { name: 'Sign out ops' }).click();
     await page.getByLabel('Token').waitFor();
+  });
+});
+
+test('the cluster page has users and certificates, and transfers leads', async () => {
+  await on(signedIn(fixtures.healthy), 'cluster', async (page) => {
+    await page.getByRole('row', { name: /^orders shop .* SyncUser shop\/orders/ }).waitFor();
+    await page.getByRole('row', { name: /^shop lock use orders/ }).waitFor();
+    await page.getByRole('row', { name: /^node-3 .* in 3 d/ }).locator('.sign.warning').waitFor();
+    await page.getByRole('button', { name: 'Transfer leads of node-2…' }).click();
+    await page.getByText('lockstepctl leader transfer node-2').waitFor();
+    await page.getByRole('dialog').getByRole('button', { name: 'Transfer' }).click();
+    await page.getByText('2 leads transferred. It still leads 1 shard').waitFor();
+  });
+});
+
+test('a chart draws what it has seen', async () => {
+  await on(fixtures.healthy, 'queues', async (page) => {
+    await page.getByRole('figure', { name: 'Backlog' }).getByText('ready: 22,448').waitFor();
+    await page.getByRole('figure', { name: 'Messages a second' }).getByText('published: 0').waitFor();
+    // Axes and labels are grey; the first line is green.
+    const hasLine = (canvas) => canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height).data.some((red, at, all) => at % 4 === 0 && all[at + 3] > 200 && all[at + 1] - red > 80);
+    await until(() => page.locator('canvas').first().evaluate(hasLine), 'a line is drawn');
   });
 });
 
@@ -167,7 +197,8 @@ test('among ten thousand, the server finds and sorts', async () => {
     await page.getByRole('link', { name: 'Ready' }).click();
     await page.getByRole('row', { name: /^tenant\/\d+ 10,006/ }).waitFor();
     await page.keyboard.press('/');
-    await page.keyboard.type('tenant/0001');
+    // So slowly that a status comes meanwhile.
+    await page.keyboard.type('tenant/0001', { delay: 120 });
     await page.getByText('tenant/00011').waitFor();
     assert.equal(await page.locator('tbody tr').count(), 10);
     assert.match(page.url(), /prefix=tenant%2F0001/);
@@ -199,17 +230,18 @@ test('nothing is asked for while nobody looks', async () => {
   try {
     await page.clock.install({ time: NOW });
     await page.goto(server.url);
-    await page.getByRole('status').waitFor();
+    await page.getByText('22,448').waitFor();
     const hide = (hidden) =>
       page.evaluate((value) => {
         Object.defineProperty(document, 'hidden', { value, configurable: true });
         document.dispatchEvent(new Event('visibilitychange'));
       }, hidden);
     await hide(true);
-    const calls = server.calls;
+    await until(() => server.viewers === 0, 'the stream ends');
+    const calls = server.calls.length;
     await page.clock.runFor(60_000);
-    assert.equal(server.calls, calls);
-    const asked = page.waitForResponse(/GetStatus/);
+    assert.equal(server.calls.length, calls);
+    const asked = page.waitForResponse(/events/);
     await hide(false);
     await asked;
   } finally {

@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { extname, normalize } from 'node:path';
 
-import { NOW, Refused } from './fixtures.js';
+import { GET_STATUS, NOW, Refused } from './fixtures.js';
 
 const PAGES = new URL('../pages/', import.meta.url);
 const KINDS = { '.html': 'text/html; charset=utf-8', '.css': 'text/css', '.js': 'text/javascript', '.svg': 'image/svg+xml' };
@@ -26,21 +26,45 @@ function answer(fixture, name, message) {
   return typeof found === 'function' ? found(message) : (found ?? new Refused(501, 'unimplemented', 'NOT_OFFERED', name));
 }
 
-/** A server whose `fixture` can be changed, and whose `calls` are counted. */
+/** The status, and then the fields that have changed. */
+function stream(state, status, response) {
+  let last;
+  const send = (name, data) => response.write(`event: ${name}\ndata: ${JSON.stringify(data)}\n\n`);
+  const tell = () => {
+    const next = status();
+    if (next instanceof Refused) send('refused', next.answer);
+    else send(last ? 'patch' : 'status', Object.fromEntries(Object.entries(next).filter(([name, value]) => value !== last?.[name])));
+    last = next;
+  };
+  const ticks = setInterval(tell, 1_000);
+  state.viewers += 1;
+  response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream' }).on('close', () => {
+    clearInterval(ticks);
+    state.viewers -= 1;
+  });
+  tell();
+}
+
+async function call(state, name, request, response) {
+  state.calls.push(name);
+  const message = JSON.parse(await body(request));
+  const token = name === 'login' ? message.token : request.headers.cookie?.replace('token=', '');
+  const ask = (what) => answer(typeof state.fixture === 'function' ? state.fixture(token) : state.fixture, what, message);
+  if (name === 'events' && !state.fixture.events) return stream(state, () => ask(GET_STATUS), response);
+  const found = ask(name);
+  const refused = found instanceof Refused;
+  if (!refused && ['login', 'logout'].includes(name)) response.setHeader('set-cookie', `token=${message.token ?? ''}; HttpOnly; SameSite=Strict`);
+  response.writeHead(refused ? found.status : 200, { ...HEADERS, 'content-type': 'application/json' });
+  response.end(JSON.stringify(refused ? found.answer : found));
+}
+
+/** A server whose `fixture` can be changed. It lists its `calls`, and counts the `viewers` of its events. */
 export async function start(fixture) {
-  const state = { fixture, calls: 0, delayMs: 0 };
+  const state = { fixture, calls: [], viewers: 0 };
   const server = createServer(async (request, response) => {
     const { pathname } = new URL(request.url, 'http://host');
-    if (pathname.startsWith('/api/')) {
-      state.calls += 1;
-      const message = JSON.parse(await body(request));
-      const of = typeof state.fixture === 'function' ? state.fixture(request.headers) : state.fixture;
-      const found = answer(of, decodeURIComponent(pathname.slice(5)), message);
-      const refused = found instanceof Refused;
-      response.writeHead(refused ? found.status : 200, { ...HEADERS, 'content-type': 'application/json' });
-      response.end(JSON.stringify(refused ? found.answer : found));
-      return;
-    }
+    // A page that closes breaks its calls off.
+    if (pathname.startsWith('/api/')) return call(state, pathname.slice(5), request, response).catch(() => response.destroy());
     const path = pathname === '/' ? 'index.html' : normalize(pathname).replace(/^\/console\//, '');
     try {
       const file = await readFile(new URL(path, PAGES));
