@@ -73,6 +73,8 @@ async def test_a_deadlock_is_broken(client: aio.Client, name: str) -> None:
             with pytest.raises(DeadlockError):
                 await other.lock(f"{name}/a", owner="other", timeout=20)
         await wait
+        newest = (await client.deadlocks())[0]
+        assert (newest.victim_session, newest.name) == (other.id, f"{name}/a")
 
 
 async def _hold(session: aio.Session, name: str, owner: str = "") -> None:
@@ -186,3 +188,32 @@ async def test_one_endpoint_is_enough(cluster: Cluster, name: str) -> None:
         async with session.lock(name, timeout=20):
             assert await client.leader(f"{name}/web") is None
     await asyncio.to_thread(cluster.restart, 0)
+
+
+async def test_locks_that_were_taken_together_go_their_own_ways(client: aio.Client, name: str) -> None:
+    async with client.session(labels={"test": name}) as session:
+        read, written = (await session.lock(f"{name}/r", f"{name}/w", shared={f"{name}/r"})).split()
+        assert (read.is_shared, written.is_shared) == (True, False)
+        await written.release()
+        await read.upgrade()
+        info, locks = await client.get_session(session.id)
+        assert [(one.name, one.holders[0].mode, one.holders[0].token) for one in locks] == [
+            (read.name, "exclusive", read.token)
+        ]
+        assert await client.list_locks(name) == aio.Page(locks, "")
+        assert info.labels["test"] == name
+        assert info in (await client.list_sessions()).items
+
+
+async def test_a_grant_that_meets_a_cancellation_is_given_back(client: aio.Client, name: str) -> None:
+    async with client.session() as one, client.session() as other:
+        conclude = one._core._conclude
+
+        def cancel_first(*answer: object) -> None:
+            waiting.cancel()
+            conclude(*answer)
+
+        one._core._conclude = cancel_first
+        waiting = asyncio.ensure_future(_hold(one, name))
+        await asyncio.wait([waiting])
+        await other.lock(name, timeout=5)

@@ -1,9 +1,13 @@
 """Lockstep for asyncio: begin with `connect`."""
 
 from lockstep.cache import Cache, Entry, Version, Written
-from lockstep.client import Client, Leader, connect
+from lockstep.client import Client, connect
 from lockstep.locks.acquire import Session
+from lockstep.locks.election import Candidate, Leader, Observer
 from lockstep.locks.hold import Hold, Leadership
+from lockstep.locks.lock import Lock
+from lockstep.locks.view import Deadlock, Holder, LockInfo, Page, SessionInfo, Waiter
+from lockstep.locks.watch import Watch
 from lockstep.queues.consumer import Consumer
 from lockstep.queues.delivery import Delivery
 from lockstep.queues.message import Message
@@ -13,20 +17,30 @@ from lockstep.queues.queue import Depth, Queue
 
 __all__ = [
     "Cache",
+    "Candidate",
     "Client",
     "Consumer",
+    "Deadlock",
     "Delivery",
     "Depth",
     "Entry",
     "Hold",
+    "Holder",
     "Leader",
     "Leadership",
+    "Lock",
+    "LockInfo",
     "Message",
+    "Observer",
+    "Page",
     "Producer",
     "Published",
     "Queue",
     "Session",
+    "SessionInfo",
     "Version",
+    "Waiter",
+    "Watch",
     "Written",
     "connect",
 ]

@@ -5,14 +5,15 @@ client does not survive a fork, because its connections do not; using it then is
 """
 
 import asyncio
+import contextlib
 import functools
 import os
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from typing import Concatenate, Generic, ParamSpec, TypeVar
 
-__all__ = ["Face", "begin", "blocking", "wait_for"]
+__all__ = ["Face", "begin", "blocking", "each", "wait_for"]
 
 A = TypeVar("A")
 P = ParamSpec("P")
@@ -67,6 +68,13 @@ def wait_for(awaitable: Awaitable[R]) -> R:
     except BaseException:
         future.cancel()
         raise
+
+
+def each(items: AsyncIterator[R]) -> Iterator[R]:
+    """Wait for one item after another."""
+    with contextlib.suppress(StopAsyncIteration):
+        while True:
+            yield wait_for(anext(items))
 
 
 class Face(Generic[A]):

@@ -3,7 +3,7 @@
 Invariant: nothing is decided here. Any thread may use any of these objects.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence, Set
 from concurrent.futures import Future
 from pathlib import Path
 from threading import BoundedSemaphore
@@ -11,11 +11,27 @@ from types import TracebackType
 from typing import Self, TypeVar
 
 from lockstep import aio
-from lockstep.background import Face, begin, blocking, wait_for
+from lockstep.background import Face, begin, blocking, each, wait_for
+from lockstep.events import Event, Position
 
-__all__ = ["Cache", "Client", "Consumer", "Delivery", "Hold", "Leadership", "Producer", "Queue", "Session", "connect"]
+__all__ = [
+    "Cache",
+    "Candidate",
+    "Client",
+    "Consumer",
+    "Delivery",
+    "Hold",
+    "Leadership",
+    "Lock",
+    "Observer",
+    "Producer",
+    "Queue",
+    "Session",
+    "Watch",
+    "connect",
+]
 
-C = TypeVar("C", aio.Client, aio.Session, aio.Producer, aio.Consumer)
+C = TypeVar("C", aio.Client, aio.Session, aio.Producer, aio.Consumer, aio.Watch, aio.Observer, aio.Candidate)
 H = TypeVar("H", bound=aio.Hold)
 
 # Most messages without an answer: a full request, and the next one.
@@ -43,7 +59,7 @@ class _Closable(Face[C]):
 class _Held(Face[H]):
     """What a session holds. A `with` block gives it back, and raises `SessionLostError` if it was lost before."""
 
-    release = blocking(aio.Hold.release)
+    renew = blocking(aio.Hold.renew)
     wait_lost = blocking(aio.Hold.wait_lost)
 
     @property
@@ -66,6 +82,10 @@ class _Held(Face[H]):
         """False once it is released, or somebody else may have it. It looks at the clock, so a pause is no matter."""
         return self.inner.is_held
 
+    def release(self) -> None:
+        """Give it back. That goes on in the background if no answer comes in time."""
+        wait_for(self.inner.release())
+
     def __enter__(self) -> Self:
         """Hold it for a block."""
         return self
@@ -78,7 +98,27 @@ class _Held(Face[H]):
 
 
 class Hold(_Held[aio.Hold]):
-    """One or several locks, or permits of a semaphore."""
+    """Permits of a semaphore."""
+
+
+class Lock(_Held[aio.Lock]):
+    """One or several locks, each shared or exclusive."""
+
+    upgrade = blocking(aio.Lock.upgrade)
+    downgrade = blocking(aio.Lock.downgrade)
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether others may hold `name` too."""
+        return self.inner.is_shared
+
+    def split(self) -> "list[Lock]":
+        """One lock for each name, to release or convert separately. They take the place of this one."""
+
+        async def on_the_loop() -> list[aio.Lock]:
+            return self.inner.split()
+
+        return [Lock(one) for one in wait_for(on_the_loop())]
 
 
 class Leadership(_Held[aio.Leadership]):
@@ -103,9 +143,9 @@ class Session(_Closable[aio.Session]):
         """False once somebody else may have what it held."""
         return self.inner.is_alive
 
-    def lock(self, *names: str, shared: bool = False, timeout: float | None = None, owner: str = "") -> Hold:
+    def lock(self, *names: str, shared: bool | Set[str] = False, timeout: float | None = None, owner: str = "") -> Lock:
         """Take a lock, or several at once, all or nothing. A shared one excludes exclusive ones only."""
-        return Hold(wait_for(self.inner.lock(*names, shared=shared, timeout=timeout, owner=owner)))
+        return Lock(wait_for(self.inner.lock(*names, shared=shared, timeout=timeout, owner=owner)))
 
     def semaphore(
         self, name: str, size: int, *, permits: int = 1, timeout: float | None = None, owner: str = ""
@@ -118,6 +158,35 @@ class Session(_Closable[aio.Session]):
     ) -> Leadership:
         """Wait to lead an election, and publish a value from that moment, such as an address: at most 4,096 bytes."""
         return Leadership(wait_for(self.inner.lead(election, value, timeout=timeout, owner=owner)))
+
+
+class Watch(_Closable[aio.Watch]):
+    """The holders of locks, and then every change of them: iterate over it."""
+
+    @property
+    def positions(self) -> list[Position]:
+        """How far you have read: another watch can go on `after` these."""
+        return self.inner.positions
+
+    def __iter__(self) -> Iterator[Event]:
+        """Take one event after another, until the watch is closed."""
+        return each(self.inner)
+
+
+class Observer(_Closable[aio.Observer]):
+    """Who leads now, and then each change of the leader or its value: iterate over it."""
+
+    def __iter__(self) -> Iterator[aio.Leader | None]:
+        """Take one leader after another, until the observer is closed. None says that nobody leads."""
+        return each(self.inner)
+
+
+class Candidate(_Closable[aio.Candidate]):
+    """Stands in an election, and opens a new session whenever it has lost one."""
+
+    def lead(self, value: bytes | str = b"") -> Leadership:
+        """Wait to lead, however long the cluster is away. Call it again when the leadership is over."""
+        return Leadership(wait_for(self.inner.lead(value)))
 
 
 class Producer(_Closable[aio.Producer]):
@@ -226,10 +295,31 @@ class Client(_Closable[aio.Client]):
 
     leader = blocking(aio.Client.leader)
     validate = blocking(aio.Client.validate)
+    get_lock = blocking(aio.Client.get_lock)
+    list_locks = blocking(aio.Client.list_locks)
+    get_session = blocking(aio.Client.get_session)
+    list_sessions = blocking(aio.Client.list_sessions)
+    close_session = blocking(aio.Client.close_session)
+    deadlocks = blocking(aio.Client.deadlocks)
+    set_endpoints = blocking(aio.Client.set_endpoints)
 
     def session(self, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0) -> Session:
         """Open a session, which holds locks; see `lockstep.aio.Client.session`."""
         return Session(wait_for(self.inner.session(ttl=ttl, labels=labels, priority=priority)))
+
+    def watch(self, name: str, *, prefix: bool = False, after: Sequence[Position] = ()) -> Watch:
+        """Follow who holds a lock, or with `prefix` all whose names begin so; `after` another watch's `positions`."""
+        return Watch(wait_for(self.inner.watch(name, prefix=prefix, after=after)))
+
+    def observe(self, election: str) -> Observer:
+        """Follow who leads an election."""
+        return Observer(wait_for(self.inner.observe(election)))
+
+    def candidate(
+        self, election: str, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0
+    ) -> Candidate:
+        """A candidate that leads whenever it can. It opens sessions by itself, with these options."""
+        return Candidate(self.inner.candidate(election, ttl=ttl, labels=labels, priority=priority))
 
     def queue(self, name: str) -> Queue:
         """A message queue."""

@@ -9,8 +9,7 @@ import os
 import socket
 import sys
 import weakref
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -20,27 +19,21 @@ from lockstep.connection import clock
 from lockstep.connection.channels import Channels, Credentials
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import LOCKS, lock
+from lockstep.events import Position
 from lockstep.locks.acquire import Session
+from lockstep.locks.election import Candidate, Leader, Observer
 from lockstep.locks.session import SessionCore
+from lockstep.locks.view import Deadlock, LockInfo, Page, SessionInfo
+from lockstep.locks.watch import Watch
 from lockstep.opening import Opening
 from lockstep.queues.queue import Queue
 
-__all__ = ["Client", "Leader", "connect"]
+__all__ = ["Client", "connect"]
 
 _log = logging.getLogger("lockstep")
 
 # What the cluster takes as labels of a session.
 _MAX_LABELS, _MAX_LABEL = 16, 256
-
-
-@dataclass(frozen=True)
-class Leader:
-    """The leader of an election."""
-
-    token: int
-    """Its fencing token: greater than those of all earlier leaders."""
-    value: bytes
-    """What it publishes, such as its address."""
 
 
 def connect(
@@ -116,10 +109,74 @@ class Client:
         found = await self._nodes.call(LOCKS.GetLock, lock.GetLockRequest(name=election))
         return next((Leader(holder.token, holder.value) for holder in found.lock.holders), None)
 
+    def observe(self, election: str) -> Opening[Observer]:
+        """Follow who leads an election."""
+
+        async def opening() -> Observer:
+            return Observer(await self.watch(election))
+
+        return Opening(opening())
+
+    def candidate(
+        self, election: str, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0
+    ) -> Candidate:
+        """A candidate that leads whenever it can. It opens sessions by itself, with these options."""
+        candidate = Candidate(election, lambda: self.session(ttl=ttl, labels=labels, priority=priority))
+        self._users.add(candidate)
+        return candidate
+
+    def watch(self, name: str, *, prefix: bool = False, after: Sequence[Position] = ()) -> Opening[Watch]:
+        """Follow who holds a lock, or with `prefix` all whose names begin so; `after` another watch's `positions`."""
+
+        async def opening() -> Watch:
+            watch = Watch(self._nodes, {"prefix" if prefix else "name": name}, after)
+            self._users.add(watch)
+            return watch
+
+        return Opening(opening())
+
     async def validate(self, name: str, token: int) -> bool:
         """Whether a current holder of the lock has this token: for resources that cannot remember the highest one."""
         answer = await self._nodes.call(LOCKS.Validate, lock.ValidateRequest(name=name, token=token))
         return bool(answer.valid)
+
+    async def get_lock(self, name: str) -> LockInfo:
+        """Who holds a lock, and who waits."""
+        return LockInfo.from_wire((await self._nodes.call(LOCKS.GetLock, lock.GetLockRequest(name=name))).lock)
+
+    async def list_locks(self, prefix: str = "", *, page_size: int = 100, page_token: str = "") -> Page[LockInfo]:
+        """Locks that are held or waited for, by name; at most 1,000 a page."""
+        request = lock.ListLocksRequest(prefix=prefix, page_size=page_size, page_token=page_token)
+        found = await self._nodes.call(LOCKS.ListLocks, request)
+        return Page(list(map(LockInfo.from_wire, found.locks)), found.next_page_token)
+
+    async def get_session(self, session: str) -> tuple[SessionInfo, list[LockInfo]]:
+        """A session, and the first 1,000 locks that it holds or waits for."""
+        found = await self._nodes.call(LOCKS.GetSession, lock.GetSessionRequest(session_id=int(session, 16)))
+        return SessionInfo.from_wire(found.session), list(map(LockInfo.from_wire, found.locks))
+
+    async def list_sessions(self, *, page_size: int = 100, page_token: str = "") -> Page[SessionInfo]:
+        """Open sessions, by id; at most 1,000 a page."""
+        request = lock.ListSessionsRequest(page_size=page_size, page_token=page_token)
+        found = await self._nodes.call(LOCKS.ListSessions, request)
+        return Page(list(map(SessionInfo.from_wire, found.sessions)), found.next_page_token)
+
+    async def close_session(self, session: str, *, at_once: bool = False) -> float:
+        """End somebody else's session, and return for how many seconds it may still hold its locks.
+
+        `at_once` does not wait for its lease: a lock then has two holders until the first has heard of it.
+        """
+        request = lock.CloseSessionRequest(session_id=int(session, 16), at_once=at_once)
+        return float((await self._nodes.call(LOCKS.CloseSession, request)).lease_ms / 1000)
+
+    async def deadlocks(self) -> list[Deadlock]:
+        """The last 100 deadlocks that were broken, the newest first."""
+        found = await self._nodes.call(LOCKS.ListDeadlocks, lock.ListDeadlocksRequest())
+        return list(map(Deadlock.from_wire, found.deadlocks))
+
+    async def set_endpoints(self, *endpoints: str) -> None:
+        """Follow a cluster that has moved to other addresses. Sessions live on."""
+        self._nodes.set_endpoints(list(endpoints))
 
     async def close(self) -> None:
         """Close everything that was opened with this client, and its connections."""

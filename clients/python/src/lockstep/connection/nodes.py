@@ -6,7 +6,7 @@ that are safe to repeat are made here, and each ends within its time limit.
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Any
 
 import grpc
@@ -34,13 +34,19 @@ class Nodes:
         self.patience = request_timeout / _ATTEMPTS_PER_TIMEOUT
         """How long one node's answer is awaited."""
         self._channels = channels
-        self._endpoints = sorted({_address(endpoint) for endpoint in endpoints})
-        if not self._endpoints:
-            raise InvalidArgumentError("no endpoint is given: name at least one node as host:port")
         self._only_endpoints = only_endpoints
-        self._order = random.sample(self._endpoints, len(self._endpoints))
+        self._order: list[str] = []
+        self.set_endpoints(endpoints)
         self._contact: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._last = "no answer"
+
+    def set_endpoints(self, endpoints: list[str]) -> None:
+        """Ask these first from now on."""
+        if not endpoints:
+            raise InvalidArgumentError("no endpoint is given: name at least one node as host:port")
+        self._endpoints = sorted({_address(endpoint) for endpoint in endpoints})
+        others = [] if self._only_endpoints else [known for known in self._order if known not in self._endpoints]
+        self._order = random.sample(self._endpoints, len(self._endpoints)) + others
 
     def candidates(self) -> list[str]:
         """Every node, in the order in which to ask: it differs between clients, so that they spread.
@@ -136,7 +142,9 @@ class Nodes:
                 self.suspect(address)
             raise refused from None
 
-    async def stream(self, address: str, method: Method, requests: Any) -> AsyncGenerator[Any, None]:
+    async def stream(
+        self, address: str, method: Method, requests: Any, on_open: Callable[[], Awaitable[None]] | None = None
+    ) -> AsyncGenerator[Any, None]:
         """The answers of a node to one request, or to those of a queue until that gives None."""
         channel = self._channels.to(address)
         is_queue = isinstance(requests, asyncio.Queue)
@@ -144,6 +152,9 @@ class Nodes:
         call = kind(method.path, method.request.SerializeToString, method.response.FromString)
         answers = call(_drain(requests) if is_queue else requests, metadata=self._channels.metadata())
         try:
+            # A call that fails at once has no headers.
+            if on_open is not None and await answers.initial_metadata():
+                await on_open()
             async for answer in answers:
                 yield answer
         except grpc.aio.AioRpcError as error:

@@ -3,21 +3,20 @@
 Invariant: a request that fails or is cancelled holds nothing.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from lockstep.connection.wire import lock
 from lockstep.locks.hold import Hold, Leadership
+from lockstep.locks.lock import Lock
 from lockstep.locks.session import SessionCore
+from lockstep.locks.wait import Wait
 from lockstep.opening import Opening
 
 __all__ = ["Session"]
 
 H = TypeVar("H", bound=Hold)
-
-# The longest wait that the cluster counts, in seconds: a day. Anything longer means no limit.
-_MAX_WAIT = 86_400
 
 
 class Session:
@@ -42,11 +41,17 @@ class Session:
         """False once somebody else may have what it held."""
         return self._core.loss is None
 
-    def lock(self, *names: str, shared: bool = False, timeout: float | None = None, owner: str = "") -> Opening[Hold]:
-        """Take a lock, or several at once, all or nothing. A shared one excludes exclusive ones only."""
-        mode = "LOCK_MODE_SHARED" if shared else "LOCK_MODE_EXCLUSIVE"
-        specs = [lock.LockSpec(name=name, mode=mode) for name in names]
-        return Opening(self._take(Hold, specs, timeout, owner))
+    def lock(
+        self, *names: str, shared: bool | Set[str] = False, timeout: float | None = None, owner: str = ""
+    ) -> Opening[Lock]:
+        """Take a lock, or several at once, all or nothing.
+
+        A shared one excludes exclusive ones only. `shared` is for all of them, or the set of those to share.
+        """
+        read = set(names) if shared is True else shared or set()
+        modes = ["LOCK_MODE_SHARED" if name in read else "LOCK_MODE_EXCLUSIVE" for name in names]
+        specs = [lock.LockSpec(name=name, mode=mode) for name, mode in zip(names, modes, strict=True)]
+        return Opening(self._take(Lock, specs, timeout, owner))
 
     def semaphore(
         self, name: str, size: int, *, permits: int = 1, timeout: float | None = None, owner: str = ""
@@ -70,7 +75,7 @@ class Session:
         """
         spec = lock.LockSpec(name=name, mode="LOCK_MODE_BARRIER", size=parties)
         granted = await self._acquire([spec], timeout)
-        return int(granted[name])
+        return int(granted[0].token)
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the session is over. False if it still lives after `timeout`."""
@@ -92,7 +97,7 @@ class Session:
 
     async def _take(
         self,
-        kind: Callable[[SessionCore, dict[str, int]], H],
+        kind: Callable[[SessionCore, list[Any]], H],
         specs: list[Any],
         timeout: float | None,
         owner: str,
@@ -100,19 +105,9 @@ class Session:
     ) -> H:
         return kind(self._core, await self._acquire(specs, timeout, owner, value))
 
-    async def _acquire(
-        self, specs: list[Any], timeout: float | None, owner: str = "", value: bytes = b""
-    ) -> dict[str, int]:
-        """Acquire locks, and return their tokens."""
-        if timeout is not None and timeout > _MAX_WAIT:
-            timeout = None
-        if timeout is None:
-            wait = lock.Wait()
-        elif timeout <= 0:
-            wait = lock.Wait(no_wait=lock.NoWait())
-        else:
-            wait = lock.Wait(timeout_ms=max(1, round(timeout * 1000)))
-        request = lock.AcquireOperation(locks=specs, owner=owner, wait=wait, value=value)
-        patience = None if timeout is None else timeout + self._core.nodes.request_timeout
-        granted = await self._core.acquire(request, patience)
-        return {grant.name: grant.token for grant in granted.grants}
+    async def _acquire(self, specs: list[Any], timeout: float | None, owner: str = "", value: bytes = b"") -> list[Any]:
+        """Acquire locks, and return their grants."""
+        wait = Wait(timeout)
+        request = lock.AcquireOperation(locks=specs, owner=owner, wait=wait.to_wire(), value=value)
+        granted = await self._core.acquire(request, wait.patience(self._core.nodes.request_timeout))
+        return list(granted.grants)

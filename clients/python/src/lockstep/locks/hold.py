@@ -5,6 +5,7 @@ Invariant: it is released once: by `release`, at the end of its `async with` blo
 
 import asyncio
 import contextlib
+from collections.abc import Sequence
 from types import TracebackType
 from typing import Any, Self
 
@@ -23,12 +24,15 @@ class Hold:
     `SessionLostError`.
     """
 
-    def __init__(self, session: SessionCore, tokens: dict[str, int]) -> None:
+    def __init__(self, session: SessionCore, grants: Sequence[Any]) -> None:
         """Take over what was granted."""
         self._session = session
         self._is_released = False
+        self._is_stale = False
         self._block = asyncio.timeout(None)
-        self.tokens = tokens
+        self._changing: asyncio.Task[Any] | None = None
+        """The last change of its mode or value."""
+        self.tokens: dict[str, int] = {grant.name: grant.token for grant in grants}
         """The fencing token of each name."""
 
     @property
@@ -44,19 +48,26 @@ class Hold:
     @property
     def is_held(self) -> bool:
         """False once it is released, or somebody else may have it. It looks at the clock, so a pause is no matter."""
-        return not self._is_released and self._session.loss is None
+        return not self._is_released and not self._is_stale and self._session.loss is None
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until it is lost, because its session is over. False if that still lives after `timeout`."""
         return await self._session.wait_lost(timeout)
+
+    async def renew(self) -> None:
+        """Confirm with the cluster that it is held under its token; raise an error if it is not."""
+        await self._settle()
+        renewals = [lock.RenewOperation(name=name, token=token) for name, token in self.tokens.items()]
+        started = [self._session.start("renew", renewal) for renewal in renewals]
+        await self._finished(started, self._session.nodes.request_timeout)
 
     async def release(self) -> None:
         """Give it back. That goes on in the background if no answer comes in time."""
         if self._is_released:
             return
         self._is_released = True
-        releases = [lock.ReleaseOperation(name=name, token=token) for name, token in self.tokens.items()]
-        await self._finished([self._session.start("release", release) for release in releases])
+        started = [self._session.spawn(self._release(name)) for name in self.tokens]
+        await self._finished(started, self._session.nodes.request_timeout)
 
     async def __aenter__(self) -> Self:
         """Hold it for a block."""
@@ -88,31 +99,38 @@ class Hold:
         with contextlib.suppress(UnknownOutcomeError):
             await self.release()
 
-    async def _finished(self, operations: list[asyncio.Task[Any]]) -> None:
+    async def _release(self, name: str) -> None:
+        if self._changing is not None:
+            await asyncio.wait([self._changing])  # it may bring another token
+        await self._session.carry_out("release", lock.ReleaseOperation(name=name, token=self.tokens[name]))
+
+    async def _settle(self) -> None:
+        """Wait until no change is under way."""
+        while self._changing is not None and not self._changing.done():
+            with contextlib.suppress(RefusedError):
+                await self._finished([self._changing], self._session.nodes.request_timeout)
+
+    async def _finished(self, operations: list[asyncio.Task[Any]], patience: float | None) -> None:
         """Wait for operations, which go on if nobody does any more. Raise the first error."""
-        patience = self._session.nodes.request_timeout
         _, pending = await asyncio.wait(operations, timeout=patience)
         if pending:
             raise UnknownOutcomeError(f"no answer within {patience:g} s: it goes on in the background")
-        for operation in operations:
-            operation.result()
+        try:
+            for operation in operations:
+                operation.result()
+        except RefusedError as error:
+            self._is_stale |= error.reason == "STALE_TOKEN"
+            raise
 
 
 class Leadership(Hold):
     """The lead of an election."""
-
-    def __init__(self, session: SessionCore, tokens: dict[str, int]) -> None:
-        """Take over what was granted."""
-        super().__init__(session, tokens)
-        self._proclaiming: asyncio.Task[Any] | None = None
 
     async def proclaim(self, value: bytes | str) -> None:
         """Publish another value: at most 4,096 bytes."""
         data = value.encode() if isinstance(value, str) else value
         request = lock.ProclaimOperation(name=self.name, token=self.token, value=data)
         # One after another, so that an older value never replaces a newer one.
-        while self._proclaiming is not None and not self._proclaiming.done():
-            with contextlib.suppress(RefusedError):
-                await self._finished([self._proclaiming])
-        self._proclaiming = self._session.start("proclaim", request)
-        await self._finished([self._proclaiming])
+        await self._settle()
+        self._changing = self._session.start("proclaim", request)
+        await self._finished([self._changing], self._session.nodes.request_timeout)

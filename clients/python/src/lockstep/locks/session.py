@@ -8,6 +8,7 @@ silent; nothing is lost by that, because what has no answer is sent again.
 import asyncio
 import contextlib
 import logging
+from collections.abc import Coroutine
 from typing import Any
 
 from lockstep.connection import backoff, clock
@@ -72,7 +73,7 @@ class SessionCore:
         """
         try:
             async with asyncio.timeout(patience):
-                return await self._carry_out("acquire", request)
+                return await self.carry_out("acquire", request)
         except TimeoutError as error:
             if isinstance(error, RefusedError):
                 raise
@@ -80,7 +81,11 @@ class SessionCore:
 
     def start(self, kind: str, request: Any) -> asyncio.Task[Any]:
         """Carry out an operation, whether or not anybody waits for it."""
-        task = asyncio.create_task(self._carry_out(kind, request))
+        return self.spawn(self.carry_out(kind, request))
+
+    def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        """Run something to its end, whether or not anybody waits for it."""
+        task = asyncio.create_task(work)
         self._background.add(task)
         task.add_done_callback(self._ended)
         return task
@@ -107,13 +112,16 @@ class SessionCore:
         if not task.cancelled() and (error := task.exception()) is not None:
             _log.debug("session %016x: %s", self.id, error)
 
-    async def _carry_out(self, kind: str, request: Any) -> Any:
+    async def carry_out(self, kind: str, request: Any, given_up: asyncio.Event | None = None) -> Any:
+        """Carry out an operation. Once `given_up` is set, the cluster is asked to end its wait."""
         await self._room.acquire()
         if (loss := self.loss) is not None:
             self._room.release()
             raise loss
         operation = self._operations.add(kind, request)
         self._send(operation)
+        if given_up is not None:
+            self.spawn(self._cancel(operation, given_up))
         answer = operation.answer
         try:
             result = await answer
@@ -127,6 +135,16 @@ class SessionCore:
         if (loss := self.loss) is not None:
             raise loss
         return result
+
+    async def _cancel(self, operation: Operation, given_up: asyncio.Event) -> None:
+        """Ask again and again: a cancellation can overtake its operation, or get lost with a leader."""
+        await given_up.wait()
+        times = 0
+        while operation in self._operations:
+            if self._link is not None:
+                self._link.send(lock.SessionRequest(cancel=lock.CancelOperation(serial=operation.serial)))
+            times += 1
+            await asyncio.sleep(backoff.pause(times))
 
     def _give_back(self, result: Any) -> None:
         """Release what was granted to a caller that has gone."""
@@ -251,6 +269,9 @@ class SessionCore:
         self._finish(operation)
         if not operation.answer.done():
             operation.answer.set_result(getattr(result, result.WhichOneof("result")))
+        elif operation.kind == "acquire" and not operation.is_abandoned:
+            # Its caller was cancelled, and has not run since.
+            self._give_back(result.granted)
 
     def _retry(self, link: Link, operation: Operation, error: RefusedError) -> None:
         operation.failures += 1

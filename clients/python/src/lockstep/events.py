@@ -1,0 +1,74 @@
+"""What a watch of locks reports.
+
+Invariant: for each shard `Began` comes first, then its current holders, then `Current`, then every change, once.
+"""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Literal, NamedTuple
+
+from lockstep.locks.view import Mode
+
+__all__ = ["Began", "Change", "Current", "Event", "Interrupted", "OtherCluster", "Position", "Resumed"]
+
+
+class Position(NamedTuple):
+    """How far the changes in a shard were reported."""
+
+    cluster: str
+    shard: int
+    revision: int
+
+
+@dataclass(frozen=True)
+class Change:
+    """Something happened to a hold; `present` says that it was there when the watch began."""
+
+    kind: Literal["present", "acquired", "converted", "proclaimed", "released", "unspecified"]
+    name: str
+    session: str
+    owner: str
+    mode: Mode
+    token: int
+    value: bytes
+    shard: int
+    revision: int
+    at: datetime
+
+
+@dataclass(frozen=True)
+class Began:
+    """The current holders in a shard follow: forget what you knew of its locks."""
+
+    shard: int
+    history_lost: bool
+    """True if changes were missed."""
+
+
+@dataclass(frozen=True)
+class Current:
+    """All current holders in a shard were reported."""
+
+    position: Position
+
+
+@dataclass(frozen=True)
+class OtherCluster:
+    """The nodes now belong to a cluster that was restored or recovered: forget everything."""
+
+    cluster: str
+
+
+@dataclass(frozen=True)
+class Interrupted:
+    """No node serves the watch, so what you know may be stale. It keeps trying."""
+
+    cause: str
+
+
+@dataclass(frozen=True)
+class Resumed:
+    """The interruption is over. What was missed follows."""
+
+
+Event = Change | Began | Current | OtherCluster | Interrupted | Resumed
