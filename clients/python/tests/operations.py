@@ -1,0 +1,125 @@
+"""The operations of the conformance suite, as calls of the client. What one makes is kept under its `label`."""
+
+from dataclasses import asdict
+from itertools import pairwise
+from typing import Any
+
+from lockstep import aio
+from lockstep.events import Change
+
+
+class Operations:
+    def __init__(self, client: aio.Client, scope: str, producer: aio.Producer) -> None:
+        self.client = client
+        self.scope = scope
+        self.producer = producer
+        self.queue = client.queue(scope)
+        self.cache = client.cache(scope)
+        self.made: dict[str, Any] = {}
+
+    async def session(self, label: str, ttl_ms: int = 10_000, priority: int = 0) -> None:
+        self.made[label] = await self.client.session(ttl=ttl_ms / 1000, priority=priority)
+
+    async def close(self, opened: aio.Session | aio.Consumer) -> None:
+        await opened.close()
+
+    async def lock(self, session: aio.Session, name: str, label: str = "", **options: Any) -> None:
+        self.made[label] = await session.lock(name, **options)
+
+    async def lock_many(self, session: aio.Session, names: list[str], **options: Any) -> None:
+        held = await session.lock(*(f"{self.scope}/{name}" for name in names), **options)
+        self.made.update(zip(names, held.split(), strict=True))
+
+    async def semaphore(self, session: aio.Session, label: str = "", **options: Any) -> None:
+        self.made[label] = await session.semaphore(**options)
+
+    async def barrier(self, session: aio.Session, name: str, size: int) -> None:
+        await session.barrier(name, size)
+
+    async def lead(self, session: aio.Session, name: str, value: str, label: str) -> None:
+        self.made[label] = await session.lead(name, value)
+
+    async def proclaim(self, leadership: aio.Leadership, value: str) -> None:
+        await leadership.proclaim(value)
+
+    async def upgrade(self, lock: aio.Lock, **options: Any) -> None:
+        await lock.upgrade(**options)
+
+    async def downgrade(self, lock: aio.Lock) -> None:
+        await lock.downgrade()
+
+    async def renew(self, hold: aio.Hold) -> None:
+        await hold.renew()
+
+    async def release(self, hold: aio.Hold) -> None:
+        await hold.release()
+
+    async def is_held(self, hold: aio.Hold) -> bool:
+        return hold.is_held
+
+    async def validate(self, hold: aio.Hold) -> bool:
+        return await self.client.validate(hold.name, hold.token)
+
+    async def tokens_grow(self, names: list[str]) -> bool:
+        return all(self.made[early].token < self.made[late].token for early, late in pairwise(names))
+
+    async def get_lock(self, name: str) -> dict[str, int]:
+        found = await self.client.get_lock(name)
+        return {"holders": len(found.holders), "waiters": len(found.waiters)}
+
+    async def watch(self, name: str, label: str) -> None:
+        self.made[label] = await self.client.watch(name)
+
+    async def next_change(self, watch: aio.Watch) -> str:
+        while not isinstance(event := await anext(watch), Change):
+            pass
+        return event.kind
+
+    async def observe(self, name: str, label: str) -> None:
+        self.made[label] = await self.client.observe(name)
+
+    async def next_leader(self, observer: aio.Observer) -> str | None:
+        leader = await anext(observer)
+        return leader and leader.value.decode()
+
+    async def create_queue(self, **settings: Any) -> None:
+        await self.queue.create(partitions=1, **settings)
+
+    async def publish(self, value: str, delay_ms: int = 0, **options: Any) -> None:
+        await self.producer.publish(aio.Message(value, delay=delay_ms / 1000, **options))
+
+    async def consumer(self, size: int, label: str) -> None:
+        self.made[label] = await self.queue.consumer(size)
+
+    async def receive(self, consumer: aio.Consumer, label: str) -> dict[str, Any]:
+        delivery = self.made[label] = await anext(consumer)
+        return {"value": delivery.data.decode(), "attempts": delivery.attempts}
+
+    async def ack(self, delivery: aio.Delivery) -> None:
+        await delivery.ack()
+
+    async def nack(self, delivery: aio.Delivery) -> None:
+        await delivery.nack(0)
+
+    async def reject(self, delivery: aio.Delivery) -> None:
+        await delivery.reject()
+
+    async def depth(self) -> dict[str, int]:
+        return asdict(await self.queue.depth())
+
+    async def create_namespace(self) -> None:
+        await self.cache.create()
+
+    async def get(self, key: str, label: str = "") -> str | None:
+        entry = self.made[label] = await self.cache.get(key)
+        return entry and entry.value.decode()
+
+    async def put(self, ttl_ms: int | None = None, if_version: str | None = None, **options: Any) -> bool:
+        version = if_version and self.made[if_version].version
+        return bool(await self.cache.put(ttl=ttl_ms and ttl_ms / 1000, if_version=version, **options))
+
+    async def delete(self, key: str) -> bool:
+        return bool(await self.cache.delete(key))
+
+    async def increment(self, key: str, by: int) -> int:
+        return await self.cache.increment(key, by)
