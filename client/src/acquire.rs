@@ -117,6 +117,7 @@ pub(crate) struct Granted {
 }
 
 /// Acquires locks, and returns the grants in the order of the names.
+#[tracing::instrument(skip_all, fields(otel.kind = "client", lockstep.lock = locks.first().map(|lock| &lock.0)))]
 pub(crate) async fn acquire(
     handle: &Arc<Handle>,
     locks: Vec<(String, Mode)>,

@@ -271,6 +271,7 @@ impl Cache {
         })
     }
 
+    #[tracing::instrument(name = "cache", skip_all, fields(otel.kind = "client", db.namespace = &*self.namespace))]
     async fn execute(&self, operation: wire::Operation) -> Result<Answer, CacheError> {
         let pipe = self.client.cache_pipe();
         let asked = pipe.submit(&self.namespace, operation).await?;
@@ -278,6 +279,7 @@ impl Cache {
     }
 
     /// All answers, in order, or the first error.
+    #[tracing::instrument(name = "cache", skip_all, fields(otel.kind = "client", db.namespace = &*self.namespace))]
     async fn execute_all(
         &self,
         operations: Vec<wire::Operation>,

@@ -77,6 +77,7 @@ mod security;
 mod semaphore;
 mod session;
 mod status;
+mod trace;
 mod view;
 mod watch;
 

@@ -30,7 +30,10 @@ use tonic::{
 };
 use tower::ServiceExt as _;
 
-use crate::config::ClientConfig;
+use crate::{
+    config::ClientConfig,
+    trace::{TRACEPARENT, traceparent},
+};
 
 /// How long a token is used before its file is read again: Kubernetes replaces one minutes before it ends.
 const TOKEN_AGE: Duration = Duration::from_secs(10);
@@ -208,7 +211,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityErr
         })
 }
 
-/// Shows a token with every call, if there is one.
+/// Adds the token and the trace context to every call, where there are any.
 #[derive(Clone)]
 pub(crate) struct Bearer(Option<Arc<Token>>);
 
@@ -240,6 +243,11 @@ impl Bearer {
 
 impl Interceptor for Bearer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(Ok(context)) =
+            traceparent(&tracing::Span::current()).map(MetadataValue::try_from)
+        {
+            request.metadata_mut().insert(TRACEPARENT, context);
+        }
         let Some(token) = &self.0 else {
             return Ok(request);
         };

@@ -109,6 +109,8 @@ pub struct Config {
     pub tls_mode: TlsMode,
     /// The keys of the data directory; none: it is not encrypted.
     pub encryption_key_file: Option<PathBuf>,
+    /// Where traces go; none: there are none.
+    pub otlp_endpoint: Option<String>,
     /// What to log: a tracing filter.
     pub log: String,
     /// How to log.
@@ -289,6 +291,7 @@ impl Checker {
             auth,
             tls_mode,
             encryption_key_file: raw.encryption_key_file,
+            otlp_endpoint: raw.otlp_endpoint,
             log: raw.log,
             log_format,
         })

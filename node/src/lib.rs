@@ -53,6 +53,7 @@ pub mod status;
 pub mod storage;
 pub mod telling;
 pub mod throttle;
+pub mod traces;
 pub mod transport;
 pub mod watch;
 

@@ -53,6 +53,7 @@ use crate::{
     session_ends::SessionEnds,
     storage::{Storage, watch_space},
     telling::keep_telling,
+    traces,
     transport::{self, Dialer, descriptors::Shares, origin::nodes_only},
 };
 
@@ -82,6 +83,9 @@ pub fn run(config: Config, stop: CancellationToken) -> LocalBoxFuture<'static, a
 async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Result<()> {
     let shares = transport::descriptors::claim()?;
     let security = Security::open(&config)?;
+    if let Some(endpoint) = &config.otlp_endpoint {
+        traces::start(endpoint, &config.name)?;
+    }
     let Some(storage) = opening::open(&config, shares.http, &security.tls, &stop).await? else {
         return Ok(());
     };
@@ -89,6 +93,7 @@ async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Resu
     let served = serve(&config, shares, &security, Arc::clone(&storage), stop).await;
     security.authorizer.flush().await;
     storage.shutdown().await?;
+    traces::stop().await;
     tracing::info!("stopped");
     served
 }

@@ -261,6 +261,7 @@ async fn listen(
 
 const fn operation(serial: u64, work: Work) -> Request {
     Request::Operation(Operation {
+        traceparent: String::new(),
         serial,
         acked_below: serial,
         acked: Vec::new(),

@@ -15,6 +15,7 @@ use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
     task::JoinSet,
 };
+use tracing::Instrument as _;
 
 pub(super) use self::held::{Lease, Verdict};
 use self::leases::Leases;
@@ -38,7 +39,7 @@ pub struct Consumer {
 /// What a consumer, its task and its deliveries share.
 pub(super) struct Shared {
     client: Client,
-    queue: String,
+    pub(super) queue: String,
     /// How the cluster knows this consumer on whatever node.
     id: u64,
     leases: Mutex<Leases>,
@@ -157,17 +158,18 @@ impl Consumer {
         let mut handlers = JoinSet::new();
         let ended = loop {
             tokio::select! {
-                () = &mut stop => break Ok(()),
-                Some(_) = handlers.join_next() => {}
-                next = self.next() => match next {
-                    Ok(delivery) => {
-                        let delivery = Arc::new(delivery);
-                        let handling = handle(Arc::clone(&delivery));
-                        handlers.spawn(conclude(delivery, handling));
-                    }
-                    Err(error) => break Err(error),
-                },
-            }
+                            () = &mut stop => break Ok(()),
+                            Some(_) = handlers.join_next() => {}
+                            next = self.next() => match next {
+                                Ok(delivery) => {
+                                    let delivery = Arc::new(delivery);
+                                    let handling = handle(Arc::clone(&delivery));
+                                    let span = delivery.span().clone();
+            handlers.spawn(conclude(delivery, handling).instrument(span));
+                                }
+                                Err(error) => break Err(error),
+                            },
+                        }
         };
         tokio::join!(self.close(), async {
             while handlers.join_next().await.is_some() {}

@@ -12,6 +12,7 @@ use super::{
     error::SettleError,
     message::{Message, Origin},
 };
+use crate::trace;
 
 /// The delay after the first failed try of a message; it doubles with each.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
@@ -28,6 +29,7 @@ pub struct Delivery {
     receipt: Bytes,
     lease: watch::Receiver<Lease>,
     shared: Arc<Shared>,
+    span: tracing::Span,
 }
 
 /// What a consumer learns of a message.
@@ -74,18 +76,28 @@ impl Deref for Delivery {
 }
 
 impl Delivery {
-    pub(super) const fn new(
+    pub(super) fn new(
         received: Received,
         receipt: Bytes,
         lease: watch::Receiver<Lease>,
         shared: Arc<Shared>,
     ) -> Self {
         Self {
+            span: trace::process(
+                &shared.queue,
+                received.message.headers.get(trace::TRACEPARENT),
+            ),
             received,
             receipt,
             lease,
             shared,
         }
+    }
+
+    /// The span in which to process it: it continues the publisher's trace, and ends with this value.
+    #[must_use]
+    pub const fn span(&self) -> &tracing::Span {
+        &self.span
     }
 
     /// The message is done. This is told to the cluster whether or not the future is awaited; it

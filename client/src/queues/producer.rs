@@ -23,7 +23,7 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 
 use self::outbox::{Outbox, Submission};
 use super::{error::PublishError, message::Message};
-use crate::{client::Client, lease_time::LeaseTime};
+use crate::{client::Client, lease_time::LeaseTime, trace};
 
 /// Bytes of messages without an answer that a producer keeps: several full requests, so that the next
 /// one is always ready.
@@ -71,6 +71,7 @@ pub enum Published {
 #[derive(Debug)]
 pub struct Confirmation {
     answer: oneshot::Receiver<Result<Published, PublishError>>,
+    _span: tracing::Span,
 }
 
 impl Future for Confirmation {
@@ -136,8 +137,15 @@ impl Producer {
     /// # Errors
     /// If no queue would take the message, or the producer is closed.
     pub async fn send(&self, message: impl Into<Message>) -> Result<Confirmation, PublishError> {
-        let message = message.into().into_wire()?;
         let shared = &self.handle.shared;
+        let (mut message, span) = (message.into(), trace::send(&shared.queue));
+        if let Some(context) = trace::traceparent(&span) {
+            message
+                .headers
+                .entry(trace::TRACEPARENT.to_owned())
+                .or_insert(context);
+        }
+        let message = message.into_wire()?;
         let bytes = message.encoded_len();
         // A message is far smaller than the room.
         let cost = u32::try_from(bytes + MESSAGE_OVERHEAD).unwrap_or(u32::MAX);
@@ -152,7 +160,10 @@ impl Producer {
             room,
         });
         shared.wake.notify_one();
-        Ok(Confirmation { answer })
+        Ok(Confirmation {
+            answer,
+            _span: span,
+        })
     }
 
     /// Sends a message, and waits until it is stored. For many messages, [`Self::send`] them first and

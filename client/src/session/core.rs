@@ -35,6 +35,7 @@ use crate::{
 /// An operation to be started; it has one of the session's permits.
 pub(super) struct Submission {
     pub(super) work: Work,
+    pub(super) traceparent: String,
     pub(super) key: Key,
     /// When the caller is told that there is no answer.
     pub(super) deadline: Option<LeaseTime>,
@@ -112,6 +113,7 @@ impl Core {
     /// Starts an operation. None if the session is over: its sink has been told.
     pub(super) fn submit(&mut self, submission: Submission, now: LeaseTime) -> Option<u64> {
         let Submission {
+            traceparent,
             work,
             key,
             deadline,
@@ -126,6 +128,7 @@ impl Core {
         let serial = self.next_serial;
         self.next_serial += 1;
         let pending = Pending {
+            traceparent,
             work,
             key,
             place: Place::At(now),

@@ -73,6 +73,7 @@ pub(super) struct Cancel {
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) work: Work,
+    pub(super) traceparent: String,
     /// Decides which node it goes to.
     pub(super) key: Key,
     pub(super) place: Place,

@@ -25,6 +25,7 @@ use crate::{
     error::{Failure, Loss},
     lease_time::LeaseTime,
     placement::Key,
+    trace::traceparent,
 };
 
 /// The state of a session, and its surroundings.
@@ -174,6 +175,7 @@ impl Handle {
         }
         let (caller, answer) = oneshot::channel();
         let submission = Submission {
+            traceparent: traceparent(&tracing::Span::current()).unwrap_or_default(),
             work,
             key,
             deadline,

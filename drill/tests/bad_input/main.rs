@@ -414,6 +414,7 @@ async fn streams(
     };
     let operate = |serial, operation| {
         Some(Say::Operation(Operation {
+            traceparent: String::new(),
             serial,
             acked_below: 0,
             acked: Vec::new(),

@@ -19,8 +19,9 @@ use tower::{Layer, Service};
 
 use super::error::Fault;
 use crate::{
-    access::{Admitted, Authorizer},
+    access::{Access, Admitted, Authorizer},
     entry::Entry,
+    traces::Span,
     transport::origin::Remote,
 };
 
@@ -118,7 +119,14 @@ where
             };
             let method = request.uri().path().trim_start_matches('/').to_owned();
             let began = Instant::now();
-            let response = inner.call(request).await.map(blame_the_caller);
+            // Anyone can ask for health, or invent paths.
+            let is_ours = request.extensions().get::<Access>().is_some();
+            let span = if is_ours {
+                Span::of_call(&method, request.headers())
+            } else {
+                Span::default()
+            };
+            let response = span.around(inner.call(request)).await.map(blame_the_caller);
             let response = response.map(|response| match admitted.was_checked() {
                 Ok(()) => admitted.watch_over(response),
                 Err(fault) => refuse_unless_refused(response, fault),
@@ -136,6 +144,7 @@ where
                 };
                 crate::metrics::get().call(known, code, began.elapsed().as_secs_f64());
                 if code != Code::Ok {
+                    span.fail(code.description());
                     tracing::debug!(method, ?code, "call refused");
                 }
             }

@@ -51,6 +51,7 @@ pub(super) const KEYS: &[&str] = &[
     "limit_sessions",
     "limit_mib_in_flight",
     "encryption_key_file",
+    "otlp_endpoint",
     "log",
     "log_format",
 ];
@@ -142,6 +143,8 @@ pub struct Raw {
     pub limit_mib_in_flight: u32,
     /// Encrypt the data directory with the first key in this file.
     pub encryption_key_file: Option<PathBuf>,
+    /// Send traces to this collector, by OTLP over gRPC: http://HOST:4317.
+    pub otlp_endpoint: Option<String>,
     /// A tracing filter.
     pub log: String,
     /// `text` or `json`.
@@ -192,6 +195,7 @@ impl Default for Raw {
             limit_sessions: 20_000,
             limit_mib_in_flight: 256,
             encryption_key_file: None,
+            otlp_endpoint: None,
             log: "info,openraft=warn".to_owned(),
             log_format: "text".to_owned(),
         }

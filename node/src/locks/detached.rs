@@ -24,6 +24,7 @@ use super::{
 };
 use crate::api::error::Fault;
 use crate::router::Router;
+use crate::traces::Span;
 
 /// Most acquisitions that wait for a shard's leader in order to be undone. Any others end with
 /// their sessions.
@@ -53,8 +54,9 @@ pub async fn detached(router: Arc<Router>, acquisition: Acquisition) -> Result<V
         .collect();
     let (result, answered) = oneshot::channel();
     let (present, gone) = oneshot::channel::<()>();
+    let span = Span::current();
     tokio::spawn(async move {
-        let mut acquiring = Box::pin(acquire(&router, acquisition));
+        let mut acquiring = Box::pin(span.around(acquire(&router, acquisition)));
         let outcome = tokio::select! {
             outcome = &mut acquiring => Some(outcome),
             // The caller's end is dropped: it went away.

@@ -16,6 +16,10 @@ use lockstep_model::{
     request::{AckedRanges, MAX_RANGES_PER_REQUEST, RequestId, SerialRange},
 };
 use lockstep_proto::lock::v1 as pb;
+use opentelemetry::{
+    KeyValue,
+    trace::{SpanBuilder, SpanKind},
+};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
@@ -26,6 +30,7 @@ use crate::{
     api::{error::Fault, served::Served},
     router::{RouteError, Router, unexpected},
     session_ends::SessionEnds,
+    traces::Span,
 };
 
 /// Unanswered operations allowed on one stream: as many as the state machine keeps answers for.
@@ -234,12 +239,17 @@ impl SessionStream {
             }
             Some(_) | None => self.access.charge(&operation),
         });
+        let span = span_of(&operation);
         self.pending.push(Box::pin(async move {
             let result = match allowed {
-                Ok(_charge) => operation::carry_out(&router, request, operation.operation).await,
+                Ok(_charge) => {
+                    span.around(operation::carry_out(&router, request, operation.operation))
+                        .await
+                }
                 Err(fault) => Err(fault),
             };
             let result = result.unwrap_or_else(|fault| {
+                span.fail(fault.reason);
                 crate::metrics::get().refused(fault.reason);
                 pb::operation_result::Result::Error(fault.into_operation_error())
             });
@@ -287,6 +297,30 @@ async fn give_up(
         tracing::debug!(%session, %serial, reason = fault.reason, "cancellation failed");
     }
     Event::Nothing
+}
+
+fn span_of(operation: &pb::Operation) -> Span {
+    use pb::operation::Operation;
+    Span::for_all(
+        std::iter::once(Span::remote(&operation.traceparent)),
+        || {
+            let name = match operation.operation {
+                Some(Operation::Acquire(_)) => "lock acquire",
+                Some(Operation::Release(_)) => "lock release",
+                Some(Operation::Renew(_)) => "lock renew",
+                Some(Operation::Upgrade(_)) => "lock upgrade",
+                Some(Operation::Downgrade(_)) => "lock downgrade",
+                Some(Operation::Proclaim(_)) => "lock proclaim",
+                None => "lock",
+            };
+            let first = names_of(operation)
+                .first()
+                .and_then(|name| LockName::new(name).ok());
+            SpanBuilder::from_name(name)
+                .with_kind(SpanKind::Server)
+                .with_attributes(first.map(|name| KeyValue::new("lockstep.lock", name.to_string())))
+        },
+    )
 }
 
 /// The locks that an operation is about.

@@ -20,6 +20,10 @@ use lockstep_model::{
     },
 };
 use lockstep_proto::queue::v1 as pb;
+use opentelemetry::{
+    KeyValue,
+    trace::{SpanBuilder, SpanKind},
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -27,7 +31,12 @@ use super::{
     definitions::{Definitions, Queue, is_gone, look_up},
     telling::{self, is_unknown, queue_reply},
 };
-use crate::{api::error::Fault, metrics, router::Router};
+use crate::{
+    api::error::Fault,
+    metrics,
+    router::Router,
+    traces::{Span, TRACEPARENT},
+};
 
 /// Most bytes of data in one request: a log entry holds all that goes to one partition.
 pub const MAX_PUBLISH_BYTES: usize = 1 << 20;
@@ -91,6 +100,7 @@ impl Publisher {
         });
         check(&request)?;
         let mut results = Results::new(request.messages.len());
+        let span = span_of(&request);
         let all = read(request.messages, producer)?;
         let mut queue = queues.find(router, &name).await?;
         if all.iter().any(|one| one.too_large(&queue).is_some()) {
@@ -98,7 +108,7 @@ impl Publisher {
             queue = queues.remember(router, look_up(router, &name).await?);
         }
         let turned_away = self.store_all(router, &queue, producer, all, &mut results);
-        let Some((turned_away, gone)) = turned_away.await else {
+        let Some((turned_away, gone)) = span.around(turned_away).await else {
             return results.into_response();
         };
         // This node may have known only an old queue of the name. None of these messages is stored.
@@ -403,4 +413,25 @@ pub fn failure(fault: Fault) -> pb::Failure {
         metadata: error.metadata,
         retry_after_ms: error.retry_after_ms,
     }
+}
+
+/// Belongs to the call, and to the trace of each message.
+fn span_of(request: &pb::PublishRequest) -> Span {
+    let parents = request
+        .messages
+        .iter()
+        .filter_map(|message| message.headers.get(TRACEPARENT));
+    let askers = std::iter::once(Span::current()).chain(parents.map(|parent| Span::remote(parent)));
+    Span::for_all(askers, || {
+        SpanBuilder::from_name(format!("store {}", request.queue))
+            .with_kind(SpanKind::Server)
+            .with_attributes([
+                KeyValue::new("messaging.system", "lockstep"),
+                KeyValue::new("messaging.destination.name", request.queue.clone()),
+                KeyValue::new(
+                    "messaging.batch.message_count",
+                    request.messages.len() as i64,
+                ),
+            ])
+    })
 }

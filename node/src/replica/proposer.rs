@@ -14,6 +14,7 @@ use lockstep_model::{
     Batch, Command, NodeId, Outcome, Reply, ShardId, command::MAX_COMMANDS_PER_BATCH,
 };
 use openraft::errors::ClientWriteError;
+use opentelemetry::{KeyValue, trace::SpanBuilder};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
     task::yield_now,
@@ -33,6 +34,7 @@ use crate::{
         types::{BatchBytes, TypeConfig},
     },
     request::RequestError,
+    traces::Span,
 };
 use in_flight::{Fill, InFlight};
 
@@ -57,6 +59,7 @@ struct Proposal {
     /// What comes with it, in its order.
     bodies: Vec<Bytes>,
     answer: Answer,
+    span: Span,
     /// Its share of [`MAX_QUEUED_BYTES`].
     _room: OwnedSemaphorePermit,
 }
@@ -187,6 +190,7 @@ impl Proposer {
             command,
             bodies,
             answer,
+            span: Span::current(),
             _room: room.map_err(|_| busy())?,
         };
         match self.queue.try_send(proposal) {
@@ -248,6 +252,7 @@ impl Worker {
     async fn propose(&self, gathered: Gathered, in_flight: &Arc<InFlight>) {
         let fill = gathered.fill();
         let mut proposals = gathered.proposals;
+        let span = self.span_of(&proposals);
         let mut bodies = Vec::new();
         for proposal in &mut proposals {
             let of_command = proposal.command.bodies();
@@ -282,6 +287,7 @@ impl Worker {
         let number = in_flight.add(callers, fill);
         let told = Arc::clone(in_flight);
         let responder = OnComplete::new(move |result: WriteResult| {
+            drop(span);
             // None if they were told already that it took too long.
             if let Some(callers) = told.take(number) {
                 callers.tell(match result {
@@ -297,6 +303,19 @@ impl Worker {
                 callers.tell(Err(RequestError::NotLeader { leader: None }));
             }
         }
+    }
+
+    /// Lasts until the batch is applied.
+    fn span_of(&self, proposals: &[Proposal]) -> Span {
+        Span::for_all(
+            proposals.iter().map(|proposal| proposal.span.clone()),
+            || {
+                SpanBuilder::from_name("raft commit").with_attributes([
+                    KeyValue::new("lockstep.shard", i64::from(self.shard.0)),
+                    KeyValue::new("lockstep.commands", proposals.len() as i64),
+                ])
+            },
+        )
     }
 
     /// Separates commands from where their answers go; those that may block are registered.

@@ -167,6 +167,9 @@ pub struct Operation {
     /// back nothing else; tell a shard of each range until an operation there was answered.
     #[prost(message, repeated, tag = "9")]
     pub acked: ::prost::alloc::vec::Vec<SerialRange>,
+    /// The W3C trace context of the operation; empty: it is not traced.
+    #[prost(string, tag = "10")]
+    pub traceparent: ::prost::alloc::string::String,
     #[prost(oneof = "operation::Operation", tags = "3, 4, 5, 6, 7, 8")]
     pub operation: ::core::option::Option<operation::Operation>,
 }

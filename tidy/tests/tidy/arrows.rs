@@ -76,6 +76,7 @@ const NODE: Crate = Crate {
             "metrics",
             "signals",
             "throttle",
+            "traces",
         ],
         // What is asked of a shard, and why that fails.
         &["request", "router/error"],
@@ -142,6 +143,7 @@ const CLIENT: Crate = Crate {
             "millis",
             "mode",
             "status",
+            "trace",
         ],
         &["backoff", "security", "view"],
         &["channels", "deadlock", "error"],

@@ -110,6 +110,7 @@ impl Rig {
     ) -> (u64, oneshot::Receiver<Outcome>) {
         let (caller, answer) = oneshot::channel();
         let submission = Submission {
+            traceparent: String::new(),
             work,
             key: Key::Lock(LockName::new("a").unwrap()),
             deadline,

@@ -81,6 +81,7 @@ impl Core {
                     serial,
                     acked_below,
                     acked: acked.clone(),
+                    traceparent: pending.traceparent.clone(),
                     operation: Some(pending.work.clone()),
                 })
             };
@@ -336,6 +337,7 @@ impl Core {
             token: hold.token.0,
         };
         let submission = Submission {
+            traceparent: String::new(),
             work: Work::Release(release),
             key: Key::Lock(hold.name.clone()),
             deadline: None,
