@@ -25,6 +25,7 @@ use crate::{
     config::ClientConfig,
     error::{ConnectError, RequestError},
     placement::{Key, Placement, follow::Follower},
+    trunk::Trunks,
 };
 
 /// A client of one cluster. Cheap to clone; clones share connections and knowledge of the cluster.
@@ -38,6 +39,7 @@ struct Inner {
     cluster: Arc<Cluster>,
     /// The stream of the cache, from its first use.
     cache: OnceLock<Pipe>,
+    trunks: Trunks,
 }
 
 impl fmt::Debug for Client {
@@ -68,6 +70,7 @@ impl Client {
                 config,
                 cluster: Arc::new(Cluster { channels, follower }),
                 cache: OnceLock::new(),
+                trunks: Trunks::default(),
             }),
         })
     }
@@ -106,6 +109,10 @@ impl Client {
             })
             .await?;
         Ok(Duration::from_millis(closed.into_inner().lease_ms))
+    }
+
+    pub(crate) fn trunks(&self) -> &Trunks {
+        &self.inner.trunks
     }
 
     pub(crate) fn channels(&self) -> &Channels {

@@ -78,6 +78,7 @@ mod semaphore;
 mod session;
 mod status;
 mod trace;
+mod trunk;
 mod view;
 mod watch;
 

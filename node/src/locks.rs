@@ -7,6 +7,7 @@ pub mod acquire;
 pub mod chase;
 pub mod convert;
 pub mod detached;
+pub mod lanes;
 pub mod look;
 #[expect(
     clippy::wildcard_enum_match_arm,

@@ -268,6 +268,7 @@ fn not_faked<T>() -> Answered<T> {
 
 #[tonic::async_trait]
 impl LockService for Node {
+    type SessionsStream = tokio_stream::Empty<Result<lock::SessionsResponse, Status>>;
     type SessionStream =
         Pin<Box<dyn AsyncStream<Item = Result<SessionResponse, Status>> + Send + 'static>>;
 
@@ -407,6 +408,15 @@ impl LockService for Node {
         }
         self.shared.changed();
         Ok(Reply::new(Box::pin(ReceiverStream::new(outbound))))
+    }
+
+    async fn sessions(
+        &self,
+        _: tonic::Request<Streaming<lock::SessionsRequest>>,
+    ) -> Answered<Self::SessionsStream> {
+        Err(Status::unimplemented(
+            "each session has a stream here, which tests can break",
+        ))
     }
 
     async fn get_lock(

@@ -197,6 +197,17 @@ impl Access {
         self.caller.known().map(charge).transpose()
     }
 
+    /// Counts one more stream for as long as the result lives.
+    ///
+    /// # Errors
+    /// If the caller has too many.
+    pub fn stream(&self) -> Result<Option<Charge>, Fault> {
+        self.caller
+            .known()
+            .map(|known| known.allowance.stream())
+            .transpose()
+    }
+
     /// Takes a place for a new session. If the caller has none left, `is_over` is asked about older ones.
     ///
     /// # Errors

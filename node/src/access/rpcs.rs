@@ -37,6 +37,7 @@ const LOCK: Methods = &[
     ("ListSessions", Read, All),
     ("GetSession", Read, All),
     ("Session", Use, ByHandler),
+    ("Sessions", Use, ByHandler),
     ("Acquire", Use, In(&["operation.locks.name"])),
     ("Abandon", Use, In(&["names"])),
     ("Release", Use, In(&["operation.name"])),
@@ -117,13 +118,14 @@ const AUTH: Methods = &[
     ("ExportTokens", Admin, All),
 ];
 /// A caller over its rate can still keep or give back what it holds, so these do not count.
-const UNPACED: [&str; 7] = [
+const UNPACED: [&str; 8] = [
     "KeepAlive",
     "Renew",
     "Release",
     "Abandon",
     "CloseSession",
     "Session",
+    "Sessions",
     "Settle",
 ];
 const SERVICES: [(&str, Service, Methods); 5] = [

@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     convert,
     detached::detached,
+    lanes::Lanes,
     look, operation,
     owner::{self, Owners},
     stream::{self, acked, acked_below, session_id, unary_serial},
@@ -77,6 +78,7 @@ fn request_id(
 #[tonic::async_trait]
 impl LockService for LockServer {
     type SessionStream = Served<pb::SessionResponse>;
+    type SessionsStream = Lanes;
     type WatchStream = ReceiverStream<Result<pb::WatchResponse, Status>>;
 
     async fn open_session(
@@ -199,10 +201,23 @@ impl LockService for LockServer {
         let access = Access::of(&request)?;
         let router = self.router()?;
         let stop = self.stop.child_token();
-        let requests = request.into_inner();
+        let requests = Box::pin(request.into_inner());
         let (ends, owners) = (self.ends.clone(), self.owners.clone());
         Ok(Response::new(stream::serve(
             router, access, requests, ends, owners, stop,
+        )))
+    }
+
+    async fn sessions(
+        &self,
+        request: Request<Streaming<pb::SessionsRequest>>,
+    ) -> Result<Response<Lanes>, Status> {
+        let (access, router) = (Access::of(&request)?, self.router()?);
+        Ok(Response::new(Lanes::new(
+            self.clone(),
+            router,
+            access,
+            request.into_inner(),
         )))
     }
 

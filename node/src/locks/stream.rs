@@ -10,7 +10,10 @@ use std::{
     sync::Arc,
 };
 
-use futures::{Future, StreamExt as _, stream::FuturesUnordered};
+use futures::{
+    Future, StreamExt as _, TryStreamExt as _,
+    stream::{BoxStream, FuturesUnordered},
+};
 use lockstep_model::{
     Command, LockName, Reply, Serial, SessionCommand, SessionId, SessionReply, ShardId,
     request::{AckedRanges, MAX_RANGES_PER_REQUEST, RequestId, SerialRange},
@@ -22,7 +25,7 @@ use opentelemetry::{
 };
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::{operation, owner::Owners};
 use crate::{
@@ -52,7 +55,7 @@ enum Event {
 pub fn serve(
     router: Arc<Router>,
     access: Access,
-    requests: Streaming<pb::SessionRequest>,
+    requests: BoxStream<'static, Result<pb::SessionRequest, Status>>,
     ends: SessionEnds,
     owners: Owners,
     stop: CancellationToken,
@@ -83,7 +86,7 @@ pub fn serve(
 struct SessionStream {
     router: Arc<Router>,
     access: Access,
-    requests: Streaming<pb::SessionRequest>,
+    requests: BoxStream<'static, Result<pb::SessionRequest, Status>>,
     owners: Owners,
     answers: mpsc::Sender<Result<pb::SessionResponse, Status>>,
     pending: FuturesUnordered<Pending>,
@@ -103,7 +106,7 @@ impl SessionStream {
         loop {
             let live = self.open || !self.pending.is_empty();
             tokio::select! {
-                message = self.requests.message(), if self.open => match message {
+                message = self.requests.try_next(), if self.open => match message {
                     Ok(Some(message)) => self.take(session, message)?,
                     // Half-closed: what is pending is still answered.
                     Ok(None) => self.open = false,
@@ -142,7 +145,7 @@ impl SessionStream {
     /// The first message names the session.
     async fn attach(&mut self) -> Result<Option<SessionId>, Status> {
         use pb::session_request::Request;
-        let first = self.requests.message().await;
+        let first = self.requests.try_next().await;
         let first = first.map_err(|status| undecodable(&status).unwrap_or(status))?;
         let Some(message) = first else {
             return Ok(None);
@@ -264,7 +267,7 @@ impl SessionStream {
 }
 
 /// The refusal of undecodable bytes; `None` if the connection failed.
-fn undecodable(status: &Status) -> Option<Status> {
+pub(super) fn undecodable(status: &Status) -> Option<Status> {
     Fault::undecodable(status.message()).map(Status::from)
 }
 

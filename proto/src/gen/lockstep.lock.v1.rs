@@ -332,6 +332,37 @@ pub mod session_response {
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<LaneRequest>,
+}
+/// A lane is one `Session` stream inside `Sessions`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LaneRequest {
+    /// Chosen by the client, and never used again. An `attach` opens it; at most 16,384 are open.
+    #[prost(uint64, tag = "1")]
+    pub lane: u64,
+    /// Unset: the lane is dropped.
+    #[prost(message, optional, tag = "2")]
+    pub request: ::core::option::Option<SessionRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub responses: ::prost::alloc::vec::Vec<LaneResponse>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LaneResponse {
+    #[prost(uint64, tag = "1")]
+    pub lane: u64,
+    /// Unset: the lane has ended.
+    #[prost(message, optional, tag = "2")]
+    pub response: ::core::option::Option<SessionResponse>,
+    /// Why it has ended, if by an error.
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<OperationError>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OperationAbandoned {
     #[prost(uint64, tag = "1")]
     pub serial: u64,
@@ -1132,6 +1163,32 @@ pub mod lock_service_client {
                 .insert(GrpcMethod::new("lockstep.lock.v1.LockService", "Session"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Many `Session` streams in one, for a process with many sessions. What is there at once travels in
+        /// one message.
+        pub async fn sessions(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::SessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SessionsResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.lock.v1.LockService/Sessions",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.lock.v1.LockService", "Sessions"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Takes one lock or several, all or nothing.
         pub async fn acquire(
             &mut self,
@@ -1504,6 +1561,18 @@ pub mod lock_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::SessionRequest>>,
         ) -> std::result::Result<tonic::Response<Self::SessionStream>, tonic::Status>;
+        /// Server streaming response type for the Sessions method.
+        type SessionsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SessionsResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Many `Session` streams in one, for a process with many sessions. What is there at once travels in
+        /// one message.
+        async fn sessions(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::SessionsRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::SessionsStream>, tonic::Status>;
         /// Takes one lock or several, all or nothing.
         async fn acquire(
             &self,
@@ -1927,6 +1996,54 @@ pub mod lock_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SessionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.lock.v1.LockService/Sessions" => {
+                    #[allow(non_camel_case_types)]
+                    struct SessionsSvc<T: LockService>(pub Arc<T>);
+                    impl<
+                        T: LockService,
+                    > tonic::server::StreamingService<super::SessionsRequest>
+                    for SessionsSvc<T> {
+                        type Response = super::SessionsResponse;
+                        type ResponseStream = T::SessionsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SessionsRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LockService>::sessions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SessionsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

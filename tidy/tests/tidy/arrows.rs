@@ -147,7 +147,7 @@ const CLIENT: Crate = Crate {
         ],
         &["backoff", "security", "view"],
         &["channels", "deadlock", "error"],
-        &["backup", "placement"],
+        &["backup", "placement", "trunk"],
         &["cluster"],
         // A client has the stream of its cache.
         &["cache/error"],
