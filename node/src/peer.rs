@@ -1,4 +1,5 @@
-//! The other nodes: one HTTP/2 connection to each, shared by all shards and all kinds of message.
+//! The other nodes: one HTTP/2 connection to each for all shards, and one for their heartbeats, which must not wait
+//! behind bodies.
 //!
 //! Invariant: every message names its addressee (cluster, node, shard), so a reused address can
 //! never deliver it to a stranger.
@@ -117,7 +118,11 @@ impl Peers {
         let peer = Arc::new(Peer {
             node,
             address: address.to_owned(),
-            heartbeats: heartbeat::Lane::open(client.clone(), Arc::clone(&liveness), stop.clone()),
+            heartbeats: heartbeat::Lane::open(
+                self.apart(node, address)?,
+                Arc::clone(&liveness),
+                stop.clone(),
+            ),
             liveness,
             execute: execute::Lane::open(
                 node,
