@@ -14,13 +14,14 @@ use clap::{Parser, ValueEnum};
 use lockstep_bench::{
     bench::{self, Book, Plan},
     herd::{self, Part},
-    load::Span,
+    load::{Measured, Span},
     peer::{Etcd, Lockstep, Peer as _, etcd},
     picture, program,
     report::{self, Agreed, Comparison},
     scenario::Scenario,
 };
 use lockstep_harness::{
+    cluster::Protection,
     console::say,
     figure::{Figures, Goal, workspace_root},
 };
@@ -86,6 +87,10 @@ struct Cli {
 enum PeerName {
     Etcd,
     Lockstep,
+    /// Lockstep with TLS and tokens.
+    Tls,
+    /// The same, with encrypted disks.
+    Encrypted,
 }
 
 impl Cli {
@@ -130,6 +135,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         ));
         say(report::table(&book, COMPARISON));
         report::add_figures(&mut figures, &book, COMPARISON, &GOALS);
+        add_protection(&mut figures, &book);
     }
     if cli.herd > 0 && cli.peers.contains(&PeerName::Lockstep) {
         let parts = herd(cli.herd).await?;
@@ -199,6 +205,16 @@ async fn measure(
                     ));
                     bench::round(lockstep, plan, book, done).await?;
                 }
+                (PeerName::Tls, _) => {
+                    let lockstep =
+                        Lockstep::protected(plan.most_clients(), Protection::Tls).await?;
+                    bench::round(lockstep, plan, book, done).await?;
+                }
+                (PeerName::Encrypted, _) => {
+                    let lockstep =
+                        Lockstep::protected(plan.most_clients(), Protection::Encrypted).await?;
+                    bench::round(lockstep, plan, book, done).await?;
+                }
                 (PeerName::Etcd, Some(other)) => {
                     let etcd = Etcd::start(&other.program, plan.most_clients()).await?;
                     bench::round(etcd, plan, book, done).await?;
@@ -220,6 +236,23 @@ async fn herd(sessions: usize) -> anyhow::Result<Vec<Part>> {
     let parts = ran.map_err(|error| lockstep.explain(error.context("the herd")))?;
     say(herd::table(&parts));
     Ok(parts)
+}
+
+/// What each step of protection leaves of the rate.
+fn add_protection(figures: &mut Figures, book: &Book) {
+    for (peer, over, goal) in [("tls", "lockstep", 0.85), ("encrypted", "tls", 0.9)] {
+        for runs in book.all().iter().filter(|runs| runs.peer == peer) {
+            let Some(other) = book.of(over, runs.scenario) else {
+                continue;
+            };
+            let [with, without] = [runs, other].map(|runs| runs.median(Measured::pairs_per_second));
+            let name = format!(
+                "{peer}_{}_pairs_over_{over}",
+                runs.scenario.to_string().replace([':', ' '], "_")
+            );
+            figures.judge(&name, with / without, "ratio", Goal::at_least(goal));
+        }
+    }
 }
 
 fn add_herd(figures: &mut Figures, parts: &[Part]) {

@@ -7,7 +7,7 @@
 use anyhow::{Context, ensure};
 use lockstep_client::{Client, LockGuard, Mode, Session, SessionOptions};
 use lockstep_harness::{
-    cluster::{Cluster, ClusterOptions, Leadership},
+    cluster::{Cluster, ClusterOptions, Leadership, Protection},
     credentials::client_config,
 };
 use lockstep_model::{LockName, ShardId, ring::Ring};
@@ -60,7 +60,16 @@ impl Lockstep {
     /// # Errors
     /// If the cluster does not come up.
     pub async fn start(most_clients: usize) -> anyhow::Result<Self> {
+        Self::protected(most_clients, Protection::Off).await
+    }
+
+    /// As [`Self::start`], with this protection.
+    ///
+    /// # Errors
+    /// If the cluster does not come up.
+    pub async fn protected(most_clients: usize, protection: Protection) -> anyhow::Result<Self> {
         let options = ClusterOptions {
+            protection,
             own_group: true,
             shards: OWN_LOCKS,
             ..ClusterOptions::new("bench")
@@ -135,7 +144,11 @@ impl Peer for Lockstep {
     type Client = LockstepClient;
 
     fn name(&self) -> &'static str {
-        "lockstep"
+        match self.cluster.options().protection {
+            Protection::Off => "lockstep",
+            Protection::Tls => "tls",
+            Protection::Encrypted => "encrypted",
+        }
     }
 
     async fn connect(&self, number: usize) -> anyhow::Result<LockstepClient> {
