@@ -85,6 +85,24 @@ impl Content {
         }
     }
 
+    /// The name of the queue or namespace that it creates, if that requires encryption.
+    #[must_use]
+    pub fn requiring_encryption(&self) -> Option<&str> {
+        match &self.0 {
+            Piece::Queue(queue) => queue
+                .settings
+                .as_ref()?
+                .require_encryption
+                .then_some(&queue.name),
+            Piece::Namespace(namespace) => namespace
+                .settings
+                .as_ref()?
+                .require_encryption
+                .then_some(&namespace.name),
+            Piece::Settings(_) | Piece::Messages(_) | Piece::Values(_) | Piece::Accounts(_) => None,
+        }
+    }
+
     /// The piece as bytes, for a file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

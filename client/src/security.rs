@@ -1,13 +1,12 @@
 //! How a client proves who it is, and finds out whether it speaks with its cluster.
 //!
-//! Invariant: files are read whenever a connection opens, and a token's again after [`TOKEN_AGE`], so that new ones
+//! Invariant: files are read whenever a connection opens, and a token's for every call, so that new ones
 //! need no restart. A secret is never shown.
 
 use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
@@ -34,9 +33,6 @@ use crate::{
     config::ClientConfig,
     trace::{TRACEPARENT, traceparent},
 };
-
-/// How long a token is used before its file is read again: Kubernetes replaces one minutes before it ends.
-const TOKEN_AGE: Duration = Duration::from_secs(10);
 
 /// Why a client cannot prove who it is, or whom it speaks with.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -217,7 +213,7 @@ pub(crate) struct Bearer(Option<Arc<Token>>);
 
 struct Token {
     file: PathBuf,
-    read: Mutex<(Instant, MetadataValue<Ascii>)>,
+    read: Mutex<MetadataValue<Ascii>>,
 }
 
 impl fmt::Debug for Bearer {
@@ -236,7 +232,7 @@ impl Bearer {
         let Some(file) = config.token_file.clone() else {
             return Ok(Self(None));
         };
-        let read = Mutex::new((Instant::now(), token(&file)?));
+        let read = Mutex::new(token(&file)?);
         Ok(Self(Some(Arc::new(Token { file, read }))))
     }
 }
@@ -252,13 +248,12 @@ impl Interceptor for Bearer {
             return Ok(request);
         };
         let mut read = token.read.lock();
-        if read.0.elapsed() > TOKEN_AGE {
-            // While the file is being replaced, the old one may still be good.
-            let value = self::token(&token.file).unwrap_or_else(|_| read.1.clone());
-            *read = (Instant::now(), value);
+        // While the file is being replaced, the old one may still be good.
+        if let Ok(value) = self::token(&token.file) {
+            *read = value;
         }
         let metadata = request.metadata_mut();
-        metadata.insert("authorization", read.1.clone());
+        metadata.insert("authorization", read.clone());
         Ok(request)
     }
 }

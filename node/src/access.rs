@@ -170,17 +170,30 @@ impl Authorizer {
         admitted::admit(caller, rpc, http::Request::from_parts(head, body))
     }
 
-    /// Checks only that a caller is known. `purpose` is for the audit log.
+    /// Checks only that a caller is known.
     ///
     /// # Errors
     /// If not.
-    pub async fn authenticate(
+    pub async fn authenticate(&self, remote: &Remote, headers: &HeaderMap) -> Result<(), Fault> {
+        self.caller(remote, headers, "Login").await.map(drop)
+    }
+
+    /// Checks that a caller is known, and counts `bytes` against its `share` of the gateway while the result lives.
+    ///
+    /// # Errors
+    /// If it is not known, or has used its share up.
+    pub async fn enter_gateway(
         &self,
         remote: &Remote,
         headers: &HeaderMap,
-        purpose: &'static str,
-    ) -> Result<(), Fault> {
-        self.caller(remote, headers, purpose).await.map(drop)
+        bytes: usize,
+        share: usize,
+    ) -> Result<Option<Charge>, Fault> {
+        let caller = self.caller(remote, headers, "Gateway").await?;
+        caller
+            .known()
+            .map(|known| known.allowance.gateway(bytes, share))
+            .transpose()
     }
 
     /// Checks that a caller may read the cluster's status and metrics, which have the names of queues.

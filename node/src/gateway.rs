@@ -20,20 +20,32 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 pub use self::call::Calls;
 use self::{door::Door, refusal::Refusal};
-use crate::{access::Authorizer, api::error::Fault, entry::Entry, transport::origin::Remote};
+use crate::{
+    access::{Authorizer, Charge},
+    api::error::Fault,
+    entry::Entry,
+    transport::origin::Remote,
+};
 
 /// Largest request: two of the largest messages, in base64. Larger values need gRPC.
-const MAX_REQUEST_BYTES: u32 = 3 << 20;
+const MAX_REQUEST_BYTES: usize = 3 << 20;
 /// Bytes of all requests at once.
-const ROOM_BYTES: usize = 64 << 20;
-/// What a request counts at least, so there are at most 4,096.
-const MIN_REQUEST_BYTES: u32 = 16 << 10;
+const ROOM_BYTES: usize = 128 << 20;
+/// One caller gets so much of it.
+const SHARE_BYTES: usize = ROOM_BYTES / 4;
+/// How long a body may take to arrive.
+const BODY_LIMIT: Duration = Duration::from_secs(10);
+/// What a request counts at least, so there are at most 8,192.
+const MIN_REQUEST_BYTES: usize = 16 << 10;
 /// Longest call, waits included: proxies give up after a minute.
 const MAX_WAIT: Duration = Duration::from_secs(55);
 
@@ -42,6 +54,34 @@ struct Gateway {
     authorizer: Authorizer,
     room: Semaphore,
     stop: CancellationToken,
+}
+
+impl Gateway {
+    /// Takes room for a request, until the result is dropped.
+    async fn reserve(
+        &self,
+        head: &Parts,
+        bytes: usize,
+    ) -> Result<(Option<Charge>, SemaphorePermit<'_>), Fault> {
+        let (bytes, remote) = (
+            bytes.clamp(MIN_REQUEST_BYTES, MAX_REQUEST_BYTES),
+            Remote::of(&head.extensions),
+        );
+        let share = self
+            .authorizer
+            .enter_gateway(&remote, &head.headers, bytes, SHARE_BYTES)
+            .await?;
+        let room = self
+            .room
+            .try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let full = |_| {
+            Fault::unavailable(
+                "OVERLOADED",
+                "the gateway has too many calls under way: try again",
+            )
+        };
+        Ok((share, room.map_err(full)?))
+    }
 }
 
 /// What the port for HTTP answers for the gateway. Calls that wait end with `stop`.
@@ -75,31 +115,29 @@ async fn call(
 ) -> Result<Response, Refusal> {
     is_json(&head.headers)?;
     let patience = patience(&head.headers)?;
-    gateway
-        .authorizer
-        .authenticate(&Remote::of(&head.extensions), &head.headers, "Gateway")
-        .await?;
     let length = body
         .size_hint()
         .exact()
-        .and_then(|length| u32::try_from(length).ok());
-    let length = length
-        .unwrap_or(MAX_REQUEST_BYTES)
-        .clamp(MIN_REQUEST_BYTES, MAX_REQUEST_BYTES);
-    let _room = gateway.room.try_acquire_many(length).map_err(|_| {
-        Fault::unavailable(
-            "OVERLOADED",
-            "the gateway has too many calls under way: try again",
-        )
-    })?;
+        .and_then(|length| usize::try_from(length).ok());
+    let room = gateway
+        .reserve(&head, length.unwrap_or(MAX_REQUEST_BYTES))
+        .await?;
     let answering = async {
-        let message = to_bytes(body, length as usize).await;
-        let message = message.map_err(|_| {
+        let message = timeout(BODY_LIMIT, to_bytes(body, MAX_REQUEST_BYTES)).await;
+        let message = message.ok().and_then(Result::ok).ok_or_else(|| {
             Fault::invalid(
                 "body",
-                format!("must be whole, and have at most {MAX_REQUEST_BYTES} bytes"),
+                format!(
+                    "must have at most {MAX_REQUEST_BYTES} bytes, and arrive within {BODY_LIMIT:?}"
+                ),
             )
         })?;
+        let _room = if length.is_some() {
+            room
+        } else {
+            drop(room);
+            gateway.reserve(&head, message.len()).await?
+        };
         gateway
             .calls
             .call(&format!("lockstep.{service}"), &method, &message, &head)

@@ -65,7 +65,7 @@ async fn print(client: &Client, keys: Option<&Keyring>, output: &Output) -> Resu
     }
     // One that nobody reads to its end is no backup: that is an error, unlike elsewhere.
     let failed = |error: io::Error| cannot(Path::new("standard output"), "be written", &error);
-    let saved = write(client, Sealed::new(output.bytes(), keys), output, failed).await?;
+    let saved = write(client, output.bytes(), keys, output, failed).await?;
     output.progress(format_args!(
         "saved {} shards of cluster {} with {}: {} bytes",
         saved.shards, saved.cluster_id, saved.held, saved.file_bytes
@@ -87,7 +87,7 @@ async fn save(
         }
     };
     let (new, out) = NewFile::create(file).map_err(failed)?;
-    let mut saved = write(client, Sealed::new(&out, keys), output, failed).await?;
+    let mut saved = write(client, &out, keys, output, failed).await?;
     saved.file_bytes = out.metadata().map_err(failed)?.len();
     saved.file = file.display().to_string();
     new.finish(&out).map_err(failed)?;
@@ -109,10 +109,11 @@ async fn save(
 async fn write<W: Write>(
     client: &Client,
     out: W,
+    keys: Option<&Keyring>,
     output: &Output,
     failed: impl Fn(io::Error) -> Failure,
 ) -> Result<BackupSaved, Failure> {
-    let mut writer = Writer::new(BufWriter::new(out)).map_err(&failed)?;
+    let mut writer = Writer::new(BufWriter::new(Sealed::new(out, keys))).map_err(&failed)?;
     let mut saved = BackupSaved {
         file: String::new(),
         cluster_id: String::new(),
@@ -138,6 +139,11 @@ async fn write<W: Write>(
         writer.part(&part).map_err(&failed)?;
     }
     let left_out = client.read_contents(|content| {
+        if let (Some(name), None) = (content.requiring_encryption(), keys) {
+            return Err(Failure::Usage(format!(
+                "{name} requires encryption: give --encryption-key-file"
+            )));
+        }
         count(&mut saved.held, &content);
         writer.content(&content).map_err(&failed)
     });

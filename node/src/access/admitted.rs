@@ -190,6 +190,8 @@ impl http_body::Body for Rightful {
         };
         self.is_over = true;
         let mut trailers = HeaderMap::new();
+        // Not a denial: what is withheld may be the answer to something that was done.
+        let fault = Fault::unavailable("REAUTHENTICATE", fault.message);
         let told = Status::from(fault).add_header(&mut trailers);
         Poll::Ready(Some(told.map(|()| Frame::trailers(trailers))))
     }

@@ -55,6 +55,14 @@ impl Known {
     }
 
     pub(super) fn record(&self, event: Event<'_>) {
+        let is_denial = matches!(
+            event,
+            Event::Denied(_) | Event::ForeignSession { allowed: false, .. }
+        );
+        if is_denial && !self.allowance.may_audit_denial() {
+            crate::metrics::get().audit_dropped.inc();
+            return;
+        }
         self.gate
             .audit
             .record(self.call, Some(&self.identity), event);

@@ -3,9 +3,9 @@
 //! Invariant: a token decides if there is one, else the certificate. Failed logins are bounded, but the bound never keeps
 //! out a valid certificate or static token.
 
-use std::{num::NonZeroU32, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
-use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use governor::{DefaultDirectRateLimiter, RateLimiter};
 use http::{HeaderMap, header::AUTHORIZATION};
 use lockstep_model::{Timestamp, accounts::TokenHash, subject::Role};
 use tokio::sync::watch;
@@ -15,16 +15,11 @@ use super::{
     AccessError,
     audit::{Audit, Call, Event},
     issuers::Issuers,
-    limits::{Limits, pace},
+    limits::{AUDITED_REFUSALS, Limits, pace},
     rules::{NEVER, Rules},
     tokens,
 };
 use crate::{api::error::Fault, clock, config::AuthConfig, transport::origin::Origin};
-
-/// Failed logins a second that are explained and audited. More would let a stranger flood the audit log.
-const FAILURES_PER_SECOND: NonZeroU32 = NonZeroU32::MIN.saturating_add(19);
-/// As many in a burst: a deployment whose pods all start with a wrong token.
-const FAILURES_AT_ONCE: NonZeroU32 = NonZeroU32::MIN.saturating_add(999);
 
 /// Who a caller is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,9 +74,7 @@ impl Gate {
             audit: Audit::open(config).map_err(AccessError::Audit)?,
             limits: Limits::new(config.limits),
             issuers: Issuers::new(config)?,
-            failures: RateLimiter::direct(
-                Quota::per_second(FAILURES_PER_SECOND).allow_burst(FAILURES_AT_ONCE),
-            ),
+            failures: RateLimiter::direct(AUDITED_REFUSALS),
         })
     }
 
@@ -93,7 +86,7 @@ impl Gate {
     ) -> Result<Identity, Fault> {
         let found = match headers.get(AUTHORIZATION) {
             Some(shown) => {
-                self.by_token(bearer(shown.to_str().unwrap_or_default()))
+                self.by_token(bearer(shown.to_str().unwrap_or_default()), call)
                     .await
             }
             None => by_certificate(origin),
@@ -113,7 +106,7 @@ impl Gate {
         found
     }
 
-    async fn by_token(&self, token: &str) -> Result<Identity, Fault> {
+    async fn by_token(&self, token: &str, call: Call) -> Result<Identity, Fault> {
         let hash = tokens::hash(token);
         let (name, _) = token.rsplit_once('.').unwrap_or_default();
         let (expiry, has_accounts) = {
@@ -126,7 +119,13 @@ impl Gate {
                 proof: Proof::Token(hash),
                 until,
             },
-            None => match Box::pin(self.issuers.identify(token, hash)).await? {
+            None => match Box::pin(self.issuers.identify(
+                token,
+                hash,
+                call.from.map(|from| from.ip()),
+            ))
+            .await?
+            {
                 Some(identity) => identity,
                 None if has_accounts => {
                     return Err(Fault::unauthenticated(

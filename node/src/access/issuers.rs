@@ -11,6 +11,8 @@ mod service_accounts;
 
 use std::{
     collections::HashMap,
+    hash::{BuildHasher as _, RandomState},
+    net::IpAddr,
     num::NonZeroU32,
     sync::Arc,
     time::{Duration, Instant},
@@ -31,8 +33,10 @@ const VALID_FOR: Duration = Duration::from_secs(60);
 const REFUSED_FOR: Duration = Duration::from_secs(5);
 /// Tokens that are remembered: some 300 bytes each.
 const MAX_REMEMBERED: usize = 32_768;
-/// Verifications a second: strangers must not be able to load the API server through a node.
-const VERIFICATIONS_PER_SECOND: NonZeroU32 = NonZeroU32::MIN.saturating_add(199);
+/// Reviews a second for one address: strangers must not be able to load the API server through a node.
+const REVIEWS_PER_SECOND: NonZeroU32 = NonZeroU32::MIN.saturating_add(49);
+/// Addresses share so many budgets, so that a stranger uses up his own and hardly anybody else's.
+const BUDGETS: usize = 256;
 
 struct Verdict {
     identity: Result<Identity, Fault>,
@@ -46,7 +50,8 @@ pub(super) struct Issuers {
     oidc: Option<Oidc>,
     service_accounts: Option<ServiceAccounts>,
     verdicts: Mutex<HashMap<TokenHash, Slot>>,
-    verifications: DefaultDirectRateLimiter,
+    budgets: Vec<DefaultDirectRateLimiter>,
+    hasher: RandomState,
 }
 
 impl Issuers {
@@ -60,7 +65,10 @@ impl Issuers {
                 .map(in_pod)
                 .transpose()?,
             verdicts: Mutex::default(),
-            verifications: RateLimiter::direct(Quota::per_second(VERIFICATIONS_PER_SECOND)),
+            budgets: (0..BUDGETS)
+                .map(|_| RateLimiter::direct(Quota::per_second(REVIEWS_PER_SECOND)))
+                .collect(),
+            hasher: RandomState::new(),
         })
     }
 
@@ -69,11 +77,12 @@ impl Issuers {
         &self,
         token: &str,
         hash: TokenHash,
+        from: Option<IpAddr>,
     ) -> Result<Option<Identity>, Fault> {
         let Some(jwt) = Jwt::parse(token) else {
             return Ok(None);
         };
-        let slot = self.slot(hash)?;
+        let slot = self.slot(hash);
         let mut verdict = slot.lock().await;
         if let Some(verdict) = &*verdict
             && Instant::now() < verdict.stands_until
@@ -83,8 +92,14 @@ impl Issuers {
         let earlier = verdict
             .as_ref()
             .and_then(|verdict| verdict.identity.clone().ok());
-        if earlier.is_none() {
-            pace(&self.verifications, "verifications of new tokens")?;
+        let needs_review = !self.oidc.as_ref().is_some_and(|oidc| oidc.has_issued(&jwt));
+        if earlier.is_none()
+            && needs_review
+            && let Some(budget) = self
+                .budgets
+                .get(self.hasher.hash_one(from) as usize % BUDGETS)
+        {
+            pace(budget, "reviews of new tokens")?;
         }
         let (identity, stands) = match (self.verify(&jwt, token).await, earlier) {
             (Ok(identity), _) => (Ok(identity), VALID_FOR),
@@ -102,10 +117,9 @@ impl Issuers {
         identity.map(Some)
     }
 
-    fn slot(&self, hash: TokenHash) -> Result<Slot, Fault> {
+    fn slot(&self, hash: TokenHash) -> Slot {
         let mut verdicts = self.verdicts.lock();
         if !verdicts.contains_key(&hash) && verdicts.len() >= MAX_REMEMBERED {
-            pace(&self.verifications, "verifications of new tokens")?;
             let is_valid = |verdict: &Verdict| {
                 verdict
                     .identity
@@ -116,11 +130,11 @@ impl Issuers {
                 slot.try_lock()
                     .map_or(true, |verdict| verdict.as_ref().is_some_and(is_valid))
             });
-            if verdicts.len() >= MAX_REMEMBERED {
+            if verdicts.len() >= MAX_REMEMBERED / 4 * 3 {
                 verdicts.clear();
             }
         }
-        Ok(Arc::clone(verdicts.entry(hash).or_default()))
+        Arc::clone(verdicts.entry(hash).or_default())
     }
 
     async fn verify(&self, jwt: &Jwt<'_>, token: &str) -> Result<Identity, Fault> {

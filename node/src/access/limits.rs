@@ -4,6 +4,7 @@
 
 use std::{
     collections::{HashMap, VecDeque},
+    num::NonZeroU32,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -23,6 +24,11 @@ const MAX_IDLE_CALLERS: usize = 16_384;
 /// Sessions that are looked up when a caller seems to have too many: each lookup costs a round of heartbeats at most.
 const LOOKUPS: usize = 64;
 
+/// Refusals that are audited, of each caller and of all strangers together: more could push other lines out of the log.
+/// The burst is for a deployment whose pods all start with a wrong token.
+pub(super) const AUDITED_REFUSALS: Quota = Quota::per_second(NonZeroU32::MIN.saturating_add(9))
+    .allow_burst(NonZeroU32::MIN.saturating_add(999));
+
 /// The allowances of all callers.
 pub(super) struct Limits {
     limits: CallerLimits,
@@ -36,6 +42,8 @@ pub(super) struct Allowance {
     streams: Arc<AtomicUsize>,
     bytes: Arc<AtomicUsize>,
     session_count: Arc<AtomicUsize>,
+    gateway_bytes: Arc<AtomicUsize>,
+    denials: DefaultDirectRateLimiter,
     /// Opened through this node and not known to be over; the one that was not looked up for longest comes first.
     sessions: Mutex<VecDeque<(SessionId, Charge)>>,
 }
@@ -79,6 +87,8 @@ impl Limits {
             streams: Arc::default(),
             bytes: Arc::default(),
             session_count: Arc::default(),
+            gateway_bytes: Arc::default(),
+            denials: RateLimiter::direct(AUDITED_REFUSALS),
             sessions: Mutex::default(),
         });
         callers.insert(Arc::clone(name), Arc::clone(&allowance));
@@ -91,6 +101,19 @@ impl Allowance {
         self.rate
             .as_ref()
             .map_or(Ok(()), |rate| pace(rate, "limit_requests_per_second"))
+    }
+
+    pub(super) fn may_audit_denial(&self) -> bool {
+        self.denials.check().is_ok()
+    }
+
+    pub(super) fn gateway(&self, bytes: usize, most: usize) -> Result<Charge, Fault> {
+        Charge::take(
+            &self.gateway_bytes,
+            bytes,
+            most,
+            "a caller's share of the gateway",
+        )
     }
 
     pub(super) fn stream(&self) -> Result<Charge, Fault> {
@@ -196,7 +219,7 @@ fn exceeded(limit: &str) -> Fault {
 
 #[cfg(test)]
 mod tests {
-    use std::{future::ready, num::NonZeroU32};
+    use std::future::ready;
 
     use super::*;
 

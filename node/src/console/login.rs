@@ -46,7 +46,7 @@ pub(super) async fn login(
     let headers = HeaderMap::from_iter([(AUTHORIZATION, shown)]);
     console
         .authorizer
-        .authenticate(&Remote::of(&head.extensions), &headers, "Login")
+        .authenticate(&Remote::of(&head.extensions), &headers)
         .await?;
     Ok((
         [(SET_COOKIE, cookie(&head, token.trim(), LIFE_SECONDS))],

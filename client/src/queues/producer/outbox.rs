@@ -276,6 +276,17 @@ impl Outbox {
             .rev()
         {
             let error = match judgement {
+                // A refusal of the caller says nothing about an earlier try.
+                Judgement::Done(Err(PublishError::Refused(error)))
+                    if pending.in_doubt
+                        && matches!(
+                            error.reason,
+                            Reason::Unauthenticated | Reason::PermissionDenied
+                        ) =>
+                {
+                    pending.submission.unknown(&error, now);
+                    continue;
+                }
                 Judgement::Done(result) => {
                     pending.submission.answer(result);
                     continue;
@@ -285,11 +296,7 @@ impl Outbox {
                     error
                 }
                 Judgement::Renumber(error) if pending.in_doubt => {
-                    let after = now - pending.submission.started;
-                    let last = error.to_string();
-                    pending
-                        .submission
-                        .answer(Err(PublishError::UnknownOutcome { after, last }));
+                    pending.submission.unknown(&error, now);
                     continue;
                 }
                 Judgement::Renumber(error) => {
@@ -311,6 +318,11 @@ impl Outbox {
 }
 
 impl Submission {
+    fn unknown(self, last: &ServerError, now: LeaseTime) {
+        let (after, last) = (now - self.started, last.to_string());
+        self.answer(Err(PublishError::UnknownOutcome { after, last }));
+    }
+
     fn answer(self, result: Result<Published, PublishError>) {
         drop(self.room);
         // Whoever does not wait any more need not know.

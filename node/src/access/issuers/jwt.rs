@@ -36,9 +36,9 @@ pub(super) struct Claims {
     pub(super) iss: String,
     pub(super) sub: String,
     aud: Value,
-    exp: u64,
+    exp: f64,
     #[serde(default)]
-    nbf: u64,
+    nbf: f64,
 }
 
 /// A public key.
@@ -72,7 +72,7 @@ impl<'a> Jwt<'a> {
     /// Checks audience and time, and says until when the token counts.
     pub(super) fn valid_until(&self, audience: &str) -> Result<Timestamp, Fault> {
         let Claims { aud, exp, nbf, .. } = &self.claims;
-        let (now, expires) = (clock::now().0, exp.saturating_mul(1_000));
+        let (now, expires) = (clock::now().0, (exp * 1e3) as u64);
         let problem = if aud != audience
             && !aud
                 .as_array()
@@ -83,7 +83,7 @@ impl<'a> Jwt<'a> {
             format!("is for another audience: get one for {audience:?}")
         } else if expires <= now {
             "has expired: get a new one".to_owned()
-        } else if nbf.saturating_mul(1_000) > now + LEEWAY_MS {
+        } else if (nbf * 1e3) as u64 > now + LEEWAY_MS {
             "is not valid yet: check the clocks".to_owned()
         } else {
             return Ok(Timestamp(expires.min(now + LONGEST_MS)));

@@ -38,10 +38,17 @@ async fn a_jwt_needs_the_right_key_issuer_audience_and_time() {
         ..AuthConfig::default()
     })
     .unwrap();
-    let who = async |token: String| Some(issuers.identify(&token, hash(&token)).await.ok()??.name);
+    let who = async |token: String| {
+        Some(
+            issuers
+                .identify(&token, hash(&token), None)
+                .await
+                .ok()??
+                .name,
+        )
+    };
     let now = clock::now().0 / 1_000;
-    let claims =
-        json!({"iss": "idp", "sub": "ann", "aud": ["other", "lockstep"], "exp": now + 600});
+    let claims = json!({"iss": "idp", "sub": "ann", "aud": ["other", "lockstep"], "exp": now as f64 + 600.5});
     assert_eq!(
         who(token(&key, "EdDSA", &claims)).await.as_deref(),
         Some("oidc:ann")
