@@ -10,11 +10,13 @@ mod descriptors;
 mod disk_full;
 mod driver_kill;
 mod exercise;
+mod flood;
 mod foreign;
 mod kill;
 mod lose_disk;
 mod minority;
 mod moved;
+mod overload;
 mod partition;
 mod pause;
 mod queue;
@@ -23,7 +25,9 @@ mod recover;
 mod removed_voter;
 mod restore;
 mod roll;
+mod rotate;
 mod scale;
+mod steady;
 
 use std::{fmt, path::PathBuf};
 
@@ -41,10 +45,12 @@ pub use self::{
     disk_full::disk_full,
     driver_kill::driver_kill,
     exercise::{Exercise, Going, SERVE_LIMIT},
+    flood::flood,
     foreign::{ForeignOptions, Service, load},
     kill::kill,
     lose_disk::lose_disk,
     minority::MinorityRequest,
+    overload::overload,
     partition::{Cut, partition},
     pause::pause,
     queue::{QueueFault, queue},
@@ -53,6 +59,7 @@ pub use self::{
     removed_voter::removed_voter,
     restore::restore,
     roll::roll,
+    rotate::rotate,
     scale::scale,
 };
 use crate::checker::Verdict;

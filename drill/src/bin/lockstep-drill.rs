@@ -9,8 +9,8 @@ use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
     CacheFault, CachePolicy, DrillOptions, ForeignOptions, Outcome, QueueFault, Service, cache,
-    clock, deadlock, descriptors, disk_full, driver_kill, kill, load, lose_disk, partition, pause,
-    queue, recover, removed_voter, restore, roll, scale,
+    clock, deadlock, descriptors, disk_full, driver_kill, flood, kill, load, lose_disk, overload,
+    partition, pause, queue, recover, removed_voter, restore, roll, rotate, scale,
 };
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},
@@ -58,6 +58,12 @@ enum Drill {
     Recover(Asked),
     /// Loses the whole cluster, and restores a backup into a new one.
     Restore(Asked),
+    /// Replaces all certificates, keys and their authority.
+    Rotate(Asked),
+    /// Floods the nodes with unfinished handshakes and reset streams; a cycle is a second of each.
+    Flood(Asked),
+    /// Has one caller send ten times its limit; a cycle is a second.
+    Overload(Asked),
     /// Breaks the cluster in one way or another while messages are published and consumed.
     Queue(AskedQueue),
     /// Breaks the cluster in one way or another while keys of the cache are read and written.
@@ -185,6 +191,9 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         Drill::RemovedVoter(asked) => {
             removed_voter(asked.options(), cluster("removed-voter")).await
         }
+        Drill::Rotate(asked) => rotate(asked.options(), cluster("rotate")).await,
+        Drill::Flood(asked) => flood(asked.options(), cluster("flood")).await,
+        Drill::Overload(asked) => overload(asked.options(), cluster("overload")).await,
         Drill::Recover(asked) => recover(asked.options(), cluster("recover")).await,
         Drill::Restore(asked) => restore(asked.options(), cluster("restore")).await,
         Drill::Queue(AskedQueue { asked, fault }) => {
@@ -225,6 +234,9 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::Descriptors(_)
         | Drill::RemovedVoter(_)
         | Drill::Recover(_)
+        | Drill::Rotate(_)
+        | Drill::Flood(_)
+        | Drill::Overload(_)
         | Drill::Deadlock(_)
         | Drill::Queue(_)
         | Drill::Cache(_)

@@ -96,7 +96,7 @@ async fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
 }
 
 /// This program needs a descriptor for each connection too.
-fn allow_many() -> anyhow::Result<()> {
+pub(super) fn allow_many() -> anyhow::Result<()> {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).context("raising this program's limit of open files")

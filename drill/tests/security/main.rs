@@ -1,11 +1,16 @@
 //! Who gets in: nodes and clients with the right certificates, tokens and rights, and nobody else.
 
-use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
+mod at_rest;
+mod methods;
+mod transport;
+mod users;
+
+use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::{bail, ensure};
 use lockstep_client::{Client, ClientConfig, Session, SessionOptions, SessionState};
 use lockstep_harness::{
-    cluster::{Cluster, ClusterOptions, READY_LIMIT, STOP_LIMIT, with_cluster},
+    cluster::{Cluster, ClusterOptions, Protection, READY_LIMIT, STOP_LIMIT, with_cluster},
     poll::until,
 };
 use lockstep_proto::lock::v1::{
@@ -14,19 +19,41 @@ use lockstep_proto::lock::v1::{
     OpenSessionRequest, ProclaimRequest, ReleaseRequest, RenewRequest, SessionRequest,
     UpgradeRequest, lock_service_client::LockServiceClient, session_request::Request as Say,
 };
-use prost::Message as _;
 use tonic::{
     Code, Status,
-    client::Grpc,
-    codegen::http::uri::PathAndQuery,
     service::{Interceptor, interceptor::InterceptedService},
     transport::{Channel, Endpoint},
 };
-use tonic_prost::ProstCodec;
 
 /// For what a node notices within seconds.
 const STEP: Duration = Duration::from_secs(30);
 const CLUSTER_ID: &str = "orders-1";
+
+/// One protected node.
+fn alone(name: &str, protection: Protection) -> ClusterOptions {
+    ClusterOptions {
+        nodes: 1,
+        founders: 1,
+        shards: 1,
+        protection,
+        ..ClusterOptions::new(name)
+    }
+}
+
+/// Runs a script in the cluster's directory. `fails WORDS COMMAND` expects a failure with these words, and
+/// `eventually COMMAND` waits for success.
+async fn shell(cluster: &Cluster, script: &str) -> anyhow::Result<String> {
+    const PRELUDE: &str = r#"set -x
+        fails() { local said; ! said=$("${@:2}" 2>&1) && grep -q -- "$1" <<<"$said"; }
+        eventually() { until "$@"; do sleep 0.1; done; }"#;
+    let http = cluster.addresses(0)?.http;
+    cluster
+        .script(
+            &format!("{PRELUDE}\nHTTP=https://{http}\n{script}"),
+            cluster.dir(),
+        )
+        .await
+}
 
 /// A cluster with TLS and rights, and where its files are.
 struct Secured {
@@ -452,86 +479,4 @@ async fn a_session_is_its_owners_alone() -> anyhow::Result<()> {
         Ok(())
     })
     .await
-}
-
-/// Every method, by the descriptors, without an identity and with one that has no rights.
-#[tokio::test(flavor = "multi_thread")]
-async fn no_method_answers_strangers() -> anyhow::Result<()> {
-    let auth = tempfile::tempdir()?;
-    fs::write(auth.path().join("rights"), "orders lock use orders/*\n")?;
-    let mut options = ClusterOptions::new("test-strangers")
-        .with_shards(1)
-        .with_env("LOCKSTEP_AUTH_DIR", auth.path().display());
-    (options.nodes, options.founders) = (1, 1);
-    with_cluster(options, READY_LIMIT * 2, async |cluster| {
-        let tokens = auth.path().join("tokens").display().to_string();
-        let token = cluster
-            .lockstepctl(&["token", "new", "nobody", "--add-to", &tokens])
-            .await?;
-        let endpoint = cluster.endpoints().remove(0);
-        let channel = Endpoint::from_shared(format!("http://{endpoint}"))?
-            .connect()
-            .await?;
-        // A new token is known within seconds.
-        let path = "/lockstep.lock.v1.LockService/ListSessions";
-        until("the token is known", STEP, || async {
-            let code = ask(&channel, path, Some(&token)).await;
-            (code == Code::PermissionDenied)
-                .then_some(())
-                .ok_or_else(|| format!("{code:?}"))
-        })
-        .await?;
-        let files = prost_types::FileDescriptorSet::decode(lockstep_proto::FILE_DESCRIPTOR_SET)?;
-        let mut wrong = BTreeMap::new();
-        for file in files
-            .file
-            .iter()
-            .filter(|file| file.package() != "lockstep.raft.v1")
-        {
-            for service in &file.service {
-                for method in &service.method {
-                    let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
-                    let stranger = ask(&channel, &path, None).await;
-                    // Every client follows the placement.
-                    let expected = if method.name() == "WatchPlacement" {
-                        Code::Ok
-                    } else {
-                        Code::PermissionDenied
-                    };
-                    let nobody = ask(&channel, &path, Some(&token)).await;
-                    if stranger != Code::Unauthenticated || nobody != expected {
-                        wrong.insert(path, (stranger, nobody));
-                    }
-                }
-            }
-        }
-        ensure!(wrong.is_empty(), "without and with an identity: {wrong:#?}");
-        Ok(())
-    })
-    .await
-}
-
-/// Sends an empty message, and says how the call begins.
-async fn ask(channel: &Channel, path: &str, token: Option<&str>) -> Code {
-    let call = async {
-        let mut grpc = Grpc::new(channel.clone());
-        grpc.ready()
-            .await
-            .map_err(|error| Status::unavailable(error.to_string()))?;
-        let mut request = tonic::Request::new(tokio_stream::once(()));
-        if let Some(token) = token {
-            let bearer = format!("Bearer {}", token.trim()).parse();
-            let bearer = bearer.map_err(|_| Status::internal("the token is no text"))?;
-            request.metadata_mut().insert("authorization", bearer);
-        }
-        let path = path.parse::<PathAndQuery>();
-        let path = path.map_err(|error| Status::internal(error.to_string()))?;
-        let codec = ProstCodec::<(), ()>::default();
-        grpc.streaming(request, path, codec).await?;
-        Ok::<_, Status>(())
-    };
-    match call.await {
-        Ok(()) => Code::Ok,
-        Err(status) => status.code(),
-    }
 }

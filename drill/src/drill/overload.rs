@@ -1,0 +1,106 @@
+//! One caller sends ten times what its limit allows, whatever the answers, while another works.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use futures::StreamExt as _;
+use lockstep_harness::{
+    cluster::{Cluster, ClusterOptions, Protection},
+    figure::{Figures, Goal, quantile},
+};
+use lockstep_proto::cache::v1::{PutRequest, cache_service_client::CacheServiceClient};
+use tokio::time::{Instant, interval};
+use tokio_stream::wrappers::IntervalStream;
+use tonic::metadata::AsciiMetadataValue;
+
+use super::{
+    DrillOptions, Outcome,
+    steady::{NAME, Steady},
+};
+
+/// Requests a second that a caller may make.
+const LIMIT: u32 = 400;
+/// So many are sent.
+const OFFERED: u32 = 10 * LIMIT;
+
+/// Each cycle is a second of it.
+///
+/// # Errors
+/// If the harness itself fails.
+pub async fn overload(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Result<Outcome> {
+    let cluster = cluster
+        .with_shards(options.shards)
+        .with_protection(Protection::Tls)
+        .with_env("LOCKSTEP_LIMIT_REQUESTS_PER_SECOND", LIMIT);
+    let cluster = Cluster::start(cluster).await?;
+    let mut steady = Steady::start(&cluster).await?;
+    let (before, mut figures) = (terms(&cluster).await?, Figures::new("overload"));
+    let times = steady
+        .during(press(&cluster, options.cycles, &mut figures))
+        .await?;
+    figures.note("other_caller_p99", quantile(&times, 0.99), "ms");
+    figures.judge(
+        "leader_changes",
+        terms(&cluster).await?.saturating_sub(before) as f64,
+        "count",
+        Goal::exactly(0.0),
+    );
+    let memory = cluster.metrics(0).await?.sum("lockstep_memory_used_bytes");
+    figures.judge(
+        "memory",
+        memory / f64::from(1 << 20),
+        "MiB",
+        Goal::at_most(1_024.0),
+    );
+    Ok(steady.finish(figures))
+}
+
+async fn terms(cluster: &Cluster) -> anyhow::Result<u64> {
+    Ok(cluster
+        .status(1)
+        .await?
+        .shards
+        .iter()
+        .map(|shard| shard.term)
+        .sum())
+}
+
+async fn press(cluster: &Cluster, seconds: u32, figures: &mut Figures) -> anyhow::Result<()> {
+    cluster
+        .lockstepctl(&["user", "add", "greedy", "--allow", "cache use *"])
+        .await?;
+    let token = cluster.lockstepctl(&["token", "new", "greedy"]).await?;
+    let token: AsciiMetadataValue = format!("Bearer {}", token.trim()).parse()?;
+    let node = CacheServiceClient::new(cluster.channel(0, Duration::from_secs(10))?);
+    let (begin, count) = (
+        Instant::now(),
+        OFFERED.checked_mul(seconds).context("too many cycles")?,
+    );
+    let due = IntervalStream::new(interval(Duration::from_secs(1) / OFFERED)).take(count as usize);
+    let calls = due.enumerate().map(move |(number, _)| {
+        let mut put = tonic::Request::new(PutRequest {
+            namespace: NAME.to_owned(),
+            key: (number % 1_000).to_string().into(),
+            value: vec![0; 1 << 10].into(),
+            ..PutRequest::default()
+        });
+        put.metadata_mut().insert("authorization", token.clone());
+        let mut node = node.clone();
+        async move { u32::from(node.put(put).await.is_ok()) }
+    });
+    let done = tokio::spawn(
+        calls
+            .buffer_unordered(OFFERED as usize)
+            .fold(0, |sum, one| async move { sum + one }),
+    )
+    .await?;
+    let allowed = f64::from(LIMIT) * begin.elapsed().as_secs_f64();
+    figures.note("offered_over_limit", f64::from(count) / allowed, "ratio");
+    figures.judge(
+        "goodput_over_limit",
+        f64::from(done) / allowed,
+        "ratio",
+        Goal::at_least(0.8),
+    );
+    Ok(())
+}
