@@ -9,7 +9,7 @@
 # its name, such as lockstep-node-2. A node replaces {host} in its settings by that name, and {host-stem} by
 # the name without its number. A recreated container keeps its name, and so its address and its data.
 #
-# There is no TLS and no authentication yet: ports are published on the loopback address only.
+# Every port speaks TLS and asks who calls. `init` makes the certificates and tokens, and each service mounts only its own.
 name: lockstep
 
 x-hardened: &hardened
@@ -24,6 +24,25 @@ x-hardened: &hardened
       max-file: "3"
 
 services:
+  # Runs once before the nodes, at every `up`: it keeps the authority and the tokens, and renews the certificates.
+  init:
+    <<: *hardened
+    image: ${LOCKSTEP_CLI_IMAGE:-lockstep-cli:dev}
+    build:
+      context: ..
+      dockerfile: docker/cli.Dockerfile
+      args:
+        BINARIES: ${BINARIES:-source}
+    # The older program docker-compose names containers with underscores.
+    command: >-
+      certs init /pki --count 20 --address node
+      --nodes ${COMPOSE_PROJECT_NAME:-lockstep}-node-,${COMPOSE_PROJECT_NAME:-lockstep}_node_
+    volumes:
+      - authority:/pki
+      - nodes:/pki/nodes
+      - admin:/pki/admin
+      - monitor:/pki/monitor
+
   node:
     <<: *hardened
     image: ${LOCKSTEP_NODE_IMAGE:-lockstep-node:dev}
@@ -32,6 +51,8 @@ services:
       dockerfile: docker/node.Dockerfile
       args:
         BINARIES: ${BINARIES:-source}
+    depends_on:
+      init: {condition: service_completed_successfully}
     scale: ${LOCKSTEP_NODES:-3}
     restart: unless-stopped
     # An orderly stop takes 8 s at most.
@@ -44,6 +65,8 @@ services:
       # The founders. All other nodes join through them.
       LOCKSTEP_INITIAL_NODES: "{host-stem}1:7401,{host-stem}2:7401,{host-stem}3:7401"
       LOCKSTEP_CONFIG: /run/secrets/settings
+      LOCKSTEP_TLS_DIR: /pki/nodes
+      LOCKSTEP_AUTH_DIR: /pki/nodes
       LOCKSTEP_SHARDS: ${LOCKSTEP_SHARDS:-8}
       LOCKSTEP_REPLACE_LOST_AFTER_SECONDS: ${LOCKSTEP_REPLACE_LOST_AFTER_SECONDS:-300}
       LOCKSTEP_LOG: ${LOCKSTEP_LOG:-info,openraft=warn}
@@ -52,6 +75,7 @@ services:
     volumes:
       # Compose gives all replicas of a service the same volume; each has a directory of its own in it.
       - data:/var/lib/lockstep
+      - nodes:/pki/nodes:ro
     ports:
       # One port of the range for each node, in the order in which they start.
       - "${LOCKSTEP_PUBLISH:-127.0.0.1:7400-7419}:7400"
@@ -72,6 +96,10 @@ services:
     environment:
       # Stands for all nodes that run; one that answers is enough.
       LOCKSTEP_ENDPOINTS: node:7400
+      LOCKSTEP_CA: /pki/admin/ca.crt
+      LOCKSTEP_TOKEN_FILE: /pki/admin/token
+    volumes:
+      - admin:/pki/admin:ro
     cpus: 1
     mem_limit: 256m
     pids_limit: 256
@@ -111,7 +139,13 @@ services:
     <<: *hardened
     profiles: [observability]
     image: prom/prometheus:v3.5.0
+    # The owner of its token.
+    user: "65532"
+    depends_on:
+      init: {condition: service_completed_successfully}
+    tmpfs: ["/prometheus:mode=1777"]
     volumes:
+      - monitor:/pki/monitor:ro
       - ./observability/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ../charts/lockstep/monitoring:/etc/lockstep:ro
     ports: ["127.0.0.1:9090:9090"]
@@ -142,6 +176,10 @@ networks:
 
 volumes:
   data: {}
+  authority: {}
+  nodes: {}
+  admin: {}
+  monitor: {}
   redis: {}
 
 secrets:
