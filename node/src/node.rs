@@ -156,13 +156,8 @@ async fn serve(
         ended = components.join_next() => ended,
     };
     tracing::info!("stopping");
-    if timeout(
-        STOP_TIMEOUT,
-        halt(&router, &doors, &tending, tasks, components),
-    )
-    .await
-    .is_err()
-    {
+    let halting = halt(&router, &doors, &tending, tasks, components);
+    if timeout(STOP_TIMEOUT, halting).await.is_err() {
         tracing::warn!("not everything stopped in time");
     }
     match failure {

@@ -451,6 +451,10 @@ fn the_reasons_of_errors_are_documented() {
         |text: &&&str| text.len() > 3 && text.chars().all(|c| c.is_ascii_uppercase() || c == '_');
     let is_api = |source: &&Source| {
         [
+            "node/src/access/caller.rs",
+            "node/src/access/gate.rs",
+            "node/src/access/issuers.rs",
+            "node/src/access/limits.rs",
             "node/src/api/",
             "node/src/locks/",
             "node/src/queues/consumer/",
