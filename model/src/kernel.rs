@@ -41,10 +41,10 @@ pub use requests::{MAX_ABANDONED, MAX_IN_FLIGHT, MAX_NOTED};
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds},
-    cow_map::CowMap,
     id::{Millis, Priority, SessionId, ShardId, ShardTime, Timestamp, TouchNumber},
     outcome::Effect,
     reply::Reply,
+    rows::{Rows, Scope, decode_rows},
     session::SessionCommand,
 };
 
@@ -65,7 +65,7 @@ pub(crate) struct Kernel {
     now: ShardTime,
     /// The wall clock of the current batch; not part of the state.
     wall: Timestamp,
-    sessions: CowMap<SessionId, Presence>,
+    sessions: Rows<SessionId, Presence>,
     /// The shards that still have to release ended sessions whose home this is.
     releases: BTreeSet<(ShardId, SessionId)>,
     /// When to forget which of the ended `sessions`.
@@ -95,7 +95,7 @@ impl Kernel {
             id,
             now: ShardTime(0),
             wall: Timestamp(0),
-            sessions: CowMap::new(),
+            sessions: Rows::new(),
             releases: BTreeSet::new(),
             tombstones: BTreeSet::new(),
             last_touch: TouchNumber(0),
@@ -269,25 +269,37 @@ impl Kernel {
 }
 
 /// Only what cannot be derived is written: tombstones and releases follow from the sessions.
-impl Encode for Kernel {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+impl Kernel {
+    /// How many rows it has.
+    pub(crate) fn rows(&self) -> usize {
+        self.sessions.len()
+    }
+
+    /// See [`Rows::hand_marks_to`](crate::rows::Rows::hand_marks_to).
+    pub(crate) fn hand_marks_to(&mut self, point: &mut Self, goes_on: bool) {
+        self.sessions.hand_marks_to(&mut point.sessions, goes_on);
+    }
+
+    pub(crate) fn encode_into(&self, scope: Scope, out: &mut Vec<u8>) {
         self.id.encode_into(out);
         self.now.encode_into(out);
         self.last_touch.encode_into(out);
         self.floors.encode_into(out);
-        self.sessions.encode_into(out);
+        self.sessions.encode_rows(scope, Some, out);
     }
-}
 
-impl Decode for Kernel {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let mut kernel = Self::new(Decode::decode_from(input)?);
-        kernel.now = Decode::decode_from(input)?;
-        kernel.last_touch = Decode::decode_from(input)?;
-        check_bounds("last touch", kernel.last_touch.0, 0, LAST_COUNT)?;
-        kernel.floors = Decode::decode_from(input)?;
-        kernel.sessions = Decode::decode_from(input)?;
-        for (session, presence) in &kernel.sessions {
+    pub(crate) fn decode_from(links: &mut [Reader<'_>]) -> Result<Self, DecodeError> {
+        let mut kernel = Self::new(ShardId::META);
+        let sessions = decode_rows(links, |input| {
+            kernel.id = Decode::decode_from(input)?;
+            kernel.now = Decode::decode_from(input)?;
+            kernel.last_touch = Decode::decode_from(input)?;
+            check_bounds("last touch", kernel.last_touch.0, 0, LAST_COUNT)?;
+            kernel.floors = Decode::decode_from(input)?;
+            Ok(())
+        })?;
+        kernel.sessions = sessions.into();
+        for (session, presence) in &*kernel.sessions {
             match presence {
                 Presence::Open(_) => {}
                 Presence::Ended { until, .. } => {

@@ -26,6 +26,7 @@ pub mod queue;
 pub mod reply;
 pub mod request;
 pub mod ring;
+mod rows;
 pub mod rule;
 mod sequence_set;
 pub mod session;

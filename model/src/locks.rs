@@ -51,6 +51,7 @@ use crate::{
     kernel::Kernel,
     outcome::Outcome,
     reply::{Refusal, Reply},
+    rows::Rows,
 };
 
 /// What a session holds in a shard, by lock and owner.
@@ -60,7 +61,7 @@ type Holdings = BTreeMap<(LockName, Owner), FencingToken>;
 #[derive(Clone, Debug)]
 pub(crate) struct Locks {
     last_token: FencingToken,
-    table: CowMap<LockName, Lock>,
+    table: Rows<LockName, Lock>,
     /// What each session holds here, so that its end need not search the table. Only those that hold
     /// something; derived from `table`.
     holdings: BTreeMap<SessionId, Holdings>,
@@ -109,7 +110,7 @@ impl Locks {
     pub(crate) const fn new() -> Self {
         Self {
             last_token: FencingToken(0),
-            table: CowMap::new(),
+            table: Rows::new(),
             holdings: BTreeMap::new(),
             waits: CowMap::new(),
             deadlines: BTreeSet::new(),

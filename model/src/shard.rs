@@ -16,6 +16,7 @@ use crate::{
     outcome::{Effect, Outcome},
     queue::{self, Queues},
     reply::{Refusal, Reply},
+    rows::{Scope, last},
     session::SessionCommand,
 };
 
@@ -178,23 +179,45 @@ impl Shard {
 
 impl Encode for Shard {
     fn encode_into(&self, out: &mut Vec<u8>) {
+        self.encode_link(Scope::All, out);
+    }
+}
+
+impl Decode for Shard {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::decode_links(std::slice::from_mut(input))
+    }
+}
+
+impl Shard {
+    /// As [`Self::point`], with the rows marked that have changed since the last checkpoint. Says whether there are at
+    /// least `min_rows`, and changes are marked from now on.
+    pub(crate) fn checkpoint(&mut self, min_rows: usize) -> (Self, bool) {
+        let mut point = self.point();
+        let is_large = self.kernel.rows() + self.locks.rows() >= min_rows;
+        self.kernel.hand_marks_to(&mut point.kernel, is_large);
+        self.locks.hand_marks_to(&mut point.locks, is_large);
+        (point, is_large)
+    }
+
+    pub(crate) fn encode_link(&self, scope: Scope, out: &mut Vec<u8>) {
         let Self {
             kernel,
             locks,
             queues,
             cache,
         } = self;
-        kernel.encode_into(out);
-        locks.encode_into(out);
+        kernel.encode_into(scope, out);
+        locks.encode_into(scope, out);
         queues.encode_into(out);
         cache.encode_into(out);
     }
-}
 
-impl Decode for Shard {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let kernel = Kernel::decode_from(input)?;
-        let locks = Locks::decode_from(&kernel, input)?;
+    /// Reads the rows of all links, and the rest of the last.
+    pub(crate) fn decode_links(links: &mut [Reader<'_>]) -> Result<Self, DecodeError> {
+        let kernel = Kernel::decode_from(links)?;
+        let locks = Locks::decode_from(&kernel, links)?;
+        let input = last(links)?;
         if kernel.pending_count() != locks.pending_count() {
             return Err(DecodeError::Inconsistent {
                 what: "a pending request that waits nowhere",

@@ -6,6 +6,9 @@
 //! Layout: the format version, the kind of machine, its state, and the CRC-32 (IEEE 802.3) of all
 //! before, four bytes, little-endian. The checksum finds damage, not forgery.
 
+mod chain;
+
+pub use self::chain::{Chain, Checkpoint, Written};
 use crate::{
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader},
     id::{LogIndex, ShardId},
@@ -43,6 +46,9 @@ impl Point {
 /// # Errors
 /// If they are too few or damaged.
 pub fn check(bytes: &[u8]) -> Result<(), DecodeError> {
+    if bytes.first() == Some(&chain::MARK) {
+        return chain::links(bytes).map(drop);
+    }
     whole(bytes).map(|_| ())
 }
 
@@ -101,7 +107,7 @@ impl Machine {
         out
     }
 
-    /// The machine of which this is the [`Machine::snapshot`].
+    /// The machine of which this is the [`Machine::snapshot`], or the chain of its checkpoints.
     ///
     /// # Errors
     /// If the version is unknown, the bytes are damaged, or they are not exactly one state.
@@ -110,6 +116,7 @@ impl Machine {
         match bytes.first() {
             None => return Err(DecodeError::Truncated { missing: 1 }),
             Some(&FORMAT_VERSION) => {}
+            Some(&chain::MARK) => return chain::restore(bytes),
             Some(&version) => return Err(DecodeError::UnknownVersion { version }),
         }
         let mut input = Reader::new(whole(bytes)?);

@@ -99,6 +99,12 @@ impl Decode for String {
     }
 }
 
+impl<T: Encode> Encode for &T {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        T::encode_into(self, out);
+    }
+}
+
 impl<T: Encode> Encode for [T] {
     fn encode_into(&self, out: &mut Vec<u8>) {
         put_count(out, self.len());
@@ -177,15 +183,16 @@ impl<K: Encode, V: Encode> Encode for BTreeMap<K, V> {
 impl<K: Decode + Ord, V: Decode> Decode for BTreeMap<K, V> {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let count = input.count()?;
-        let mut map = Self::new();
+        // A tree is built much faster from a sorted list than key by key.
+        let mut sorted: Vec<(K, V)> = Vec::with_capacity(count.min(MAX_PREALLOCATED));
         for _ in 0..count {
             let key = K::decode_from(input)?;
-            if map.last_key_value().is_some_and(|(last, _)| *last >= key) {
+            if sorted.last().is_some_and(|(last, _)| *last >= key) {
                 return Err(DecodeError::NotAscending);
             }
             let value = V::decode_from(input)?;
-            map.insert(key, value);
+            sorted.push((key, value));
         }
-        Ok(map)
+        Ok(sorted.into_iter().collect())
     }
 }

@@ -19,14 +19,25 @@ use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, put_count},
     id::{FencingToken, LockName, Serial, SessionId, Timestamp},
     kernel::{Kernel, LAST_COUNT},
+    rows::{Scope, decode_rows, last},
 };
 
 const NOT_HELD: DecodeError = DecodeError::Inconsistent {
     what: "a wait in a free lock",
 };
 
-impl Encode for Locks {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+impl Locks {
+    /// How many rows it has.
+    pub(crate) fn rows(&self) -> usize {
+        self.table.len()
+    }
+
+    /// See [`Rows::hand_marks_to`](crate::rows::Rows::hand_marks_to).
+    pub(crate) fn hand_marks_to(&mut self, point: &mut Self, goes_on: bool) {
+        self.table.hand_marks_to(&mut point.table, goes_on);
+    }
+
+    pub(crate) fn encode_into(&self, scope: Scope, out: &mut Vec<u8>) {
         self.last_token.encode_into(out);
         self.last_wait.encode_into(out);
         self.revision.encode_into(out);
@@ -34,26 +45,31 @@ impl Encode for Locks {
         let deadlocks: Vec<_> = self.deadlocks.iter().cloned().collect();
         deadlocks.encode_into(out);
         // A lock that is waited for is also held; a barrier is only waited for.
-        let held = || self.table.iter().filter(|(_, lock)| !lock.held.is_free());
-        put_count(out, held().count());
-        for (name, lock) in held() {
-            name.encode_into(out);
-            mode_of_first(lock).encode_into(out);
-            let holds: Vec<_> = lock.held.iter().collect();
-            put_count(out, holds.len());
-            for (token, hold) in holds {
-                token.encode_into(out);
-                hold.encode_into(out);
-            }
-        }
+        self.table.encode_rows(
+            scope,
+            |lock| (!lock.held.is_free()).then_some(HoldsOf(lock)),
+            out,
+        );
         self.waits.encode_into(out);
     }
 }
 
 /// The holders of a lock as they are written.
+struct HoldsOf<'a>(&'a Lock);
+
+impl Encode for HoldsOf<'_> {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        mode_of_first(self.0).encode_into(out);
+        put_count(out, self.0.held.iter().count());
+        self.0.held.iter().for_each(|hold| hold.encode_into(out));
+    }
+}
+
+/// The same as they are read.
 struct Holds {
     mode: Mode,
-    holds: BTreeMap<FencingToken, Hold>,
+    /// By token. Not a map, whose smallest node has room for eleven.
+    holds: Vec<(FencingToken, Hold)>,
 }
 
 impl Decode for Holds {
@@ -63,13 +79,16 @@ impl Decode for Holds {
                 what: "a lock without holders",
             });
         };
-        let holds: BTreeMap<_, _> = Decode::decode_from(input)?;
+        let holds: Vec<(FencingToken, Hold)> = Decode::decode_from(input)?;
+        if !holds.is_sorted_by(|one, next| one.0 < next.0) {
+            return Err(DecodeError::NotAscending);
+        }
         if holds.is_empty() {
             return Err(DecodeError::Inconsistent {
                 what: "a lock without holders",
             });
         }
-        let first = holds.values().next().map(|hold: &Hold| hold.permits);
+        let first = holds.first().map(|(_, hold)| hold.permits);
         if matches!(mode, Mode::Permits { count, .. } if Some(count) != first) {
             return Err(DecodeError::Inconsistent {
                 what: "a semaphore whose mode is not its first holder's",
@@ -83,26 +102,28 @@ impl Locks {
     /// Reads the locks of sessions that were read before.
     pub(crate) fn decode_from(
         kernel: &Kernel,
-        input: &mut Reader<'_>,
+        links: &mut [Reader<'_>],
     ) -> Result<Self, DecodeError> {
         let mut locks = Self::new();
-        locks.last_token = Decode::decode_from(input)?;
-        check_bounds("last token", locks.last_token.0, 0, LAST_COUNT)?;
-        locks.last_wait = Decode::decode_from(input)?;
-        check_bounds("last wait", locks.last_wait.0, 0, LAST_COUNT)?;
-        locks.revision = Decode::decode_from(input)?;
-        check_bounds("revision", locks.revision.0, 0, LAST_COUNT)?;
-        locks.deadlock_count = Decode::decode_from(input)?;
-        let deadlocks: Vec<Deadlock> =
-            bounded_list(input, "number of deadlocks", 0, MAX_REMEMBERED)?;
-        locks.deadlocks = deadlocks.into();
-        let table: BTreeMap<LockName, Holds> = Decode::decode_from(input)?;
+        let table: BTreeMap<LockName, Holds> = decode_rows(links, |input| {
+            locks.last_token = Decode::decode_from(input)?;
+            check_bounds("last token", locks.last_token.0, 0, LAST_COUNT)?;
+            locks.last_wait = Decode::decode_from(input)?;
+            check_bounds("last wait", locks.last_wait.0, 0, LAST_COUNT)?;
+            locks.revision = Decode::decode_from(input)?;
+            check_bounds("revision", locks.revision.0, 0, LAST_COUNT)?;
+            locks.deadlock_count = Decode::decode_from(input)?;
+            let deadlocks: Vec<Deadlock> =
+                bounded_list(input, "number of deadlocks", 0, MAX_REMEMBERED)?;
+            locks.deadlocks = deadlocks.into();
+            Ok(())
+        })?;
         for (name, Holds { mode, holds }) in table {
             for (token, hold) in holds {
                 locks.restore_hold(kernel, &name, mode, token, hold)?;
             }
         }
-        locks.waits = Decode::decode_from(input)?;
+        locks.waits = Decode::decode_from(last(links)?)?;
         // A copy: what is rebuilt from them lies beside them.
         let waits = locks.waits.iter();
         let waits: Vec<_> = waits.map(|(key, wait)| (*key, wait.clone())).collect();

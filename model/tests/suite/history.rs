@@ -20,7 +20,7 @@ use lockstep_model::{
     request::{AckedRanges, RequestId, SerialRange, Wait},
     session::{EndReason, Touch},
     shard::{Counts, Shard},
-    snapshot::Point,
+    snapshot::{Chain, Point, Written},
 };
 use proptest::{collection::vec, prelude::*, test_runner::TestCaseResult};
 
@@ -392,6 +392,8 @@ struct Run {
     plain: Machine,
     restored: Machine,
     /// The state at some moments, and what its snapshot was then.
+    chain: Option<Chain>,
+    disk: Vec<u8>,
     points: VecDeque<(Point, Vec<u8>)>,
     /// Goes ahead of the others, command by command, and tells how it breaks deadlocks.
     scout: Machine,
@@ -436,6 +438,8 @@ impl Run {
             naive: Naive::new((1..SESSIONS).map(SessionId).collect()),
             restored: plain.clone(),
             scout: plain.clone(),
+            chain: None,
+            disk: Vec::new(),
             points: VecDeque::new(),
             plain,
             pending: BTreeSet::new(),
@@ -469,10 +473,29 @@ impl Run {
             self.restored = Machine::restore(&snapshot).unwrap();
             prop_assert_eq!(&snapshot, &self.restored.snapshot());
         }
+        self.check_checkpoints(&snapshot)?;
         self.check_points(snapshot)?;
         self.check_completions(&batch, &applied, &completed)?;
         self.check_deadline(deadline, &applied)?;
         self.check_table()
+    }
+
+    /// Whole or by its changes, what is written restores to the same state, and to no state without a link.
+    fn check_checkpoints(&mut self, snapshot: &[u8]) -> TestCaseResult {
+        if snapshot.len().is_multiple_of(4) {
+            return Ok(());
+        }
+        let (written, chain) = self.plain.checkpoint(2).encode(self.chain, 8);
+        self.chain = chain;
+        match written {
+            Written::Whole(bytes) => self.disk = bytes,
+            Written::Changes(link) => {
+                prop_assert!(Machine::restore(&link).is_err());
+                self.disk.extend(link);
+            }
+        }
+        prop_assert_eq!(Machine::restore(&self.disk).unwrap().snapshot(), snapshot);
+        Ok(())
     }
 
     /// What was set aside stays as it was, while the machine goes on.

@@ -6,6 +6,8 @@
 //! Invariant: the machine, the place up to which it has applied, and the membership change together,
 //! under the machine's write lock; who holds its read lock sees all three of one moment.
 
+mod checkpoint;
+
 use std::{
     io,
     sync::{
@@ -14,17 +16,18 @@ use std::{
     },
 };
 
-use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use lockstep_model::{
     Applied as ModelApplied, Batch, DecodeError, Effect, LogIndex, Machine, Revision, ShardId,
     ShardTime, locks::change::Change,
 };
-use openraft::{OptionalSend, RaftSnapshotBuilder, storage::RaftStateMachine};
+use openraft::{OptionalSend, storage::RaftStateMachine};
 use parking_lot::{Mutex, RwLock};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub use self::checkpoint::SnapshotBuilder;
+use self::checkpoint::Written;
 use super::{
     OpenShardError, Storage,
     body_store::has_received_entries,
@@ -135,6 +138,8 @@ struct Core {
     /// Bytes of the entries applied since the machine's state was last set aside for a snapshot, or replaced by one.
     grown: AtomicU64,
     snapshots: SnapshotStore,
+    /// The last checkpoint, if the next may continue it.
+    written: Mutex<Option<Written>>,
     kept: Arc<KeptEntries>,
 }
 
@@ -194,23 +199,11 @@ impl Core {
         Batch::decode(batch).map_err(|error| unreadable(error.to_string()))
     }
 
-    /// What is to be kept, the log entries that it refers to, and the bytes of its bodies. The machine is locked only
-    /// until its state is set aside.
-    fn encode(&self) -> (SnapshotMeta, Bytes, Vec<LogIndex>, u64) {
-        let (meta, body_bytes, point) = {
-            let mut machine = self.machine.write();
-            let meta = self.applied.lock().meta();
-            self.grown.store(0, Ordering::Relaxed);
-            (meta, machine.body_bytes(), machine.point())
-        };
-        let alive = point.entries_with_bodies();
-        (meta, point.snapshot().into(), alive, body_bytes)
-    }
-
     fn replace(&self, restored: Machine, meta: &SnapshotMeta) {
         self.snapshots.refers_to(restored.body_bytes());
         let mut machine = self.machine.write();
         *machine = restored;
+        *self.written.lock() = None;
         self.grown.store(0, Ordering::Relaxed);
         *self.applied.lock() = Applied {
             last: meta.last_log_id,
@@ -274,6 +267,7 @@ impl MachineStore {
             machine: Arc::new(RwLock::new(machine)),
             applied: Mutex::new(applied),
             grown: AtomicU64::new(0),
+            written: Mutex::default(),
             snapshots,
             kept,
         };
@@ -360,7 +354,12 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
     /// [`SnapshotStore::may_wait`]. Raft asks again when the log has grown by as many entries again.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let grown = self.core.grown.load(Ordering::Relaxed);
-        if !force && self.core.snapshots.may_wait(grown) {
+        let last_link = self
+            .core
+            .written
+            .lock()
+            .and_then(|written| written.last_link);
+        if !force && self.core.snapshots.may_wait(grown, last_link) {
             return None;
         }
         Some(self.get_snapshot_builder().await)
@@ -419,54 +418,5 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             meta: stored.head().meta.clone(),
             snapshot: SnapshotContent::Stored(Box::new(stored)),
         }))
-    }
-}
-
-/// Takes and keeps a snapshot while the machine goes on.
-pub struct SnapshotBuilder {
-    core: Arc<Core>,
-}
-
-/// What stands for a snapshot that could not be written. Raft ignores one that covers nothing; an error
-/// would stop the replica for good, although nothing is lost but room.
-fn none_yet() -> Snapshot {
-    Snapshot {
-        meta: SnapshotMeta::default(),
-        snapshot: SnapshotContent::Held(Bytes::new()),
-    }
-}
-
-impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    type SnapshotData = SnapshotContent;
-
-    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let core = Arc::clone(&self.core);
-        let encoded = spawn_blocking(move || core.encode());
-        let (meta, bytes, alive, body_bytes) = encoded.await.map_err(io::Error::other)?;
-        let saved = self
-            .core
-            .snapshots
-            .save(meta.clone(), bytes.clone(), Origin::Built);
-        match saved.await {
-            Ok(Kept::Yes) => {
-                let snapshots = &metrics::get().snapshots;
-                snapshots.built();
-                snapshots.kept(self.core.shard, bytes.len());
-                self.core.snapshots.refers_to(body_bytes);
-                let dead = self.core.kept.snapshot(self.core.shard, &alive);
-                self.core.snapshots.delete(dead).await?;
-            }
-            // A later one, installed meanwhile, stays the current one; Raft ignores this one then.
-            Ok(Kept::LaterOneExists) => {}
-            Err(error) => {
-                metrics::get().snapshots.failed();
-                tracing::error!(shard = %self.core.shard, %error, "cannot write a snapshot: keeping the log, and retrying in a few seconds");
-                return Ok(none_yet());
-            }
-        }
-        Ok(Snapshot {
-            meta,
-            snapshot: SnapshotContent::Held(bytes),
-        })
     }
 }

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Invariant: a head is written only when all chunks of its generation are durable, and no
-//! generation is written twice: so the head always names a whole snapshot, the old or the new one.
+//! chunk is written twice: so the head always names a whole snapshot, the old or the new one.
 
 use lockstep_model::ShardId;
 

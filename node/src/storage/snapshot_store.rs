@@ -5,6 +5,8 @@
 //! syncs do not wait for it. Then one synced record, the head, switches to it. Then the
 //! old one is removed.
 //!
+//! A large shard's checkpoint adds chunks to the current generation in the same way, and its head then names more.
+//!
 //! Invariant: after a crash at any point, [`SnapshotStore::load`] gives the old or the new snapshot
 //! whole. Chunks that no head names are removed when the next snapshot is written, unless they are
 //! being sent.
@@ -148,7 +150,6 @@ impl SnapshotStore {
         bytes: Bytes,
         origin: Origin,
     ) -> Result<Kept, io::Error> {
-        let size = bytes.len() as u64;
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
         let stored = spawn_blocking(move || {
             store_chunks(
@@ -163,13 +164,56 @@ impl SnapshotStore {
         let Some(head) = stored.await.map_err(io::Error::other)?? else {
             return Ok(Kept::LaterOneExists);
         };
+        self.switch(&head, origin).await
+    }
+
+    /// Appends a link to the current snapshot, durably, if that still covers the log up to `after`.
+    ///
+    /// # Errors
+    /// As [`Self::save`]. The next one must then be whole.
+    pub(crate) async fn extend(
+        &self,
+        after: Option<LogId>,
+        meta: SnapshotMeta,
+        link: Bytes,
+    ) -> Result<Kept, io::Error> {
+        let _alone = self.writing.lock().await;
+        let (shared, shard) = (Arc::clone(&self.shared), self.shard);
+        let stored = spawn_blocking(move || {
+            let current =
+                current_head(&shared.records, shard)?.filter(|head| head.meta.last_log_id == after);
+            current
+                .map(|head| {
+                    add_chunks(
+                        &shared.records,
+                        shard,
+                        SnapshotHead { meta, ..head },
+                        &link,
+                        &shared.scratch,
+                        Origin::Built,
+                    )
+                })
+                .transpose()
+        });
+        let saved = match stored.await.map_err(io::Error::other)? {
+            Ok(Some(head)) => self.switch(&head, Origin::Built).await,
+            Ok(None) => Ok(Kept::LaterOneExists),
+            Err(error) => Err(error.into()),
+        };
+        self.failed.store(saved.is_err(), Ordering::Relaxed);
+        saved
+    }
+
+    /// Makes a head the current one, whose chunks are durable.
+    async fn switch(&self, head: &SnapshotHead, origin: Origin) -> Result<Kept, io::Error> {
+        let (shard, size) = (self.shard, head.bytes);
         crash::point(origin.all_written());
         let generation = head.generation;
         let key = head_key(shard);
         let mut ops = vec![Op::Put(
             Family::Snapshot,
             key.to_vec(),
-            encode_head(&key, &head),
+            encode_head(&key, head),
         )];
         if let (Origin::Received, Some(last)) = (origin, &head.meta.last_log_id) {
             ops.extend(forget_log(shard, last));
@@ -206,11 +250,11 @@ impl SnapshotStore {
         }
     }
 
-    /// True while no new snapshot should be made: one is on its way to a follower, or the present one is large
+    /// True while no new snapshot should be made: one is on its way to a follower, or the last write was large
     /// and the log has grown by only so many bytes since. A disk that is nearly full does not wait for the log: only
     /// a new snapshot frees the room of bodies that are not needed any more.
-    pub(crate) fn may_wait(&self, grown: u64) -> bool {
-        let size = self.bytes.load(Ordering::Relaxed);
+    pub(crate) fn may_wait(&self, grown: u64, last_link: Option<u64>) -> bool {
+        let size = last_link.unwrap_or_else(|| self.bytes.load(Ordering::Relaxed));
         let repeats = size > SMALL_BYTES && grown < size / GROWTH_SHARE;
         let has_room = self.shared.space.level() == Level::Ample;
         self.sending.holds() || (repeats && has_room && !self.sending.is_overruled())
@@ -353,11 +397,33 @@ pub(crate) fn store_chunks(
     let generation = latest
         .max(current.map_or_else(Generation::default, |head| head.generation))
         .next();
-    let chunks = bytes.chunks(CHUNK_BYTES).zip(0..).map(|(chunk, number)| {
-        let key = chunk_key(shard, generation, number);
-        let value = encode_chunk(&key, chunk);
-        (key, value)
-    });
+    let empty = SnapshotHead {
+        generation,
+        chunks: 0,
+        bytes: 0,
+        meta,
+    };
+    add_chunks(records, shard, empty, bytes, scratch, origin).map(Some)
+}
+
+/// Stores chunks behind those that a head names, which must be full, and gives the head that names all.
+fn add_chunks(
+    records: &Records,
+    shard: ShardId,
+    head: SnapshotHead,
+    bytes: &Bytes,
+    scratch: &Path,
+    origin: Origin,
+) -> Result<SnapshotHead, ReadError> {
+    let generation = head.generation;
+    let chunks = bytes
+        .chunks(CHUNK_BYTES)
+        .zip(head.chunks..)
+        .map(|(chunk, number)| {
+            let key = chunk_key(shard, generation, number);
+            let value = encode_chunk(&key, chunk);
+            (key, value)
+        });
     if !bytes.is_empty() {
         let table = table_path(scratch, shard, generation);
         let wrote = || crash::point(origin.chunk_written());
@@ -370,12 +436,11 @@ pub(crate) fn store_chunks(
         }
     }
     let chunks = u32::try_from(bytes.len().div_ceil(CHUNK_BYTES)).unwrap_or(u32::MAX);
-    Ok(Some(SnapshotHead {
-        generation,
-        chunks,
-        bytes: bytes.len() as u64,
-        meta,
-    }))
+    Ok(SnapshotHead {
+        chunks: head.chunks.saturating_add(chunks),
+        bytes: head.bytes + bytes.len() as u64,
+        ..head
+    })
 }
 
 fn table_path(scratch: &Path, shard: ShardId, generation: Generation) -> PathBuf {

@@ -35,6 +35,7 @@ const MODEL: Crate = Crate {
         &[
             "accounts",
             "value",
+            "rows",
             "body",
             "page",
             "request",

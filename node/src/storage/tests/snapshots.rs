@@ -10,7 +10,7 @@ use openraft::storage::RaftStateMachine;
 
 use super::{
     SHARD, batch, id,
-    machine::{apply, build, machine, session},
+    machine::{apply, build, machine, session, state},
     open,
 };
 use crate::{
@@ -316,4 +316,56 @@ async fn no_snapshot_is_made_while_one_is_on_its_way() {
     // It has broken off, and may go on.
     drop(sent);
     assert!(machine.try_create_snapshot_builder(false).await.is_none());
+}
+
+#[tokio::test]
+async fn a_large_shard_appends_what_has_changed_and_restarts_from_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let (mut large, _) = machine(&storage, SHARD).await;
+    let open_session = |id| {
+        Command::Session(SessionCommand::Open {
+            session: SessionId(id),
+            ttl: Millis(10_000),
+            priority: Priority::default(),
+            labels: BTreeMap::from([("host".to_owned(), "a".repeat(80))]),
+        })
+    };
+    let entries = (0..40).map(|index| {
+        let commands = (1_000..2_000)
+            .map(|id| open_session(id + index * 1_000))
+            .collect();
+        batch(
+            1,
+            index,
+            &Batch {
+                at: ShardTime(1_000),
+                wall: Timestamp(1_000),
+                commands,
+            }
+            .encode(),
+        )
+    });
+    apply(&mut large, entries).await.unwrap();
+    build(&mut large).await;
+    let whole = chunks_on_disk(&storage);
+    // It starts over once it has doubled.
+    for (index, links) in (40..).zip((1..=whole).chain(0..3)) {
+        apply(&mut large, [session(1, index)]).await.unwrap();
+        build(&mut large).await;
+        assert_eq!(chunks_on_disk(&storage), whole + links);
+    }
+    let (before, sent) = (
+        state(&large),
+        large.get_current_snapshot().await.unwrap().unwrap(),
+    );
+    let other = tempfile::tempdir().unwrap();
+    let (mut follower, _) = machine(&open(other.path()), SHARD).await;
+    follower
+        .install_snapshot(&sent.meta, sent.snapshot)
+        .await
+        .unwrap();
+    assert!(state(&follower) == before);
+    drop((large, storage));
+    assert!(state(&machine(&open(dir.path()), SHARD).await.0) == before);
 }

@@ -1,0 +1,150 @@
+//! Writes a machine's state while it goes on: whole, or what has changed since the last time.
+//!
+//! Invariant: changes are appended only to the checkpoint that they were counted from. After a restart, a failure or a
+//! received snapshot, the next one is whole.
+
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
+
+use bytes::Bytes;
+use lockstep_model::{
+    LogIndex,
+    snapshot::{self, Chain},
+};
+use openraft::RaftSnapshotBuilder;
+use tokio::task::spawn_blocking;
+
+use super::Core;
+use crate::{
+    metrics,
+    raft::{
+        snapshot_content::SnapshotContent,
+        types::{LogId, Snapshot, SnapshotMeta, TypeConfig},
+    },
+    storage::{
+        snapshot_record::CHUNK_BYTES,
+        snapshot_store::{Kept, Origin},
+    },
+};
+
+/// With fewer sessions and locks, the whole state is hardly larger than the smallest link.
+const MIN_ROWS: usize = 32_768;
+
+/// A checkpoint on disk.
+#[derive(Clone, Copy)]
+pub(super) struct Written {
+    covers: Option<LogId>,
+    chain: Chain,
+    /// The size of the last link of changes, as a guess of the next.
+    pub(super) last_link: Option<u64>,
+}
+
+/// One that is yet to be written.
+struct Encoded {
+    meta: SnapshotMeta,
+    before: Option<Written>,
+    content: snapshot::Written,
+    chain: Option<Chain>,
+    /// The log entries that it refers to, and the bytes of their bodies.
+    alive: Vec<LogIndex>,
+    body_bytes: u64,
+}
+
+/// Takes and keeps a snapshot while the machine goes on.
+pub struct SnapshotBuilder {
+    pub(super) core: Arc<Core>,
+}
+
+/// What stands for a snapshot that could not be written. Raft ignores one that covers nothing; an error
+/// would stop the replica for good, although nothing is lost but room.
+fn none_yet() -> Snapshot {
+    Snapshot {
+        meta: SnapshotMeta::default(),
+        snapshot: SnapshotContent::Held(Bytes::new()),
+    }
+}
+
+impl Core {
+    /// The machine is locked only until its state is set aside.
+    fn encode(&self) -> Encoded {
+        let mut machine = self.machine.write();
+        let (meta, before) = (self.applied.lock().meta(), self.written.lock().take());
+        self.grown.store(0, Ordering::Relaxed);
+        let (body_bytes, checkpoint) = (machine.body_bytes(), machine.checkpoint(MIN_ROWS));
+        drop(machine);
+        let (content, chain) = checkpoint.encode(before.map(|before| before.chain), CHUNK_BYTES);
+        Encoded {
+            meta,
+            before,
+            content,
+            chain,
+            alive: checkpoint.point.entries_with_bodies(),
+            body_bytes,
+        }
+    }
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
+    type SnapshotData = SnapshotContent;
+
+    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        let (core, encoding) = (&self.core, Arc::clone(&self.core));
+        let encoded = spawn_blocking(move || encoding.encode())
+            .await
+            .map_err(io::Error::other)?;
+        let Encoded { meta, before, .. } = encoded;
+        let mut last_link = before.and_then(|before| before.last_link);
+        // Raft reads only the description of what is built, and asks for the current snapshot to send one.
+        let mut whole = Bytes::new();
+        let saved = match encoded.content {
+            snapshot::Written::Whole(bytes) => {
+                whole = bytes.into();
+                core.snapshots
+                    .save(meta.clone(), whole.clone(), Origin::Built)
+                    .await
+            }
+            snapshot::Written::Changes(link) => {
+                last_link = Some(link.len() as u64);
+                core.snapshots
+                    .extend(
+                        before.and_then(|before| before.covers),
+                        meta.clone(),
+                        link.into(),
+                    )
+                    .await
+            }
+        };
+        let counted = &metrics::get().snapshots;
+        match saved {
+            Ok(Kept::Yes) => {
+                *core.written.lock() = encoded.chain.map(|chain| Written {
+                    covers: meta.last_log_id,
+                    chain,
+                    last_link,
+                });
+                counted.built();
+                counted.kept(
+                    core.shard,
+                    usize::try_from(core.snapshots.usage().bytes()).unwrap_or(usize::MAX),
+                );
+                core.snapshots.refers_to(encoded.body_bytes);
+                core.snapshots
+                    .delete(core.kept.snapshot(core.shard, &encoded.alive))
+                    .await?;
+            }
+            // One that was received meanwhile stays the current one. Raft must purge nothing for this one.
+            Ok(Kept::LaterOneExists) => return Ok(none_yet()),
+            Err(error) => {
+                counted.failed();
+                tracing::error!(shard = %core.shard, %error, "cannot write a snapshot: keeping the log, and retrying in a few seconds");
+                return Ok(none_yet());
+            }
+        }
+        Ok(Snapshot {
+            meta,
+            snapshot: SnapshotContent::Held(whole),
+        })
+    }
+}
