@@ -22,7 +22,7 @@ use crate::{
     console::{self, Console},
     entry::Entry,
     gateway::{self, Calls},
-    scrape,
+    metrics, scrape,
     storage::{STORAGE_STOPPED, Storage},
     transport::{Acceptor, origin::Remote},
 };
@@ -153,6 +153,12 @@ async fn measured(
         }
         return (StatusCode::FORBIDDEN, words).into_response();
     }
+    let expires = sources
+        .entry
+        .own_status()
+        .security
+        .certificate_expires_at_ms;
+    metrics::get().certificate_expiry.set(expires / 1_000);
     let router = sources.entry.router().ok();
     let text = scrape::render(router.as_deref(), &sources.storage).await;
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";

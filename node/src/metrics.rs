@@ -72,6 +72,8 @@ pub struct Metrics {
     stopped: ShardGauge,
     /// Lines that the audit log has lost.
     pub audit_dropped: Counter,
+    /// When the node's certificate expires, in seconds of Unix time.
+    pub certificate_expiry: Gauge<u64, AtomicU64>,
     /// Of the listeners.
     pub connections: Connections,
     /// Made, sent and received.
@@ -123,6 +125,13 @@ impl Metrics {
             "Lines that the audit log had no room for, or could not write",
             audit_dropped.clone(),
         );
+        let certificate_expiry = Gauge::default();
+        registry.register_with_unit(
+            "certificate_expires_at",
+            "When this node's certificate expires, as Unix time; 0 without TLS",
+            Unit::Seconds,
+            certificate_expiry.clone(),
+        );
         let batches = Histogram::new(BATCH);
         registry.register("batch_commands", "Commands in a batch", batches.clone());
         let stopped = ShardGauge::default();
@@ -144,6 +153,7 @@ impl Metrics {
             batches,
             stopped,
             audit_dropped,
+            certificate_expiry,
             connections,
             snapshots,
             queues: QueueRefusals::default(),
