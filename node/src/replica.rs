@@ -278,13 +278,17 @@ impl Replica {
                 self.proposer.propose(command).await.map(Response::Reply)
             }
             Request::Store { command, bodies } => {
-                let stored = self.proposer.store(command, bodies).await;
+                let stored = Box::pin(self.proposer.store(command, bodies)).await;
                 stored.map(Response::Reply)
             }
-            Request::Body(body) => self.body(&body).await.map(Response::Body),
-            Request::Query(query) => self.read(&query).await.map(Response::Answer),
-            Request::KeepAlive(session) => self.keep_alive(session).await.map(Response::KeptAlive),
-            Request::AwaitEnd(session) => self.await_end(session).await.map(Response::Reply),
+            Request::Body(body) => Box::pin(self.body(&body)).await.map(Response::Body),
+            Request::Query(query) => Box::pin(self.read(&query)).await.map(Response::Answer),
+            Request::KeepAlive(session) => Box::pin(self.keep_alive(session))
+                .await
+                .map(Response::KeptAlive),
+            Request::AwaitEnd(session) => {
+                Box::pin(self.await_end(session)).await.map(Response::Reply)
+            }
         }
     }
 

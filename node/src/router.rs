@@ -2,6 +2,8 @@
 //!
 //! Invariant: a request is repeated only if the failure says that nothing was done, or if the state
 //! machine de-duplicates it. Otherwise the outcome is reported as unknown.
+//!
+//! Each request allocates and copies a future as large as its largest branch, so rare branches are boxed.
 
 pub mod error;
 mod tries;
@@ -201,6 +203,15 @@ impl Router {
                 None => Err(RequestError::NotLeader { leader: None }),
             };
         }
+        Box::pin(self.forward(shard, request, leader)).await
+    }
+
+    async fn forward(
+        &self,
+        shard: ShardId,
+        request: Request,
+        leader: NodeId,
+    ) -> Result<Response, RequestError> {
         let node = self
             .directory
             .node(leader)
@@ -323,7 +334,7 @@ impl Router {
             ) {
                 return Ok(reply);
             }
-            if let Some(refused) = self.attach(session, shard).await? {
+            if let Some(refused) = Box::pin(self.attach(session, shard)).await? {
                 return Ok(Reply::Refused(refused));
             }
         }

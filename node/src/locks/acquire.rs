@@ -96,7 +96,9 @@ pub async fn acquire(router: &Router, acquisition: Acquisition) -> Result<Vec<Gr
                         .map(|(at, grant)| (shard, at, grant)),
                 );
             }
-            Err(failure) => return Err(give_up(router, &acquisition, shard, held, failure).await),
+            Err(failure) => {
+                return Err(Box::pin(give_up(router, &acquisition, shard, held, failure)).await);
+            }
         }
     }
     held.sort_by_key(|(_, position, _)| *position);
@@ -209,7 +211,7 @@ async fn take(
         serial: request.serial,
         timed_out: true,
     });
-    let (reply, _ended) = tokio::join!(reply, router.command(shard, end));
+    let (reply, _ended) = tokio::join!(reply, Box::pin(router.command(shard, end)));
     granted(reply)
 }
 

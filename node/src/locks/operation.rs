@@ -199,21 +199,21 @@ pub async fn carry_out(
             holds: release(router, request, Some(operation)).await?,
         }),
         Some(Operation::Renew(operation)) => {
-            let ttl = renew(router, request.session, Some(operation)).await?;
+            let ttl = Box::pin(renew(router, request.session, Some(operation))).await?;
             Done::Renewed(pb::Renewed { ttl_ms: ttl.0 })
         }
         Some(Operation::Upgrade(operation)) => {
-            let grant = upgrade(router, request, Some(operation)).await?;
+            let grant = Box::pin(upgrade(router, request, Some(operation))).await?;
             Done::Granted(pb::Grants {
                 grants: vec![convert::grant(&grant)],
             })
         }
         Some(Operation::Downgrade(operation)) => {
-            let token = downgrade(router, request, Some(operation)).await?;
+            let token = Box::pin(downgrade(router, request, Some(operation))).await?;
             Done::Downgraded(pb::Downgraded { token: token.0 })
         }
         Some(Operation::Proclaim(operation)) => {
-            proclaim(router, request, Some(operation)).await?;
+            Box::pin(proclaim(router, request, Some(operation))).await?;
             Done::Proclaimed(pb::Proclaimed {})
         }
         None => {
