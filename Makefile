@@ -76,6 +76,10 @@ test: build ## Run all tests (ARGS="-- NAME": those whose names contain NAME)
 	LOCKSTEP_REDIS="$$(bench/peer redis '$(PEERS)')" \
 		RUST_TEST_THREADS=1 cargo test $(CARGO_FLAGS) --workspace --no-fail-fast $(ARGS)
 
+.PHONY: coverage
+coverage: setup ## Run all tests, and say which share of each crate's lines ran
+	LOCKSTEP_REDIS="$$(bench/peer redis '$(PEERS)')" scripts/coverage $(ARGS)
+
 # SIGINT lets a drill that takes too long end the nodes that it started.
 e2e: build fault-tools ## Run short drills on real processes under load, at most ten minutes
 	@trap 'exit 130' INT; failed=0; for drill in $(E2E_DRILLS); do \
