@@ -129,6 +129,8 @@ impl Answers {
 
     /// Keeps those of a later write too.
     pub fn merge(&mut self, later: &Self) {
+        // Most rows have a single answer, and a vector would make room for four.
+        self.kept.reserve_exact(later.kept.len());
         self.kept.extend_from_slice(&later.kept);
         let over = self.kept.len().saturating_sub(MAX_ANSWERS);
         let oldest: Vec<Answer> = self.kept.drain(..over).collect();

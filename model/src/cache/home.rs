@@ -21,15 +21,16 @@ use super::{
 };
 use crate::id::Millis;
 use agents::Agents;
-use entry::{Entry, Request};
+use entry::{Entry, Holder, Request};
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Home {
     agents: Agents,
-    entries: BTreeMap<CacheKey, Entry>,
     /// Keys with something under way.
-    busy: BTreeSet<CacheKey>,
+    busy: BTreeMap<CacheKey, Entry>,
+    /// The holders of all other keys. Nearly all keys are here, at a fraction of an entry's memory.
+    idle: BTreeMap<CacheKey, Vec<(AgentId, Holder)>>,
     last_grant: GrantNumber,
 }
 
@@ -126,8 +127,8 @@ impl Home {
     pub fn new(term: Term, timing: Timing, now: BootTime, admitted: BTreeSet<AgentId>) -> Self {
         Self {
             agents: Agents::new(term, timing, now, admitted),
-            entries: BTreeMap::new(),
-            busy: BTreeSet::new(),
+            busy: BTreeMap::new(),
+            idle: BTreeMap::new(),
             last_grant: GrantNumber(0),
         }
     }
@@ -147,13 +148,14 @@ impl Home {
     /// True if somebody has a line, or wants it.
     #[must_use]
     pub fn is_used(&self, key: &CacheKey) -> bool {
-        self.entries.contains_key(key)
+        self.busy.contains_key(key) || self.idle.contains_key(key)
     }
 
     /// Who holds a line, under a lease that lasts.
     pub fn holders(&self, now: BootTime, key: &CacheKey) -> impl Iterator<Item = HolderView> {
-        let entry = self.entries.get(key);
-        let holders = entry.into_iter().flat_map(Entry::holders);
+        let busy = self.busy.get(key).into_iter().flat_map(Entry::holders);
+        let idle = self.idle.get(key).into_iter().flatten();
+        let holders = busy.chain(idle.map(|(agent, holder)| (agent, holder)));
         holders.filter_map(move |(agent, holder)| {
             let view = HolderView {
                 agent: *agent,
@@ -169,7 +171,7 @@ impl Home {
     /// Keys with something under way, and for how long an agent has owed an answer about one.
     #[must_use]
     pub fn longest_recall(&self, now: BootTime) -> Option<Millis> {
-        let entries = self.busy.iter().filter_map(|key| self.entries.get(key));
+        let entries = self.busy.values();
         let since = entries.filter_map(|entry| entry.oldest_recall(now, &self.agents));
         since.min().map(|since| now.since(since))
     }
@@ -186,7 +188,7 @@ impl Home {
                 ToHome::Renew(renewal) => self.renew(now, from, renewal, &mut effects),
                 ToHome::Line(key, message) => {
                     if self.agents.is_leased(now, from, lease) {
-                        let entry = self.entries.entry(key.clone()).or_default();
+                        let entry = self.wake(&key);
                         entry.receive(&key, (from, lease), message, &mut effects);
                         self.go_on(now, &key, &mut effects);
                     }
@@ -194,7 +196,7 @@ impl Home {
             },
             HomeEvent::Confirmed(until) => self.agents.confirmed(until),
             HomeEvent::Applied(key) => {
-                if let Some(entry) = self.entries.get_mut(&key) {
+                if let Some(entry) = self.busy.get_mut(&key) {
                     entry.applied(&key, &mut effects);
                 }
                 self.go_on(now, &key, &mut effects);
@@ -205,14 +207,14 @@ impl Home {
                 self.forget(agent);
             }
             HomeEvent::Expire(key, version) => {
-                let entry = self.entries.entry(key.clone()).or_default();
+                let entry = self.wake(&key);
                 entry.want(Request::Expire(version));
                 self.go_on(now, &key, &mut effects);
             }
             HomeEvent::Release(key, version) => {
                 // While leases of an earlier home last, nobody knows who uses it.
                 if !self.is_used(&key) && !self.agents.is_waiting(now) {
-                    let entry = self.entries.entry(key.clone()).or_default();
+                    let entry = self.wake(&key);
                     entry.want(Request::Release(version));
                     self.go_on(now, &key, &mut effects);
                 }
@@ -242,15 +244,24 @@ impl Home {
 
     /// An agent holds nothing any more. Nobody may ever ask for its keys again, so their entries go now.
     fn forget(&mut self, agent: AgentId) {
-        self.entries.retain(|_, entry| {
+        for entry in self.busy.values_mut() {
             entry.forget(agent);
-            !entry.is_empty()
+        }
+        self.idle.retain(|_, holders| {
+            holders.retain(|(holder, _)| *holder != agent);
+            !holders.is_empty()
         });
+    }
+
+    /// The entry of a key. [`Self::go_on`] has to follow: it moves the key back if nothing is under way.
+    fn wake(&mut self, key: &CacheKey) -> &mut Entry {
+        let held = || Entry::held_by(self.idle.remove(key).unwrap_or_default());
+        self.busy.entry(key.clone()).or_insert_with(held)
     }
 
     /// True if an agent has owed the answer to a recall for too long.
     fn owes(&self, now: BootTime, agent: AgentId) -> bool {
-        let mut entries = self.busy.iter().filter_map(|key| self.entries.get(key));
+        let mut entries = self.busy.values();
         entries.any(|entry| {
             let recalled = entry.recalled(now, agent, &self.agents);
             recalled.is_some_and(|recalled| now.since(recalled) >= self.agents.patience())
@@ -259,26 +270,28 @@ impl Home {
 
     /// Looks at all keys with something under way: somebody's lease is over.
     fn resume(&mut self, now: BootTime, effects: &mut Vec<HomeEffect>) {
-        for key in self.busy.clone() {
+        let keys: Vec<_> = self.busy.keys().cloned().collect();
+        for key in keys {
             self.go_on(now, &key, effects);
         }
     }
 
     /// Takes a key's operations as far as they go.
     fn go_on(&mut self, now: BootTime, key: &CacheKey, effects: &mut Vec<HomeEffect>) {
-        let Some(entry) = self.entries.get_mut(key) else {
+        let Some(entry) = self.busy.get_mut(key) else {
             return;
         };
         if !self.agents.is_waiting(now) {
             entry.go_on(now, key, &self.agents, &mut self.last_grant, effects);
         }
         if entry.is_busy() {
-            self.busy.insert(key.clone());
             return;
         }
+        let mut holders = Vec::with_capacity(entry.holders().count());
+        holders.extend(entry.holders().map(|(agent, holder)| (*agent, *holder)));
         self.busy.remove(key);
-        if entry.is_empty() {
-            self.entries.remove(key);
+        if !holders.is_empty() {
+            self.idle.insert(key.clone(), holders);
         }
     }
 }

@@ -83,16 +83,19 @@ impl Request {
 }
 
 impl Entry {
+    pub(super) fn held_by(holders: Vec<(AgentId, Holder)>) -> Self {
+        Self {
+            holders: holders.into_iter().collect(),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn holders(&self) -> impl Iterator<Item = (&AgentId, &Holder)> {
         self.holders.iter()
     }
 
     pub(super) fn is_busy(&self) -> bool {
         self.work.is_some() || self.writing.is_some() || !self.requests.is_empty()
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.holders.is_empty() && !self.is_busy()
     }
 
     /// Since when an agent with a lease owes an answer.
