@@ -16,9 +16,11 @@
 //! need nothing else take the short way, [`Line::hit`].
 
 mod lent;
+mod packed;
 mod task;
 mod writes;
 
+pub use packed::PackedLine;
 pub use task::REPEATED_AFTER;
 
 use super::{

@@ -16,7 +16,7 @@ use lockstep_model::{
         },
         lease::{DRIFT, Link, Timing},
         lender::{CHILD_LEASE, Lender, News},
-        line::{Access, Acknowledge, Line, LineEffect, LineEvent},
+        line::{Access, Acknowledge, Line, LineEffect, LineEvent, PackedLine},
         message::{LineToAgent, LineToHome, Mode},
         operation::{Call, Operation, Ttl},
     },
@@ -248,6 +248,13 @@ impl World {
     }
 
     fn judge(&self) -> TestCaseResult {
+        if let Some(packed) = PackedLine::pack(&self.key, &self.line) {
+            let (now, line, link) = (self.now, &self.line, &self.link);
+            prop_assert_eq!(packed.unpack(), (self.key.clone(), line.clone()));
+            prop_assert_eq!(packed.mesi(now, link), line.mesi(now, link));
+            let hit = line.hit(now, link).map(|it| (it.value.clone(), it.version));
+            prop_assert_eq!(packed.hit(now, link), hit);
+        }
         for child in &self.children {
             if let Some((_, version)) = child.copy.filter(|_| self.child_time() < child.until) {
                 prop_assert!(

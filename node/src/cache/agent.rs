@@ -40,7 +40,7 @@ use super::{
     counts::{Counts, Holding},
     lease::{Lease, NoRoom},
     letter::Letter,
-    lines::{Policy, Room, Segment},
+    lines::{Policy, Room, Segment, Slot},
     now,
 };
 
@@ -256,14 +256,14 @@ impl Agent {
         let lease = self.leases.get(&slot.shard)?.read();
         // Read last: the value was the latest at this moment.
         let now = now();
-        let content = slot.line.hit(now, &lease.link)?;
+        let found = slot.hit(now, &lease.link)?;
         slot.mark();
-        let hits = match slot.line.mesi(now, &lease.link) {
+        let hits = match slot.mesi(now, &lease.link) {
             Mesi::Shared => &segment.hits.shared,
             Mesi::Exclusive | Mesi::Modified | Mesi::Invalid => &segment.hits.exclusive,
         };
         hits.fetch_add(1, Ordering::Relaxed);
-        Some((content.value.clone(), content.version))
+        Some(found)
     }
 
     /// Counts what a call takes, if there is room for it.
@@ -336,13 +336,8 @@ impl Agent {
         let hash = self.hash_of(&key);
         {
             let mut segment = self.segment(hash).write();
-            if segment.get_mut(hash, &key).is_none() {
-                segment.insert(hash, &key, shard, &self.room, |key| self.hash_of(key));
-            }
-            if let Some(slot) = segment.get_mut(hash, &key) {
-                slot.policy = policy;
-                slot.mark();
-            }
+            let open = segment.open_or_insert(hash, &key, shard, &self.hasher);
+            open.ok_or(CallError::Busy)?.policy = policy;
             let namespace = key.namespace();
             segment.waiting.insert(id, (namespace, sender));
             self.step(&mut segment, hash, &key, None, LineEvent::Call(call));
@@ -374,8 +369,10 @@ impl Agent {
         let hash = self.hash_of(key);
         let mut segment = self.segment(hash).write();
         segment.waiting.remove(&id);
-        let slot = segment.get_mut(hash, key);
-        slot.is_some_and(|slot| slot.line.give_up(id))
+        let open = segment.if_open(hash, key);
+        let is_undone = open.is_some_and(|open| open.line.give_up(id));
+        segment.settle(hash, key, &self.room);
+        is_undone
     }
 
     /// A home says something about a line.
@@ -416,7 +413,7 @@ impl Agent {
             for key in busy {
                 let hash = self.hash_of(&key);
                 if segment
-                    .get_mut(hash, &key)
+                    .if_open(hash, &key)
                     .is_some_and(|slot| slot.shard == shard)
                 {
                     self.step(&mut segment, hash, &key, None, LineEvent::LeaseChanged);
@@ -435,8 +432,8 @@ impl Agent {
         event: LineEvent,
     ) {
         let mut stray = Line::default();
-        let slot = segment.get_mut(hash, key);
-        let shard = slot.as_ref().map(|slot| slot.shard);
+        let slot = segment.get(hash, key.namespace(), key.name());
+        let shard = slot.map(|slot| slot.shard);
         let shard = shard.or(under.map(|(shard, ..)| shard));
         let Some(lease) = shard.and_then(|shard| self.leases.get(&shard)) else {
             return;
@@ -449,6 +446,7 @@ impl Agent {
             return;
         }
         self.counts.event(&event);
+        let slot = segment.open(hash, key);
         let policy = slot.as_ref().map_or(Policy::Durable, |slot| slot.policy);
         let mut requests = lease.next_request();
         let mut access = Access {
@@ -457,28 +455,23 @@ impl Agent {
             acknowledge: policy.acknowledge(),
             requests: &mut requests,
         };
-        let (effects, is_busy) = match slot {
+        let effects = match slot {
             Some(slot) => {
                 let mut effects = slot.line.step(&mut access, event);
                 if slot.line.wants_back() {
                     effects.extend(self.reclaim(slot, &mut access));
                 }
-                slot.count(&self.room);
                 if let Policy::Local(delay) = policy
                     && slot.line.has_unsent()
                     && !std::mem::replace(&mut slot.is_to_flush, true)
                 {
                     self.flush_later(key.clone(), Duration::from_millis(delay.0));
                 }
-                (effects, slot.line.is_busy())
+                effects
             }
-            None => (stray.step(&mut access, event), false),
+            None => stray.step(&mut access, event),
         };
-        if is_busy {
-            segment.busy.insert(key.clone());
-        } else {
-            segment.busy.remove(key);
-        }
+        segment.settle(hash, key, &self.room);
         for effect in effects {
             match effect {
                 LineEffect::Answer(call, reply) => {
@@ -499,11 +492,11 @@ impl Agent {
         if !self.room.is_short() {
             return;
         }
-        let (gone, lent) = segment.make_room(&self.room, |key| self.hash_of(key));
+        let (mut gone, lent) = segment.make_room(&self.room, &self.hasher);
         for key in lent {
             self.step(segment, self.hash_of(&key), &key, None, LineEvent::Evict);
         }
-        for mut slot in gone {
+        for slot in gone.iter_mut().filter_map(Slot::open) {
             let Some(lease) = self.leases.get(&slot.shard) else {
                 continue;
             };
@@ -532,7 +525,7 @@ impl Agent {
             let segment = segment.read();
             for slot in segment.slots() {
                 if let Some(lease) = self.leases.get(&slot.shard) {
-                    holding.add(slot.line.mesi(now(), &lease.read().link));
+                    holding.add(slot.mesi(now(), &lease.read().link));
                 }
             }
             holding.hits_exclusive += segment.hits.exclusive.load(Ordering::Relaxed);
@@ -553,7 +546,7 @@ impl Agent {
             return (Mesi::Invalid, None);
         };
         let lease = lease.read();
-        (slot.line.mesi(now(), &lease.link), slot.line.version())
+        (slot.mesi(now(), &lease.link), slot.version())
     }
 }
 

@@ -1,14 +1,18 @@
 //! The lines of an agent, in segments that are locked apart.
 //!
-//! Invariants: each line is once in its segment's table, and once in the order in which lines are looked at to
-//! make room; a line that is busy or lent stays; and what lines take is counted whenever one changes.
+//! Invariants: a segment's index names each of its slots once; a line that is busy or lent stays; and what lines take
+//! is counted whenever one changes.
 //!
-//! Room is made as by a clock: the hand passes lines in the order in which they came, and takes those that nobody has
-//! read since it passed last. So a read only sets a mark, and needs no lock for itself.
+//! Room is made as by a clock: the hand goes round the slots, and takes those that nobody has read since it passed
+//! last. So a read only sets a mark, and needs no lock for itself.
+
+mod slot;
+mod slots;
 
 use std::{
-    collections::{HashMap, HashSet, VecDeque},
-    sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    collections::{HashMap, HashSet},
+    hash::{BuildHasher as _, RandomState},
+    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
 use hashbrown::HashTable;
@@ -16,14 +20,15 @@ use lockstep_model::{
     Millis, ShardId,
     cache::{
         id::{CacheKey, CallId, NamespaceId},
-        line::{Acknowledge, Line},
+        line::Acknowledge,
         operation::CallReply,
     },
 };
 use tokio::sync::oneshot;
 
-/// Bytes that a line takes beside its key and value, about: its state, and its places in the tables.
-const LINE_BYTES: usize = 256;
+pub use self::slot::{OpenLine, Slot};
+use self::slots::Slots;
+
 /// Lines that are looked at to make room for one: more than come with it, so that the bound is reached again.
 const LOOKS: usize = 32;
 
@@ -48,32 +53,14 @@ impl Policy {
     }
 }
 
-/// A line, and what the agent knows beside it.
-pub struct Slot {
-    /// Which key.
-    pub key: CacheKey,
-    /// The key's shard.
-    pub shard: ShardId,
-    /// What the model says.
-    pub line: Line,
-    /// Of its namespace.
-    pub policy: Policy,
-    /// True while it is to be flushed.
-    pub is_to_flush: bool,
-    /// True while a timer waits for the end of its loans.
-    pub is_to_reclaim: bool,
-    /// Read since the hand passed last.
-    used: AtomicBool,
-    /// What it was counted with.
-    bytes: usize,
-}
-
 /// Some of the lines.
 #[derive(Default)]
 pub struct Segment {
-    table: HashTable<Box<Slot>>,
-    /// In the order in which the hand passes them.
-    clock: VecDeque<CacheKey>,
+    slots: Slots,
+    /// Positions in `slots`, by the hash of the key.
+    index: HashTable<u32>,
+    /// The position that the clock looks at next.
+    hand: usize,
     /// Lines that wait for something.
     pub busy: HashSet<CacheKey>,
     /// Who waits for the answer to a call, and in which namespace.
@@ -123,108 +110,129 @@ impl Room {
     }
 }
 
-impl Slot {
-    fn is(&self, namespace: NamespaceId, name: &[u8]) -> bool {
-        self.key.name() == name && self.key.namespace() == namespace
+impl Segment {
+    fn position(&self, hash: u64, key: (NamespaceId, &[u8])) -> Option<usize> {
+        let is_it = |at: &u32| self.slots.get(*at as usize).map(Slot::key) == Some(key);
+        self.index.find(hash, is_it).map(|at| *at as usize)
     }
 
-    /// It was read.
-    pub fn mark(&self) {
-        // Written only where that changes something: readers on other cores keep their copy.
-        if !self.used.load(Ordering::Relaxed) {
-            self.used.store(true, Ordering::Relaxed);
+    /// The slot of a key.
+    pub fn get(&self, hash: u64, namespace: NamespaceId, name: &[u8]) -> Option<&Slot> {
+        self.slots.get(self.position(hash, (namespace, name))?)
+    }
+
+    fn slot_mut(&mut self, hash: u64, key: &CacheKey) -> Option<&mut Slot> {
+        let at = self.position(hash, (key.namespace(), key.name()))?;
+        self.slots.get_mut(at)
+    }
+
+    /// The line of a key, if it is open.
+    pub fn if_open(&mut self, hash: u64, key: &CacheKey) -> Option<&mut OpenLine> {
+        self.slot_mut(hash, key)?.as_open_mut()
+    }
+
+    /// The line of a key, unpacked if need be. [`Self::settle`] has to follow.
+    pub fn open(&mut self, hash: u64, key: &CacheKey) -> Option<&mut OpenLine> {
+        self.slot_mut(hash, key)?.open()
+    }
+
+    /// A line has changed: notes whether it is busy, packs it if it can, and counts it.
+    pub fn settle(&mut self, hash: u64, key: &CacheKey, room: &Room) {
+        let Some(slot) = self.slot_mut(hash, key) else {
+            return;
+        };
+        slot.settle(room);
+        if slot.as_open().is_some_and(|open| open.line.is_busy()) {
+            self.busy.insert(key.clone());
+        } else {
+            self.busy.remove(key);
         }
     }
 
-    /// Counts what it takes now.
-    pub fn count(&mut self, room: &Room) {
-        let bytes = LINE_BYTES + self.key.name().len() + self.line.bytes();
-        // Wraps where it takes less than before, and so adds up.
-        let more = bytes.wrapping_sub(self.bytes);
-        room.used.fetch_add(more, Ordering::Relaxed);
-        self.bytes = bytes;
-    }
-}
-
-impl Segment {
-    /// The line of a key.
-    pub fn get(&self, hash: u64, namespace: NamespaceId, name: &[u8]) -> Option<&Slot> {
-        let slot = self.table.find(hash, |slot| slot.is(namespace, name));
-        slot.map(|slot| &**slot)
-    }
-
-    /// The same, to change it.
-    pub fn get_mut(&mut self, hash: u64, key: &CacheKey) -> Option<&mut Slot> {
-        let slot = self.table.find_mut(hash, |slot| slot.key == *key);
-        slot.map(|slot| &mut **slot)
-    }
-
-    /// A line for a key that has none.
-    pub fn insert(
+    /// As [`Self::open`], for a call: makes the line if there is none, and marks it. None if the index is full.
+    pub fn open_or_insert(
         &mut self,
         hash: u64,
         key: &CacheKey,
         shard: ShardId,
-        room: &Room,
-        hasher: impl Fn(&CacheKey) -> u64,
-    ) {
-        let mut slot = Slot {
-            key: key.clone(),
-            shard,
-            line: Line::default(),
-            policy: Policy::default(),
-            is_to_flush: false,
-            is_to_reclaim: false,
-            used: AtomicBool::new(true),
-            bytes: 0,
-        };
-        slot.count(room);
-        self.clock.push_back(key.clone());
-        self.table
-            .insert_unique(hash, Box::new(slot), |slot| hasher(&slot.key));
+        hasher: &RandomState,
+    ) -> Option<&mut OpenLine> {
+        let len = self.slots.len();
+        let found = self.position(hash, (key.namespace(), key.name()));
+        if found.is_none() {
+            let at = u32::try_from(len).ok()?;
+            self.slots.push(Slot::new(key.clone(), shard));
+            self.index
+                .insert_unique(hash, at, rehash(&self.slots, hasher));
+        }
+        let slot = self.slots.get_mut(found.unwrap_or(len))?;
+        slot.mark();
+        slot.open()
     }
 
-    /// Lines that may go, if there is not enough room: taken out of the table, to be told so. And those that
+    /// Takes a slot out. The last one moves into its place.
+    fn remove(&mut self, at: usize, hasher: &RandomState) -> Option<Slot> {
+        let hash = hasher.hash_one(self.slots.get(at)?.key());
+        let entry = self.index.find_entry(hash, |it| *it as usize == at);
+        let (freed, _) = entry.ok()?.remove();
+        let slot = self.slots.swap_remove(at)?;
+        let last = self.slots.len();
+        let moved = self.slots.get(at).map(|moved| hasher.hash_one(moved.key()));
+        if let Some(entry) =
+            moved.and_then(|hash| self.index.find_mut(hash, |it| *it as usize == last))
+        {
+            *entry = freed;
+        }
+        // A few large values may replace many small ones.
+        if last < self.index.capacity() / 4 {
+            self.index.shrink_to_fit(rehash(&self.slots, hasher));
+        }
+        Some(slot)
+    }
+
+    /// Lines that may go, if there is not enough room: taken out of the segment, to be told so. And those that
     /// are next, once near caches have returned their copies.
-    pub fn make_room(
-        &mut self,
-        room: &Room,
-        hasher: impl Fn(&CacheKey) -> u64,
-    ) -> (Vec<Box<Slot>>, Vec<CacheKey>) {
-        let (mut gone, mut lent) = (Vec::new(), Vec::new());
-        for _ in 0..LOOKS.min(self.clock.len()) {
-            if !room.is_short() {
-                break;
-            }
-            let Some(key) = self.clock.pop_front() else {
+    pub fn make_room(&mut self, room: &Room, hasher: &RandomState) -> (Vec<Slot>, Vec<CacheKey>) {
+        let (mut gone, mut lent, mut first_lent) = (Vec::new(), Vec::new(), None);
+        for _ in 0..LOOKS.min(self.slots.len()) {
+            let at = if self.hand < self.slots.len() {
+                self.hand
+            } else {
+                0
+            };
+            let Some(slot) = self.slots.get(at).filter(|_| room.is_short()) else {
                 break;
             };
-            let found = self.table.find_entry(hasher(&key), |slot| slot.key == key);
-            let Ok(found) = found else { continue };
-            let slot = found.get();
-            if slot.line.is_busy()
-                || slot.line.wants_back()
-                || slot.used.swap(false, Ordering::Relaxed)
+            self.hand = at + 1;
+            let open = slot.as_open();
+            if open.is_some_and(|open| open.line.is_busy() || open.line.wants_back())
+                || slot.take_mark()
             {
-                self.clock.push_back(key);
                 continue;
             }
-            if slot.line.is_lent() {
-                lent.push(key);
-                continue;
+            if let Some(open) = open.filter(|open| open.line.is_lent()) {
+                lent.push(open.key.clone());
+                first_lent.get_or_insert(at);
+            } else if let Some(slot) = self.remove(at, hasher) {
+                room.used.fetch_sub(slot.bytes(), Ordering::Relaxed);
+                gone.push(slot);
             }
-            let (slot, _) = found.remove();
-            room.used.fetch_sub(slot.bytes, Ordering::Relaxed);
-            gone.push(slot);
         }
-        for key in lent.iter().rev() {
-            self.clock.push_front(key.clone());
-        }
+        self.hand = first_lent.unwrap_or(self.hand);
         (gone, lent)
     }
 
     /// All lines.
     pub fn slots(&self) -> impl Iterator<Item = &Slot> {
-        self.table.iter().map(|slot| &**slot)
+        self.slots.iter()
+    }
+}
+
+/// The hash of the key at a position.
+fn rehash(slots: &Slots, hasher: &RandomState) -> impl Fn(&u32) -> u64 {
+    |at| {
+        slots
+            .get(*at as usize)
+            .map_or(0, |slot| hasher.hash_one(slot.key()))
     }
 }

@@ -12,14 +12,14 @@ use lockstep_model::cache::{
 use tokio::time::sleep;
 
 use super::Agent;
-use crate::cache::{lines::Slot, now};
+use crate::cache::{lines::OpenLine, now};
 
 impl Agent {
     /// Lends a child a copy of a line, if that is possible now.
     pub fn lend(&self, child: ChildId, key: &CacheKey) {
         let hash = self.hash_of(key);
         let mut segment = self.segment(hash).write();
-        if let Some(slot) = segment.get_mut(hash, key)
+        if let Some(slot) = segment.open(hash, key)
             && let Some(lease) = self.leases.get(&slot.shard)
         {
             // Held until the loan is recorded: whoever ends the lease finds it.
@@ -28,13 +28,14 @@ impl Agent {
             self.children
                 .decide(|lender| lender.lend(now(), child, key, line, &present.link));
         }
+        segment.settle(hash, key, &self.room);
     }
 
     /// A child has dropped a copy.
     pub fn take_back(self: &Arc<Self>, child: ChildId, key: &CacheKey, number: LoanNumber) {
         let hash = self.hash_of(key);
         let mut segment = self.segment(hash).write();
-        let Some(slot) = segment.get_mut(hash, key) else {
+        let Some(slot) = segment.if_open(hash, key) else {
             return;
         };
         self.children
@@ -58,7 +59,7 @@ impl Agent {
     /// Recalls the copies of a line. What the line does, if they are all back.
     pub(super) fn reclaim(
         self: &Arc<Self>,
-        slot: &mut Slot,
+        slot: &mut OpenLine,
         access: &mut Access<'_>,
     ) -> Vec<LineEffect> {
         let (key, line) = ((slot.shard, &slot.key), &mut slot.line);
@@ -77,7 +78,7 @@ impl Agent {
         sleep(Duration::from_millis(due.since(now()).0)).await;
         let hash = self.hash_of(&key);
         let mut segment = self.segment(hash).write();
-        if let Some(slot) = segment.get_mut(hash, &key) {
+        if let Some(slot) = segment.if_open(hash, &key) {
             slot.is_to_reclaim = false;
             self.step(&mut segment, hash, &key, None, LineEvent::LeaseChanged);
         }

@@ -106,6 +106,34 @@ async fn lines_that_nobody_reads_make_room() {
     assert!(holding.shared > 50, "{holding:?}");
     yielded += answer(&agent, &mut outgoing).await;
     assert_eq!(holding.shared + yielded as u64, 2_000);
+    let found = (0..2_000).filter_map(|nth| agent.hit(NamespaceId(1), key(nth).name()));
+    assert_eq!(
+        found.count() as u64,
+        holding.shared,
+        "the index lost a line"
+    );
+    assert!(
+        holding.bytes / holding.shared <= BYTES as u64 + 160,
+        "idle lines are not packed: {holding:?}"
+    );
+}
+
+/// With room for no line at all, each stays until its callers are answered.
+#[tokio::test]
+async fn an_eviction_storm_answers_every_call() {
+    let (agent, mut outgoing) = agent(1);
+    for round in 0..50 {
+        let keys = (0..200).map(|nth| (round * 150 + nth) % 1_000);
+        let calls = keys.map(|nth| agent.begin(asked(nth, Operation::Get)).unwrap());
+        let calls: Vec<_> = calls.collect();
+        answer(&agent, &mut outgoing).await;
+        for call in calls {
+            let reply = call.wait().await;
+            assert!(matches!(reply, Ok(CallReply::Value { .. })), "{reply:?}");
+        }
+    }
+    let holding = agent.holding();
+    assert!(holding.shared <= 2 * SEGMENTS as u64, "{holding:?}");
 }
 
 /// A read that finds its line says nothing to the home; when the lease is over, it is no hit.

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use super::{Agent, Asked, CallError, Pending};
 use crate::cache::{
-    lines::{Policy, Segment},
+    lines::{Policy, Segment, Slot},
     now,
 };
 
@@ -32,7 +32,7 @@ impl Agent {
             sleep(delay).await;
             let hash = agent.hash_of(&key);
             let mut segment = agent.segment(hash).write();
-            if let Some(slot) = segment.get_mut(hash, &key) {
+            if let Some(slot) = segment.if_open(hash, &key) {
                 slot.is_to_flush = false;
                 agent.step(&mut segment, hash, &key, None, LineEvent::Flush);
             }
@@ -94,7 +94,8 @@ impl Agent {
         let busy = segment.busy.iter();
         let busy = busy
             .filter(|key| namespace.is_none_or(|namespace| key.namespace() == namespace))
-            .filter_map(|key| segment.get(self.hash_of(key), key.namespace(), key.name()));
+            .filter_map(|key| segment.get(self.hash_of(key), key.namespace(), key.name()))
+            .filter_map(Slot::as_open);
         // Who asked for the same before has made the line's writes durable, but they may be under way.
         let dirty =
             busy.filter(|slot| namespace.is_some() || matches!(slot.policy, Policy::Local(_)));
