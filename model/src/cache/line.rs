@@ -222,6 +222,16 @@ impl Line {
         task.is_some_and(|task| !task.call.is_repeat && task.tried.is_none())
     }
 
+    /// Gives a call its place. The next step carries out all that were enqueued, and sends them as one write.
+    pub fn enqueue(&mut self, now: BootTime, call: Call) {
+        self.calls.push(Task {
+            since: now.before(call.age),
+            call,
+            tried: None,
+            is_answered: false,
+        });
+    }
+
     /// Something happens. What it leads to, in order.
     pub fn step(&mut self, access: &mut Access<'_>, event: LineEvent) -> Vec<LineEffect> {
         let mut effects = Vec::new();
@@ -229,12 +239,7 @@ impl Line {
             self.lose();
         }
         match event {
-            LineEvent::Call(call) => self.calls.push(Task {
-                since: access.now.before(call.age),
-                call,
-                tried: None,
-                is_answered: false,
-            }),
+            LineEvent::Call(call) => self.enqueue(access.now, call),
             LineEvent::Receive(message) => self.receive(access, message, &mut effects),
             LineEvent::LeaseChanged => {}
             LineEvent::Flush => self.flush(&mut effects),

@@ -3,6 +3,7 @@
 //! Invariants: a value is shown only if its line's lease was still open after the line was read; the bytes of lines,
 //! and of calls that wait, are bounded.
 
+mod calls;
 mod lending;
 mod write_back;
 
@@ -20,21 +21,19 @@ use lockstep_model::{
     Millis, NodeId, Serial, ShardId,
     cache::{
         id::{
-            AgentId, BootTime, CacheKey, CacheValue, CallId, ClientId, LeaseNumber, NamespaceId,
-            Term, Version,
+            AgentId, BootTime, CacheKey, CacheValue, ClientId, LeaseNumber, NamespaceId, Term,
+            Version,
         },
         lease::Timing,
         line::{Access, Line, LineEffect, LineEvent, Mesi},
         message::LineToAgent,
-        operation::{Call, CallReply, Operation},
+        operation::Operation,
     },
 };
 use parking_lot::RwLock;
-use tokio::{
-    sync::{Notify, oneshot},
-    time::timeout,
-};
+use tokio::sync::Notify;
 
+pub use self::calls::Pending;
 use super::{
     children::Children,
     counts::{Counts, Holding},
@@ -130,64 +129,6 @@ pub enum CallError {
     NamespaceGone(NamespaceId),
 }
 
-/// A call that has its place among those of its key.
-pub struct Pending {
-    agent: Arc<Agent>,
-    id: CallId,
-    key: CacheKey,
-    shard: ShardId,
-    answer: oneshot::Receiver<CallReply>,
-    /// True if it was answered or given up.
-    is_over: bool,
-    _bytes: Held,
-}
-
-/// Nobody waits for it any more: its client may ask another node.
-impl Drop for Pending {
-    fn drop(&mut self) {
-        if !self.is_over {
-            self.agent.give_up(&self.key, self.id);
-        }
-    }
-}
-
-/// Bytes of a call, for as long as its caller waits.
-struct Held {
-    waiting: Arc<AtomicUsize>,
-    bytes: usize,
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        self.waiting.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-impl Pending {
-    /// Waits for the answer.
-    ///
-    /// # Errors
-    /// If there is none in time.
-    pub async fn wait(mut self) -> Result<CallReply, CallError> {
-        let mut answer = timeout(CUT_OFF_TIMEOUT, &mut self.answer).await;
-        if answer.is_err() && !self.agent.is_cut_off(self.shard, &self.key) {
-            let left = CALL_TIMEOUT.saturating_sub(CUT_OFF_TIMEOUT);
-            answer = timeout(left, &mut self.answer).await;
-        }
-        let is_cut_off = answer.is_err() && self.agent.is_cut_off(self.shard, &self.key);
-        self.is_over = true;
-        match answer {
-            Ok(Ok(reply)) => Ok(reply),
-            Ok(Err(_)) => Err(CallError::NamespaceGone(self.key.namespace())),
-            Err(_) if self.agent.give_up(&self.key, self.id) => Err(match is_cut_off {
-                true => CallError::NoRedis,
-                false => CallError::NoHome(self.shard),
-            }),
-            Err(_) => Err(CallError::Unknown(self.shard)),
-        }
-    }
-}
-
 impl Agent {
     /// One without lines. It has leases from the homes of these shards, and its lines take up to `capacity` bytes.
     #[must_use]
@@ -264,115 +205,6 @@ impl Agent {
         };
         hits.fetch_add(1, Ordering::Relaxed);
         Some(found)
-    }
-
-    /// Counts what a call takes, if there is room for it.
-    fn admit(
-        &self,
-        lease: &Lease,
-        key: &CacheKey,
-        operation: &Operation,
-    ) -> Result<Held, CallError> {
-        let value = match operation {
-            Operation::Put { value, .. } => Some(value.as_bytes().len()),
-            Operation::Add { .. } => Some(0),
-            Operation::Get | Operation::Delete { .. } | Operation::Touch { .. } => None,
-        };
-        if value.is_some()
-            && let Some(no_room) = lease.refuses_growth(key.namespace())
-        {
-            return Err(CallError::NoRoom(lease.shard, no_room));
-        }
-        let bytes = CALL_BYTES + key.name().len() + value.unwrap_or_default();
-        let waiting = self.waiting.fetch_add(bytes, Ordering::Relaxed);
-        let held = Held {
-            waiting: Arc::clone(&self.waiting),
-            bytes,
-        };
-        // Lines that cannot go may take as much again as lines may.
-        let is_full = self.room.used() / 2 > self.room.capacity().max(MAX_WAITING_BYTES);
-        match waiting > MAX_WAITING_BYTES || is_full {
-            true => Err(CallError::Busy),
-            false => Ok(held),
-        }
-    }
-
-    /// Gives a call its place among those of its key; they are carried out in this order.
-    ///
-    /// # Errors
-    /// If there is no room for it.
-    pub fn begin(self: &Arc<Self>, asked: Asked) -> Result<Pending, CallError> {
-        let Asked {
-            key,
-            shard,
-            policy,
-            identity,
-            sent,
-            operation,
-        } = asked;
-        let lease = self.leases.get(&shard).ok_or(CallError::NoHome(shard))?;
-        let held = self.admit(lease, &key, &operation)?;
-        let policy = match self.is_stopping.load(Ordering::Relaxed) {
-            true => Policy::Durable,
-            false => policy,
-        };
-        let identity = identity.unwrap_or_else(|| Identity {
-            client: self.client,
-            serial: Serial(self.serials.fetch_add(1, Ordering::Relaxed)),
-            is_repeat: false,
-            patience: PATIENCE,
-        });
-        let id = CallId(self.calls.fetch_add(1, Ordering::Relaxed));
-        let call = Call {
-            id,
-            client: identity.client,
-            serial: identity.serial,
-            is_repeat: identity.is_repeat,
-            age: now().since(sent),
-            patience: identity.patience.min(PATIENCE),
-            operation,
-        };
-        let (sender, answer) = oneshot::channel();
-        let hash = self.hash_of(&key);
-        {
-            let mut segment = self.segment(hash).write();
-            let open = segment.open_or_insert(hash, &key, shard, &self.hasher);
-            open.ok_or(CallError::Busy)?.policy = policy;
-            let namespace = key.namespace();
-            segment.waiting.insert(id, (namespace, sender));
-            self.step(&mut segment, hash, &key, None, LineEvent::Call(call));
-            self.make_room(&mut segment);
-        }
-        if lease.want() {
-            self.wanted.notify_waiters();
-        }
-        Ok(Pending {
-            agent: Arc::clone(self),
-            id,
-            key,
-            shard,
-            answer,
-            is_over: false,
-            _bytes: held,
-        })
-    }
-
-    /// True if a key is not here, and its home cannot ask the Redis behind it.
-    fn is_cut_off(&self, shard: ShardId, key: &CacheKey) -> bool {
-        let lease = self.leases.get(&shard);
-        let is_cut_off = lease.is_some_and(|lease| lease.is_cut_off(key.namespace()));
-        is_cut_off && self.inspect(key).0 == Mesi::Invalid
-    }
-
-    /// True if a call was not carried out, and will not be.
-    fn give_up(&self, key: &CacheKey, id: CallId) -> bool {
-        let hash = self.hash_of(key);
-        let mut segment = self.segment(hash).write();
-        segment.waiting.remove(&id);
-        let open = segment.if_open(hash, key);
-        let is_undone = open.is_some_and(|open| open.line.give_up(id));
-        segment.settle(hash, key, &self.room);
-        is_undone
     }
 
     /// A home says something about a line.

@@ -53,7 +53,6 @@ impl Counts {
     pub fn event(&self, event: &LineEvent) {
         match event {
             LineEvent::Receive(LineToAgent::Recall { .. }) => Self::count(&self.recalls),
-            LineEvent::Call(call) if !call.operation.only_reads() => Self::count(&self.writes),
             LineEvent::Call(_)
             | LineEvent::Receive(LineToAgent::Grant { .. } | LineToAgent::Written { .. })
             | LineEvent::LeaseChanged

@@ -3,15 +3,23 @@
 //! Invariant: operations on one key take effect in their order.
 
 use futures::future::join_all;
-use lockstep_model::cache::id::BootTime;
+use lockstep_model::cache::{id::BootTime, operation::CallReply};
 use lockstep_proto::cache::v1::operation_result::Result as Outcome;
+use tokio::task::yield_now;
 
 use super::{
     agent::{self, CallError, Pending},
     convert::{self, Asked, Checked},
+    lines::Policy,
     namespaces::Namespace,
 };
 use crate::{api::error::Fault, router::Router};
+
+/// An operation that the agent has taken.
+enum Placed {
+    Hit(CallReply),
+    Enqueued(Pending),
+}
 
 /// What became of each, in their order.
 pub(super) async fn carry_out_here(
@@ -20,35 +28,57 @@ pub(super) async fn carry_out_here(
     operations: Vec<(Checked, Asked)>,
     sent: BootTime,
 ) -> Vec<Result<Outcome, Fault>> {
-    // All have their places before the first is waited for.
-    let begun: Vec<_> = operations
+    let agent = &router.cache.agent;
+    let writes = operations
+        .iter()
+        .any(|(one, _)| !one.operation.only_reads());
+    // All have their places before the first is carried out: else it would be committed alone, and the rest after it.
+    let placed: Vec<_> = operations
         .into_iter()
-        .map(|(checked, asked)| (begin(router, namespace, checked, sent), asked))
+        .map(|(checked, asked)| (place(router, namespace, checked, sent), asked))
         .collect();
-    let results = begun.into_iter().map(|(pending, asked)| async move {
-        let reply = pending?.wait().await?;
+    if writes && namespace.policy() == Policy::Durable {
+        // Requests that have already arrived join the same commit.
+        yield_now().await;
+    }
+    agent.start(placed.iter().filter_map(|(placed, _)| match placed {
+        Ok(Placed::Enqueued(pending)) => Some(pending),
+        Ok(Placed::Hit(_)) | Err(_) => None,
+    }));
+    let results = placed.into_iter().map(|(placed, asked)| async move {
+        let reply = match placed? {
+            Placed::Hit(reply) => reply,
+            Placed::Enqueued(pending) => pending.wait().await?,
+        };
         convert::reply(asked, reply)
     });
     join_all(results).await
 }
 
-fn begin(
+fn place(
     router: &Router,
     namespace: &Namespace,
     checked: Checked,
     sent: BootTime,
-) -> Result<Pending, CallError> {
+) -> Result<Placed, CallError> {
     let Checked {
         key,
         identity,
         operation,
     } = checked;
-    router.cache.agent.begin(agent::Asked {
+    let agent = &router.cache.agent;
+    if operation.only_reads()
+        && let Some((value, version)) = agent.hit(key.namespace(), key.name())
+    {
+        return Ok(Placed::Hit(CallReply::Value { value, version }));
+    }
+    let pending = agent.enqueue(agent::Asked {
         shard: router.directory().shard_of_cache_key(&key),
         key,
         policy: namespace.policy(),
         identity,
         sent,
         operation,
-    })
+    });
+    pending.map(Placed::Enqueued)
 }
