@@ -205,3 +205,40 @@ async fn what_redis_has_is_read_and_what_is_wrong_is_said() -> anyhow::Result<()
     )
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_are_kept_until_redis_confirms_them() -> anyhow::Result<()> {
+    let Some(mut redis) = RedisServer::start(PASSWORD).await? else {
+        println!("left out: there is no redis-server");
+        return Ok(());
+    };
+    let options = ClusterOptions::new("cache-confirm").with_shards(1);
+    with_cluster(options, LIMIT, async |cluster| {
+        let client = create(cluster, &redis).await?;
+        let cache = client.cache(NAMESPACE);
+        // Well below the minute after which a change leaves the list anyway.
+        let unsaved = async |keys: u64| {
+            until(format!("{keys} keys are unsaved"), SAVED / 2, || async {
+                let found = client.namespaces().get(NAMESPACE).await;
+                let status = found.map_err(|error| error.to_string())?.redis;
+                let found = status.map(|status| status.unsaved_keys);
+                (found == Some(keys))
+                    .then_some(())
+                    .ok_or(format!("{found:?}"))
+            })
+            .await
+        };
+        let confirms = redis.confirms_writes().await?;
+        println!("this Redis has WAITAOF: {confirms}");
+        cache.put("key", "first").await?;
+        saved(&redis, "key", Some("first")).await?;
+        unsaved(u64::from(!confirms)).await?;
+        redis.kill().await?;
+        cache.put("key", "second").await?;
+        unsaved(1).await?;
+        redis.run().await?;
+        saved(&redis, "key", Some("second")).await?;
+        Ok(unsaved(u64::from(!confirms)).await?)
+    })
+    .await
+}

@@ -114,6 +114,16 @@ impl RedisServer {
         self.ask(&["SET", key, value]).await.map(drop)
     }
 
+    /// True if it has `WAITAOF`, which came with version 7.2.
+    ///
+    /// # Errors
+    /// If it does not answer.
+    pub async fn confirms_writes(&self) -> anyhow::Result<bool> {
+        let script = "return redis.REDIS_VERSION_NUM or 0";
+        let version = self.ask(&["EVAL", script, "0"]).await?;
+        Ok(version.context("no version")?.parse::<u32>()? >= 0x07_02_00)
+    }
+
     /// Sends a command over a connection of its own. Its answer: a line, a value or none.
     async fn ask(&self, words: &[&str]) -> anyhow::Result<Option<String>> {
         let mut stream = BufReader::new(TcpStream::connect(self.address()).await?);

@@ -59,7 +59,7 @@ pub struct NamespaceInfo {
 /// How the cluster and the Redis behind a namespace get on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RedisStatus {
-    /// Changed keys that Redis may lack: until a minute after they were written there.
+    /// Changed keys that Redis may lack: until it confirms them, or has had them for a minute.
     pub unsaved_keys: u64,
     /// Bytes of these keys and their values.
     pub unsaved_bytes: u64,

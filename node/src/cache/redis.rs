@@ -4,7 +4,9 @@
 //! So nothing that was on its way for long comes after what a later connection has written.
 
 mod address;
+mod durability;
 mod error;
+mod info;
 mod resp;
 
 use std::{io, time::Duration};
@@ -19,10 +21,14 @@ use lockstep_model::{
 };
 use tokio::time::timeout;
 
-use self::resp::{Commands, Connection, Reply};
 pub use self::{
     address::{Address, BadAddress},
+    durability::Durability,
     error::RedisError,
+};
+use self::{
+    info::Info,
+    resp::{Commands, Connection, Reply},
 };
 
 /// How long Redis may take to answer: it does within milliseconds, and syncs its disk within seconds.
@@ -56,6 +62,8 @@ pub struct Session {
     connection: Connection,
     address: String,
     prefix: Text,
+    /// What the server said of itself at the start.
+    info: Info,
 }
 
 impl Session {
@@ -76,6 +84,7 @@ impl Session {
             connection,
             address,
             prefix: redis.prefix.clone(),
+            info: Info::default(),
         };
         let mut commands = Commands::default();
         let password = redis.password.reveal().as_bytes();
@@ -85,18 +94,14 @@ impl Session {
             None => {}
         }
         commands.add(&[b"SELECT", to.database.to_string().as_bytes()]);
-        commands.add(&[b"INFO", b"memory"]);
-        let answers = session.ask(commands).await?;
-        if let Some(Reply::Value(Some(memory))) = answers.last() {
-            let memory = String::from_utf8_lossy(memory);
-            let mut lines = memory.lines();
-            let policy = lines.find_map(|line| line.strip_prefix("maxmemory_policy:"));
-            if let Some(policy) = policy.filter(|policy| *policy != "noeviction") {
-                return Err(RedisError::Evicts {
-                    address: session.address,
-                    policy: policy.to_owned(),
-                });
-            }
+        commands.add(&[b"INFO"]);
+        session.info = Info::of(&session.ask(commands).await?);
+        let policy = session.info.field("maxmemory_policy");
+        if let Some(policy) = policy.filter(|policy| *policy != "noeviction") {
+            return Err(RedisError::Evicts {
+                address: session.address,
+                policy: policy.to_owned(),
+            });
         }
         Ok(session)
     }
@@ -111,7 +116,11 @@ impl Session {
         })?;
         let refused = answers.iter().find_map(|answer| match answer {
             Reply::Refused(words) if !words.starts_with("WRONGTYPE") => Some(words),
-            Reply::Refused(_) | Reply::Done | Reply::Number(_) | Reply::Value(_) => None,
+            Reply::Refused(_)
+            | Reply::Done
+            | Reply::Number(_)
+            | Reply::Pair(..)
+            | Reply::Value(_) => None,
         });
         let Some(words) = refused else {
             return Ok(answers);

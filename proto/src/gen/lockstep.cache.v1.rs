@@ -121,7 +121,7 @@ pub struct GetNamespaceResponse {
 /// RedisStatus says how the namespace and its Redis get on. `keys` and `bytes` are what the cluster has of it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RedisStatus {
-    /// Changed keys that Redis may lack: until a minute after they were written there.
+    /// Changed keys that Redis may lack: until it confirms them, or has had them for a minute.
     #[prost(uint64, tag = "1")]
     pub unsaved_keys: u64,
     /// Bytes of these keys and their values.

@@ -2,7 +2,9 @@
 //! Redis has, and leaves to Redis what nobody uses.
 //!
 //! Invariants: a home writes only over a connection after whose fence a majority has confirmed it as the leader, so no
-//! deposed one writes over something newer; and nothing leaves the memory's list before [`Flush`] says so.
+//! deposed one writes over something newer; and nothing leaves the memory's list before [`Flush`] or Redis says so.
+
+mod confirming;
 
 use std::{
     collections::BTreeMap,
@@ -35,7 +37,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::ShardHome;
 use crate::cache::{
     now,
-    redis::{Change, Fence, Found, RedisError, Session},
+    redis::{Change, Durability, Fence, Found, RedisError, Session},
 };
 
 /// How long a change waits at most until it is written, if Redis answers: changes of a busy key go together.
@@ -84,6 +86,15 @@ struct Work {
     namespace: NamespaceId,
     redis: Redis,
     is_cut_off: Arc<AtomicBool>,
+    loads: Arc<Semaphore>,
+    progress: Arc<Mutex<Progress>>,
+}
+
+/// How far the writing has come.
+#[derive(Default)]
+struct Progress {
+    /// The last change that Redis took over the latest connection.
+    written: ChangeNumber,
 }
 
 impl Savers {
@@ -160,19 +171,22 @@ impl ShardHome {
                 let (reads, wanted) = mpsc::channel(MAX_LOADS);
                 let stop = CancellationToken::new();
                 let is_cut_off = Arc::new(AtomicBool::new(false));
+                let loads = Arc::new(Semaphore::new(MAX_LOADS));
                 let work = Work {
                     home: Arc::clone(self),
                     term,
                     namespace,
                     redis: redis.clone(),
                     is_cut_off: Arc::clone(&is_cut_off),
+                    loads: Arc::clone(&loads),
+                    progress: Arc::default(),
                 };
                 tokio::spawn(stop.clone().run_until_cancelled_owned(work.run(wanted)));
                 Saver {
                     term,
                     redis,
                     reads,
-                    loads: Arc::new(Semaphore::new(MAX_LOADS)),
+                    loads,
                     is_cut_off,
                     _stop: stop.drop_guard(),
                 }
@@ -278,6 +292,21 @@ impl Work {
         if self.is_cut_off.swap(false, Ordering::Relaxed) {
             tracing::info!(shard = %self.home.replica.shard, namespace = %self.namespace, "Redis is back");
         }
+        self.progress.lock().written = ChangeNumber::default();
+        let durability = Durability::of(&session);
+        tokio::select! {
+            ended = self.exchange(session, &fence, reads) => ended,
+            never = self.confirm(durability, &fence) => match never {},
+        }
+    }
+
+    /// Reads and writes behind a fence that stands.
+    async fn exchange(
+        &self,
+        mut session: Session,
+        fence: &Fence,
+        reads: &mut mpsc::Receiver<Read>,
+    ) -> Result<Infallible, RedisError> {
         let (mut flush, opened) = (Flush::default(), Instant::now());
         let mut checked = Instant::now();
         let (mut looked_at, mut releases) = (None, false);
@@ -292,14 +321,14 @@ impl Work {
                 _ = ticks.tick() => {}
             }
             let asked = now();
-            let (has_written, has_more) = self.write(&mut session, &fence, &mut flush).await?;
+            let (has_written, has_more) = self.write(&mut session, fence, &mut flush).await?;
             if has_more {
                 ticks.reset_immediately();
             }
             let is_due = checked.elapsed() >= CHECK;
             if is_due {
                 if !has_written {
-                    session.write(&fence, &[]).await?;
+                    session.write(fence, &[]).await?;
                 }
                 checked = Instant::now();
                 if let Some(kept) = flush.kept(asked) {
@@ -364,6 +393,7 @@ impl Work {
         }
         session.write(fence, &changes).await?;
         flush.wrote(now(), last);
+        self.progress.lock().written = last;
         Ok((true, has_more))
     }
 

@@ -1,5 +1,5 @@
 //! The Redis protocol: <https://redis.io/docs/latest/develop/reference/protocol-spec>, version 2, as much of it as
-//! reading and writing values needs. The usual client would bring thirty crates for these four kinds of answers.
+//! reading and writing values needs. The usual client would bring thirty crates for these five kinds of answers.
 //!
 //! Invariant: answers come in the order of the commands; after an error the connection is of no use.
 
@@ -22,6 +22,8 @@ pub(super) enum Reply {
     Done,
     /// A number.
     Number(i64),
+    /// Two numbers: the only array that is ever asked for.
+    Pair(i64, i64),
     /// A value; none if there is none, or one that no key of the cache can have.
     Value(Option<Vec<u8>>),
     /// It is not done, for this reason.
@@ -69,14 +71,18 @@ impl Connection {
         Ok(answers)
     }
 
-    async fn answer(&mut self) -> io::Result<Reply> {
+    async fn line(&mut self) -> io::Result<String> {
         let mut line = Vec::new();
         let mut start = (&mut self.0).take(MAX_LINE);
         start.read_until(b'\n', &mut line).await?;
         let Some(line) = line.strip_suffix(b"\r\n") else {
             return Err(io::ErrorKind::UnexpectedEof.into());
         };
-        let line = String::from_utf8_lossy(line);
+        Ok(String::from_utf8_lossy(line).into_owned())
+    }
+
+    async fn answer(&mut self) -> io::Result<Reply> {
+        let line = self.line().await?;
         let odd = || io::Error::other("it speaks another protocol than Redis");
         let number = |text: &str| text.parse::<i64>().map_err(|_| odd());
         if let Some(words) = line.strip_prefix('-') {
@@ -87,6 +93,11 @@ impl Connection {
         }
         if let Some(text) = line.strip_prefix(':') {
             return Ok(Reply::Number(number(text)?));
+        }
+        if line == "*2" {
+            let element = |line: String| number(line.strip_prefix(':').ok_or_else(odd)?);
+            let first = element(self.line().await?)?;
+            return Ok(Reply::Pair(first, element(self.line().await?)?));
         }
         let length = number(line.strip_prefix('$').ok_or_else(odd)?)?;
         match usize::try_from(length) {

@@ -20,7 +20,8 @@ fn text(text: String) -> Text {
 }
 
 /// A server that says this, whatever it is asked, and the namespace's settings for it.
-async fn server(says: &'static str) -> Redis {
+async fn server(says: &str) -> Redis {
+    let says = says.to_owned();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -113,4 +114,31 @@ async fn what_the_cache_cannot_have_is_no_value() {
         None,
     ];
     assert_eq!(session.read(&keys).await.unwrap(), found);
+}
+
+#[tokio::test]
+async fn writes_are_confirmed_by_the_same_server_and_all_its_replicas() {
+    let bulk = |text: &str| format!("${}\r\n{text}\r\n", text.len());
+    let open = async |version: &str, aof: u8, id: &str, then: &str| {
+        let info =
+            format!("redis_version:{version}\naof_enabled:{aof}\nrun_id:{id}\nconnected_slaves:1");
+        let redis = server(&format!("+OK\r\n+OK\r\n{}{then}", bulk(&info))).await;
+        (Session::open(&redis).await.unwrap(), Fence::new(&redis, 1))
+    };
+    assert!(Durability::of(&open("7.0.15", 1, "a", "").await.0).is_none());
+    assert!(Durability::of(&open("8.0.0", 0, "a", "").await.0).is_none());
+    for (what, id, connected, local, synced, expected) in [
+        ("all have it", "a", 1, 1, 1, true),
+        ("another server", "b", 1, 1, 1, false),
+        ("a slow disk", "a", 1, 0, 1, false),
+        ("a replica has left", "a", 0, 1, 0, false),
+        ("a new replica lags", "a", 2, 1, 1, false),
+    ] {
+        let mut durability = Durability::of(&open("7.2.0", 1, "a", "").await.0).unwrap();
+        let info = bulk(&format!("connected_slaves:{connected}"));
+        let then = format!("+OK\r\n{info}*2\r\n:{local}\r\n:{synced}\r\n");
+        let (mut session, fence) = open("7.2.0", 1, id, &then).await;
+        let confirmed = durability.confirm(&mut session, &fence).await;
+        assert_eq!(confirmed.unwrap(), expected, "{what}");
+    }
 }
