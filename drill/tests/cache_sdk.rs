@@ -44,6 +44,10 @@ async fn writes_share_a_commit_and_reads_count_as_hits() -> anyhow::Result<()> {
             ("write_backs", 2.0),
             ("hits", 5.0),
             ("recalls", 2.0),
+            ("downgrades", 1.0),
+            ("lease_waits", 1.0),
+            ("read_duration_seconds_count", 1.0),
+            ("write_duration_seconds_count", 2.0),
         ] {
             let found = metrics.sum(&format!("lockstep_cache_{name}"));
             ensure!(found == expected, "{name}: {found}, not {expected}");

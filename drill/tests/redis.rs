@@ -235,6 +235,16 @@ async fn changes_are_kept_until_redis_confirms_them() -> anyhow::Result<()> {
         unsaved(u64::from(!confirms)).await?;
         redis.kill().await?;
         cache.put("key", "second").await?;
+        let aged = until("the change has waited for 2 s", SAVED, || async {
+            let home = cluster.leader_of(1).await.ok_or("no home")?;
+            let metrics = cluster
+                .metrics(home)
+                .await
+                .map_err(|error| error.to_string())?;
+            let age = metrics.sum("lockstep_cache_redis_pending_age_seconds");
+            (age > 2.0).then_some(()).ok_or(format!("{age} s"))
+        });
+        aged.await?;
         unsaved(1).await?;
         redis.run().await?;
         saved(&redis, "key", Some("second")).await?;

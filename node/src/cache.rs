@@ -19,6 +19,7 @@ pub mod execute;
 pub mod here;
 pub mod home;
 pub mod inspect;
+pub mod latency;
 pub mod lease;
 pub mod letter;
 pub mod lines;

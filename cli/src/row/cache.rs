@@ -107,6 +107,7 @@ pub(crate) struct CacheActivity {
     pub(crate) shared: u64,
     pub(crate) invalid: u64,
     pub(crate) bytes: u64,
+    pub(crate) dirty_bytes: u64,
 }
 
 /// `cache ns ls`.
@@ -262,6 +263,7 @@ impl From<&lockstep_client::CacheActivity> for CacheActivity {
             shared: of.shared,
             invalid: of.invalid,
             bytes: of.bytes,
+            dirty_bytes: of.dirty_bytes,
         }
     }
 }

@@ -39,6 +39,8 @@ pub struct CacheActivity {
     pub invalid: u64,
     /// Memory that all of them take.
     pub bytes: u64,
+    /// Of this, the keys whose writes are not committed yet.
+    pub dirty_bytes: u64,
 }
 
 impl Client {
@@ -122,6 +124,7 @@ impl From<wire::GetActivityResponse> for CacheActivity {
             shared: keys(LineState::Shared),
             invalid: keys(LineState::Invalid),
             bytes: answer.bytes,
+            dirty_bytes: answer.dirty_bytes,
             node: answer.node,
         }
     }

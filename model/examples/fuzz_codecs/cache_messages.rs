@@ -183,7 +183,7 @@ pub(crate) fn tell_line(message: LineToAgent) -> Vec<LineToHome> {
     let effects = heard.flat_map(|it| line.step(&mut access, LineEvent::Receive(it)));
     let sent = effects.filter_map(|effect| match effect {
         LineEffect::Send(message) => Some(message),
-        LineEffect::Answer(..) => None,
+        LineEffect::Answer(..) | LineEffect::Lost => None,
     });
     sent.collect()
 }

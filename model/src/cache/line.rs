@@ -81,6 +81,8 @@ pub enum LineEffect {
     Answer(Call, CallReply),
     /// Tells the home.
     Send(LineToHome),
+    /// Counts a write that was acknowledged and is dropped: the lease ended before its commit, and others wrote since.
+    Lost,
 }
 
 /// See the module.
@@ -286,7 +288,7 @@ impl Line {
                 mode,
                 content,
             } => {
-                let reply = if self.take(access, request, grant, mode, content) {
+                let reply = if self.take(access, request, grant, mode, content, effects) {
                     LineToHome::Confirm { grant }
                 } else {
                     LineToHome::Yield {
@@ -320,6 +322,7 @@ impl Line {
         grant: GrantNumber,
         mode: Mode,
         content: Option<Content>,
+        effects: &mut Vec<LineEffect>,
     ) -> bool {
         let lease = access.link.lease();
         match self.state {
@@ -335,8 +338,12 @@ impl Line {
         if self.is_written_by_others()
             && let Some(content) = &self.content
         {
-            let calls = &mut self.calls;
-            calls.retain(|task| !task.is_overwritten(access.now, content));
+            let is_overwritten = |task: &mut Task| task.is_overwritten(access.now, content);
+            for Task { call, .. } in self.calls.extract_if(.., is_overwritten) {
+                if content.answers.find(call.client, call.serial).is_none() {
+                    effects.push(LineEffect::Lost);
+                }
+            }
         }
         // Versions only grow: a later one than the key has now was not committed, and never will be.
         let present = self.version();

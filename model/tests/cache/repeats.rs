@@ -97,7 +97,8 @@ impl Owner {
                     grant,
                     version: write.version,
                 },
-                LineEffect::Send(LineToHome::Confirm { .. } | LineToHome::Yield { .. }) => continue,
+                LineEffect::Send(LineToHome::Confirm { .. } | LineToHome::Yield { .. })
+                | LineEffect::Lost => continue,
             };
             effects = self.step(LineEvent::Receive(next));
         }
@@ -304,7 +305,8 @@ fn what_was_acknowledged_does_not_come_over_what_is_newer() {
             version,
             answers,
         };
-        owner.granted(LineEvent::LeaseChanged, BootTime(0), &newer);
+        let effects = owner.granted(LineEvent::LeaseChanged, BootTime(0), &newer);
+        assert_eq!(effects.contains(&LineEffect::Lost), !is_done);
         let effects = owner.step(LineEvent::Flush);
         assert_eq!(effects.iter().any(is_write), is_done, "{effects:?}");
     }
@@ -351,7 +353,7 @@ fn what_was_acknowledged_on_a_lost_version_is_written_again() {
     let effects = owner.granted(LineEvent::Call(first), BootTime(0), &Content::default());
     let version = effects.iter().find_map(|effect| match effect {
         LineEffect::Answer(_, CallReply::Written { version }) => Some(*version),
-        LineEffect::Answer(..) | LineEffect::Send(_) => None,
+        LineEffect::Answer(..) | LineEffect::Send(_) | LineEffect::Lost => None,
     });
     let second = put(b"second", Condition::Version(version.unwrap()));
     owner.step(LineEvent::Call(call(2, false, second)));

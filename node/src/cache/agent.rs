@@ -311,6 +311,7 @@ impl Agent {
                         let _ = answer.send(reply);
                     }
                 }
+                LineEffect::Lost => Counts::count(&self.counts.lost_writes),
                 LineEffect::Send(message) => {
                     self.counts.sent(&message);
                     present.send(lease.shard, key, message);
@@ -357,7 +358,7 @@ impl Agent {
             let segment = segment.read();
             for slot in segment.slots() {
                 if let Some(lease) = self.leases.get(&slot.shard) {
-                    holding.add(slot.mesi(now(), &lease.read().link));
+                    holding.add(slot.mesi(now(), &lease.read().link), slot.bytes());
                 }
             }
             holding.hits_exclusive += segment.hits.exclusive.load(Ordering::Relaxed);

@@ -16,6 +16,12 @@ pub struct Counts {
     pub misses: AtomicU64,
     /// Lines that homes wanted back, wholly or in part.
     pub recalls: AtomicU64,
+    /// Of these, the lines that it could go on reading.
+    pub downgrades: AtomicU64,
+    /// Calls that found no open lease from their key's home.
+    pub lease_waits: AtomicU64,
+    /// Writes that were acknowledged before their commit, and then dropped.
+    pub lost_writes: AtomicU64,
     /// Operations that may write.
     pub writes: AtomicU64,
     /// Writes that were sent to homes: each has all that was written meanwhile.
@@ -41,6 +47,8 @@ pub struct Holding {
     pub hits_shared: u64,
     /// Bytes that all lines take.
     pub bytes: u64,
+    /// Bytes of the lines with writes under way.
+    pub dirty_bytes: u64,
 }
 
 impl Counts {
@@ -52,7 +60,12 @@ impl Counts {
     /// Something happens to a line.
     pub fn event(&self, event: &LineEvent) {
         match event {
-            LineEvent::Receive(LineToAgent::Recall { .. }) => Self::count(&self.recalls),
+            LineEvent::Receive(LineToAgent::Recall { may_read, .. }) => {
+                Self::count(&self.recalls);
+                if *may_read {
+                    Self::count(&self.downgrades);
+                }
+            }
             LineEvent::Call(_)
             | LineEvent::Receive(LineToAgent::Grant { .. } | LineToAgent::Written { .. })
             | LineEvent::LeaseChanged
@@ -73,9 +86,12 @@ impl Counts {
 
 impl Holding {
     /// One more line.
-    pub const fn add(&mut self, state: Mesi) {
+    pub const fn add(&mut self, state: Mesi, bytes: usize) {
         match state {
-            Mesi::Modified => self.modified += 1,
+            Mesi::Modified => {
+                self.modified += 1;
+                self.dirty_bytes += bytes as u64;
+            }
             Mesi::Exclusive => self.exclusive += 1,
             Mesi::Shared => self.shared += 1,
             Mesi::Invalid => self.invalid += 1,

@@ -3,7 +3,7 @@
 //! Invariants: a request is checked as a whole before any part of it takes effect; operations on one key take effect in
 //! their order.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use lockstep_model::cache::{id::BootTime, memory::WritePolicy};
 use lockstep_proto::cache::v1::{self as pb, operation_result::Result as Outcome};
@@ -13,6 +13,7 @@ use super::{
     convert::{self, failure},
     definitions,
     here::carry_out_here,
+    latency,
     namespaces::Namespace,
     now, through,
 };
@@ -78,8 +79,16 @@ async fn carry_out(
         };
         checked.push(convert::operation(&field, &namespace.record, operation)?);
     }
-    if namespace.record.definition.write_policy == WritePolicy::Through {
-        return Ok(through::carry_out(router, namespace, operations, checked, sent).await);
-    }
-    Ok(carry_out_here(router, namespace, checked, sent).await)
+    let began = Instant::now();
+    let histogram = match checked.iter().all(|(one, _)| one.operation.only_reads()) {
+        true => &latency::READS,
+        false => &latency::WRITES,
+    };
+    let results = if namespace.record.definition.write_policy == WritePolicy::Through {
+        through::carry_out(router, namespace, operations, checked, sent).await
+    } else {
+        carry_out_here(router, namespace, checked, sent).await
+    };
+    histogram.observe(began.elapsed().as_secs_f64());
+    Ok(results)
 }

@@ -543,6 +543,13 @@ impl ShardHome {
         })
     }
 
+    /// For how long the oldest recall has waited for an answer, or for the end of its holder's lease.
+    #[must_use]
+    pub fn longest_recall(&self) -> Option<Duration> {
+        let waited = self.home.lock().as_ref()?.longest_recall(now())?;
+        Some(Duration::from_millis(waited.0))
+    }
+
     /// Who has a key, as far as the home knows.
     #[must_use]
     pub fn holders(&self, key: &CacheKey) -> Vec<HolderView> {

@@ -134,5 +134,6 @@ pub fn activity(router: &Router) -> pb::GetActivityResponse {
         evictions: count(&counts.evictions),
         lines: lines.to_vec(),
         bytes: holding.bytes,
+        dirty_bytes: holding.dirty_bytes,
     }
 }

@@ -2,7 +2,10 @@
 //!
 //! Invariant: a request is checked as a whole before any part of it takes effect.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use lockstep_model::{
@@ -30,7 +33,7 @@ use super::{
     definitions,
     execute::{execute, execute_one},
     inspect::{activity, inspect},
-    now,
+    latency, now,
     redis::Session,
     scan::scan,
 };
@@ -283,7 +286,9 @@ impl CacheService for CacheServer {
         let router = self.entry.router()?;
         let cache = &router.cache;
         let namespace = definitions::find(&router, &request.namespace).await?;
+        let began = Instant::now();
         if let Some((value, version)) = cache.agent.hit(namespace.record.namespace, &request.key) {
+            latency::READS.observe(began.elapsed().as_secs_f64());
             return Ok(Response::new(pb::GetResponse {
                 value: value.map(convert::value),
                 version: Some(convert::version(version)),

@@ -8,7 +8,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use crate::router::Router;
+use crate::{cache::latency, router::Router};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct State {
@@ -42,6 +42,12 @@ pub(super) struct Cache {
     near_recalls: Gauge<u64, AtomicU64>,
     redis_up: BehindGauge,
     redis_unsaved: BehindGauge,
+    redis_pending_age: Family<Behind, Gauge<f64, AtomicU64>>,
+    downgrades: Gauge<u64, AtomicU64>,
+    lost_writes: Gauge<u64, AtomicU64>,
+    lease_waits: Gauge<u64, AtomicU64>,
+    dirty_bytes: Gauge<u64, AtomicU64>,
+    recall_age: Gauge<f64, AtomicU64>,
 }
 
 impl Cache {
@@ -105,6 +111,47 @@ impl Cache {
         );
         let bytes = "Memory that the node's lines take";
         registry.register_with_unit("cache_size", bytes, Unit::Bytes, self.bytes.clone());
+        let help = "Recalls so far after which this node could go on reading the line";
+        registry.register("cache_downgrades", help, self.downgrades.clone());
+        let help = "Acknowledged back-local writes that were dropped after a lost lease so far";
+        registry.register("cache_lost_writes", help, self.lost_writes.clone());
+        self.register_waits(registry);
+    }
+
+    fn register_waits(&self, registry: &mut Registry) {
+        let help = "Operations so far that had to wait for a lease from their key's home";
+        registry.register("cache_lease_waits", help, self.lease_waits.clone());
+        let help = "Memory of the lines whose writes are not committed yet";
+        registry.register_with_unit("cache_dirty", help, Unit::Bytes, self.dirty_bytes.clone());
+        let help = "Age of the oldest unanswered recall of the homes on this node";
+        registry.register_with_unit(
+            "cache_recall_age",
+            help,
+            Unit::Seconds,
+            self.recall_age.clone(),
+        );
+        let help =
+            "Time for which changes have waited to be written to the Redis behind a namespace";
+        registry.register_with_unit(
+            "cache_redis_pending_age",
+            help,
+            Unit::Seconds,
+            self.redis_pending_age.clone(),
+        );
+        let help = "Time to carry out a request that only reads cached keys";
+        registry.register_with_unit(
+            "cache_read_duration",
+            help,
+            Unit::Seconds,
+            latency::READS.clone(),
+        );
+        let help = "Time to carry out a request that writes cached keys";
+        registry.register_with_unit(
+            "cache_write_duration",
+            help,
+            Unit::Seconds,
+            latency::WRITES.clone(),
+        );
     }
 
     pub(super) fn look_up(&self, router: Option<&Router>) {
@@ -122,6 +169,7 @@ impl Cache {
             gauge.get_or_create(&State { state }).set(value);
         }
         self.bytes.set(holding.bytes);
+        self.dirty_bytes.set(holding.dirty_bytes);
         let lending = agent.children.lending();
         self.near_caches.set(lending.children);
         self.near_copies.set(lending.copies);
@@ -129,7 +177,12 @@ impl Cache {
         // What this node does not lead any more is gone.
         self.redis_up.clear();
         self.redis_unsaved.clear();
-        for home in router.cache.homes.all() {
+        self.redis_pending_age.clear();
+        let homes = router.cache.homes.all();
+        let oldest = homes.iter().filter_map(|home| home.longest_recall()).max();
+        self.recall_age
+            .set(oldest.unwrap_or_default().as_secs_f64());
+        for home in homes {
             for saving in home.saving() {
                 let behind = Behind {
                     namespace: saving.prefix.trim_end_matches(':').to_owned(),
@@ -139,12 +192,17 @@ impl Cache {
                 self.redis_up.get_or_create(&behind).set(up);
                 let unsaved = self.redis_unsaved.get_or_create(&behind);
                 unsaved.set(saving.unsaved.keys);
+                let age = self.redis_pending_age.get_or_create(&behind);
+                age.set(saving.pending_age.as_secs_f64());
             }
         }
         let counts = &agent.counts;
         for (gauge, counter) in [
             (&self.misses, &counts.misses),
             (&self.recalls, &counts.recalls),
+            (&self.downgrades, &counts.downgrades),
+            (&self.lease_waits, &counts.lease_waits),
+            (&self.lost_writes, &counts.lost_writes),
             (&self.writes, &counts.writes),
             (&self.write_backs, &counts.write_backs),
             (&self.evictions, &counts.evictions),

@@ -632,6 +632,9 @@ pub struct GetActivityResponse {
     /// Memory that they take.
     #[prost(uint64, tag = "9")]
     pub bytes: u64,
+    /// Of this, the keys whose writes are not committed yet.
+    #[prost(uint64, tag = "10")]
+    pub dirty_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LineCount {

@@ -106,6 +106,7 @@ impl World {
         for effect in effects {
             match effect {
                 LineEffect::Answer(call, reply) => self.answered(model, &call, &reply),
+                LineEffect::Lost => {}
                 LineEffect::Send(message) => self.send(
                     model,
                     Message::ToHome {

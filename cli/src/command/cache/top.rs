@@ -61,6 +61,7 @@ fn table(look: &Look) -> Table {
         "SHARED",
         "INVALID",
         "MIB",
+        "DIRTY KIB",
     ]);
     for now in &look.now {
         let before = look.before.iter().find(|before| before.node == now.node);
@@ -87,6 +88,7 @@ fn table(look: &Look) -> Table {
             now.shared.into(),
             now.invalid.into(),
             format!("{:.1}", now.bytes as f64 / 1_048_576.0).into(),
+            now.dirty_bytes.div_ceil(1_024).into(),
         ]);
     }
     table

@@ -184,6 +184,9 @@ impl Agent {
         if !operation.only_reads() {
             Counts::count(&self.counts.writes);
         }
+        if !lease.read().link.is_open(now) {
+            Counts::count(&self.counts.lease_waits);
+        }
         let id = CallId(self.calls.fetch_add(1, Ordering::Relaxed));
         let call = Call {
             id,

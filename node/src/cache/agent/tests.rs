@@ -233,6 +233,8 @@ async fn all_who_scan_wait_for_what_was_acknowledged() {
     let (agent, mut outgoing) = agent(1 << 20);
     let pending = acknowledged(&agent, &mut outgoing).await;
     pending.wait().await.unwrap();
+    let holding = agent.holding();
+    assert_eq!((holding.modified, holding.dirty_bytes), (1, holding.bytes));
     for scan in ["the first", "the second"] {
         let written = agent.write_back(Some(NamespaceId(1))).now_or_never();
         assert_eq!(written, None, "{scan} does not wait");

@@ -70,6 +70,7 @@ struct Saver {
     reads: mpsc::Sender<Read>,
     loads: Arc<Semaphore>,
     is_cut_off: Arc<AtomicBool>,
+    progress: Arc<Mutex<Progress>>,
     _stop: DropGuard,
 }
 
@@ -95,6 +96,8 @@ struct Work {
 struct Progress {
     /// The last change that Redis took over the latest connection.
     written: ChangeNumber,
+    /// Since when Redis has not caught up.
+    behind_since: Option<Instant>,
 }
 
 impl Savers {
@@ -108,12 +111,12 @@ impl Savers {
         of.iter().filter(is_cut_off).copied().collect()
     }
 
-    /// For each namespace, whether its Redis does not answer.
-    fn state(&self) -> BTreeMap<NamespaceId, bool> {
+    /// For each namespace, whether its Redis does not answer, and since when changes wait for it.
+    fn state(&self) -> BTreeMap<NamespaceId, (bool, Option<Instant>)> {
         let savers = self.0.lock();
         let state = savers.iter().map(|(namespace, saver)| {
             let is_cut_off = saver.is_cut_off.load(Ordering::Relaxed);
-            (*namespace, is_cut_off)
+            (*namespace, (is_cut_off, saver.progress.lock().behind_since))
         });
         state.collect()
     }
@@ -132,6 +135,8 @@ pub struct Saving {
     pub is_cut_off: bool,
     /// Changed keys that it may lack.
     pub unsaved: Usage,
+    /// For how long changes have waited to be written there, as far as this home has seen.
+    pub pending_age: Duration,
 }
 
 impl ShardHome {
@@ -141,9 +146,11 @@ impl ShardHome {
         let state = self.savers.state();
         let all = self.memory(|memory| {
             let backed = memory.backed().filter_map(|(namespace, redis)| {
+                let (is_cut_off, behind_since) = *state.get(&namespace)?;
                 Some(Saving {
                     prefix: redis.prefix.as_str().to_owned(),
-                    is_cut_off: *state.get(&namespace)?,
+                    is_cut_off,
+                    pending_age: behind_since.map_or(Duration::ZERO, |since| since.elapsed()),
                     unsaved: memory.unsaved_usage(namespace),
                 })
             });
@@ -167,7 +174,7 @@ impl ShardHome {
             saver.term == term && backed.get(namespace) == Some(&saver.redis)
         });
         for (namespace, redis) in backed {
-            savers.entry(namespace).or_insert_with(|| {
+            let saver = savers.entry(namespace).or_insert_with(|| {
                 let (reads, wanted) = mpsc::channel(MAX_LOADS);
                 let stop = CancellationToken::new();
                 let is_cut_off = Arc::new(AtomicBool::new(false));
@@ -181,6 +188,7 @@ impl ShardHome {
                     loads: Arc::clone(&loads),
                     progress: Arc::default(),
                 };
+                let progress = Arc::clone(&work.progress);
                 tokio::spawn(stop.clone().run_until_cancelled_owned(work.run(wanted)));
                 Saver {
                     term,
@@ -188,9 +196,15 @@ impl ShardHome {
                     reads,
                     loads,
                     is_cut_off,
+                    progress,
                     _stop: stop.drop_guard(),
                 }
             });
+            let mut progress = saver.progress.lock();
+            let next =
+                self.memory(|memory| memory.unsaved_after(namespace, progress.written).next());
+            let since = progress.behind_since.unwrap_or_else(Instant::now);
+            progress.behind_since = next.flatten().map(|_| since);
         }
     }
 
@@ -324,6 +338,8 @@ impl Work {
             let (has_written, has_more) = self.write(&mut session, fence, &mut flush).await?;
             if has_more {
                 ticks.reset_immediately();
+            } else {
+                self.progress.lock().behind_since = None;
             }
             let is_due = checked.elapsed() >= CHECK;
             if is_due {
