@@ -24,8 +24,8 @@ use serde::Serialize;
 
 pub(crate) use self::{
     cache::{
-        CacheActivityList, CacheCounted, CacheKey, CacheKeyList, CacheValue, CacheWritten,
-        Namespace, NamespaceList, NamespaceRemoved, line_state, write_policy,
+        CacheActivityList, CacheChange, CacheCounted, CacheKey, CacheKeyList, CacheValue,
+        CacheWritten, Namespace, NamespaceList, NamespaceRemoved, line_state, write_policy,
     },
     certificate::{Certificate, CertificateList},
     deadlock::DeadlockList,

@@ -9,6 +9,7 @@ mod error;
 mod namespaces;
 mod near;
 pub(crate) mod pipe;
+mod watch;
 mod write;
 
 use std::{sync::Arc, time::Duration};
@@ -29,6 +30,7 @@ pub use self::{
         Namespace, NamespaceInfo, NamespaceSettings, Namespaces, Redis, RedisStatus, WritePolicy,
     },
     near::NearCacheStats,
+    watch::{CacheEvent, CacheWatch},
     write::{Delete, Increment, Put},
 };
 use self::{near::Near, pipe::odd_answer, write::operation};

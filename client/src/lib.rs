@@ -102,9 +102,10 @@ pub use self::{
     backup::{Backup, BackupOrder, BackupPart, BackupPartKind, Restored},
     barrier::BarrierRequest,
     cache::{
-        Cache, CacheActivity, CacheEntry, CacheError, CacheKeyInfo, CacheLine, CacheRow, Delete,
-        Increment, LineState, Namespace, NamespaceInfo, NamespaceSettings, Namespaces,
-        NearCacheStats, Put, Redis, RedisStatus, WritePolicy, Written,
+        Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
+        CacheRow, CacheWatch, Delete, Increment, LineState, Namespace, NamespaceInfo,
+        NamespaceSettings, Namespaces, NearCacheStats, Put, Redis, RedisStatus, WritePolicy,
+        Written,
     },
     client::{Client, Release},
     config::ClientConfig,

@@ -1,9 +1,13 @@
 //! The cache through the SDK on real nodes: what requests cost, and what watches report.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use anyhow::ensure;
-use lockstep_client::{Client, ClientConfig, NamespaceSettings};
+use anyhow::{bail, ensure};
+use bytes::Bytes;
+use lockstep_client::{
+    Cache, CacheEntry, CacheEvent, CacheWatch, Client, ClientConfig, NamespaceSettings, Reason,
+    RequestError,
+};
 use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
 
 /// For a whole scenario, on a busy machine.
@@ -53,6 +57,115 @@ async fn writes_share_a_commit_and_reads_count_as_hits() -> anyhow::Result<()> {
             ensure!(found == expected, "{name}: {found}, not {expected}");
         }
         Ok(())
+    })
+    .await
+}
+
+/// The keys under `on/`, as a watch has reported them.
+struct Mirror {
+    watch: CacheWatch,
+    keys: BTreeMap<Bytes, CacheEntry>,
+}
+
+impl Mirror {
+    /// Applies events until there are so many keys, all with this value.
+    async fn reach(&mut self, count: usize, value: &str) -> anyhow::Result<()> {
+        while self.keys.len() != count || self.keys.values().any(|entry| entry.value != value) {
+            match self.watch.next().await? {
+                CacheEvent::Written { key, entry } => {
+                    ensure!(key.starts_with(b"on/"), "{key:?}");
+                    let version = entry.version;
+                    let before = self.keys.insert(key, entry);
+                    ensure!(before.is_none_or(|before| before.version <= version));
+                }
+                CacheEvent::Deleted { key } => drop(self.keys.remove(&key)),
+                CacheEvent::Missed => bail!("changes were missed"),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Writes 24 keys inside the prefix, and as many outside.
+async fn fill(cache: &Cache, value: &'static str) -> anyhow::Result<()> {
+    let keys = (0..24).flat_map(|nth| [format!("on/{nth}"), format!("off/{nth}")]);
+    Ok(cache.put_many(keys.map(|key| (key, value))).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_outlives_its_node_and_the_leaders() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("cache-watch").with_shards(3);
+    with_cluster(options, LIMIT, async |cluster| {
+        cluster.wait_settled("the leaders are placed", 3).await?;
+        let (stays, moves) = (connect(cluster, &[1]).await?, connect(cluster, &[0]).await?);
+        let cache = stays.cache(NAMESPACE);
+        cache.put("on/earlier", "not reported").await?;
+        let mut mirrors = Vec::new();
+        for client in [&stays, &moves] {
+            mirrors.push(Mirror {
+                watch: client.cache(NAMESPACE).watch("on/").await?,
+                keys: BTreeMap::new(),
+            });
+        }
+        fill(&cache, "first").await?;
+        for mirror in &mut mirrors {
+            mirror.reach(24, "first").await?;
+        }
+        cluster.make_leader(1, 0).await?;
+        cluster.kill(0).await?;
+        fill(&cache, "second").await?;
+        cache.delete("on/0").await?;
+        cache.touch("on/1", Duration::from_millis(1)).await?;
+        // Only now can it find another node: it has to catch up from its cursor.
+        moves.set_endpoints(cluster.endpoints())?;
+        for mirror in &mut mirrors {
+            mirror.reach(22, "second").await?;
+        }
+        stays.namespaces().delete(NAMESPACE).await?;
+        let ended = loop {
+            if let Err(error) = mirrors[0].watch.next().await {
+                break error;
+            }
+        };
+        ensure!(
+            matches!(&ended, RequestError::Refused(it) if it.reason == Reason::NamespaceGone),
+            "{ended}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+/// After a restart the shards may know their state only from snapshots.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_line_watches_a_restarted_cluster() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("cache-watch-cli").with_shards(3);
+    with_cluster(options, LIMIT, async |cluster| {
+        let cache = connect(cluster, &[0]).await?.cache(NAMESPACE);
+        cluster.terminate_all().await?;
+        cluster.spawn_all()?;
+        cluster.wait_all_ready().await?;
+        let writing = async {
+            loop {
+                if let Err(error) = cache.put("dark", "on").await {
+                    break error;
+                }
+            }
+        };
+        let watching = async {
+            let watch = ["cache", "watch", NAMESPACE, "da", "--count", "1"];
+            let shown = cluster.lockstepctl(&watch).await?;
+            ensure!(shown.trim() == "written  dark  on", "{shown}");
+            let json = [&watch[..], &["-o", "json"]].concat();
+            let shown = cluster.lockstepctl(&json).await?;
+            let expected = r#"{"event":"written","key":"dark","value":"on","version":"#;
+            ensure!(shown.starts_with(expected), "{shown}");
+            Ok(())
+        };
+        tokio::select! {
+            error = writing => Err(error.into()),
+            watched = watching => watched,
+        }
     })
     .await
 }

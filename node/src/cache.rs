@@ -31,6 +31,7 @@ pub mod scan;
 pub mod service;
 pub mod through;
 pub mod uplink;
+pub mod watch;
 
 use std::{sync::Arc, time::Duration};
 

@@ -312,7 +312,9 @@ impl Replica {
         if let Answer::Queue(QueueAnswer::Queue(Some(view))) = &mut answer {
             view.now = self.time.now();
         }
-        if let Answer::Cache(CacheAnswer::Keys { now, .. }) = &mut answer {
+        if let Answer::Cache(CacheAnswer::Keys { now, .. } | CacheAnswer::Changes { now, .. }) =
+            &mut answer
+        {
             *now = self.time.now();
         }
         Ok(answer)

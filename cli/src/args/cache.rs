@@ -81,6 +81,19 @@ pub(crate) enum CacheAction {
         #[arg(long, default_value_t = DEFAULT_ROWS, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
     },
+    /// Print keys as they change, until interrupted
+    ///
+    /// Changes coalesce: a key that is written in quick succession shows its latest value.
+    Watch {
+        /// The keys' namespace
+        namespace: String,
+        /// Only keys with this prefix [default: all]
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+        /// End after so many events [default: never]
+        #[arg(long, value_name = "N")]
+        count: Option<u64>,
+    },
     /// Show which nodes have a key, and what they may do with it
     ///
     /// shared: may read it, and others may too. exclusive: nobody else has it. modified: nobody else has it,

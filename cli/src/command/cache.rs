@@ -5,6 +5,7 @@
 mod look;
 mod namespace;
 mod top;
+mod watch;
 
 use std::io::{IsTerminal as _, Read as _};
 
@@ -61,11 +62,7 @@ pub(crate) async fn act(
             if let Some(ttl) = ttl {
                 increment = increment.ttl(ttl.0);
             }
-            let value = increment.await?;
-            match output.format() {
-                Format::Json => output.json(&CacheCounted { key, value })?,
-                Format::Table => output.write(&format!("{value}\n"))?,
-            }
+            counted(key, increment.await?, output)?;
         }
         CacheAction::Touch {
             namespace,
@@ -84,10 +81,22 @@ pub(crate) async fn act(
         CacheAction::Inspect { namespace, key } => {
             look::inspect(&client.cache(namespace), &key, output).await?;
         }
+        CacheAction::Watch {
+            namespace,
+            prefix,
+            count,
+        } => watch::watch(&client.cache(namespace), &prefix, count, output).await?,
         CacheAction::Top => top::top(client, output).await?,
         CacheAction::Ns { action } => namespace::act(client, action, output).await?,
     }
     Ok(exit::OK)
+}
+
+fn counted(key: String, value: i64, output: &Output) -> Result<(), Failure> {
+    match output.format() {
+        Format::Json => output.json(&CacheCounted { key, value }),
+        Format::Table => output.write(&format!("{value}\n")),
+    }
 }
 
 fn show(key: &str, found: Option<CacheEntry>, output: &Output) -> Result<(), Failure> {

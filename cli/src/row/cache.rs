@@ -3,8 +3,8 @@
 //! Invariant: as in [`super`]. Keys and values are text; where bytes are none, they follow in hexadecimal.
 
 use lockstep_client::{
-    CacheEntry, CacheKeyInfo, CacheRow, LineState, NamespaceInfo, NamespaceSettings, WritePolicy,
-    Written,
+    CacheEntry, CacheEvent, CacheKeyInfo, CacheRow, LineState, NamespaceInfo, NamespaceSettings,
+    WritePolicy, Written,
 };
 use serde::Serialize;
 
@@ -62,6 +62,18 @@ pub(crate) struct ScannedKey {
     /// For how long the value lives on; null: for ever.
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) version: String,
+}
+
+/// A line of `cache watch`.
+#[derive(Debug, Serialize)]
+pub(crate) struct CacheChange {
+    /// `written`, `deleted` or `missed`.
+    pub(crate) event: &'static str,
+    /// Absent with `missed`.
+    #[serde(flatten)]
+    pub(crate) state: Option<CacheValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_hex: Option<String>,
 }
 
 /// `cache inspect`.
@@ -192,6 +204,21 @@ pub(crate) const fn line_state(state: LineState) -> &'static str {
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
+}
+
+impl From<&CacheEvent> for CacheChange {
+    fn from(event: &CacheEvent) -> Self {
+        let (event, key, entry) = match event {
+            CacheEvent::Written { key, entry } => ("written", Some(key), Some(entry)),
+            CacheEvent::Deleted { key } => ("deleted", Some(key), None),
+            CacheEvent::Missed => ("missed", None, None),
+        };
+        Self {
+            event,
+            state: key.map(|key| CacheValue::new(&text(key), entry)),
+            key_hex: key.and_then(|key| hex_unless_text(key)),
+        }
+    }
 }
 
 impl CacheValue {

@@ -44,6 +44,7 @@ pub(crate) async fn check(cluster: &Cluster, findings: &mut Findings) -> anyhow:
     namespaces(&mut client, findings).await;
     writes(&mut client, findings).await;
     questions(&mut client, findings).await;
+    watches(&mut client, findings).await;
     batches(&mut client, findings).await?;
     loans(&mut client, findings).await?;
     largest(&mut client).await
@@ -308,6 +309,23 @@ async fn questions(client: &mut Client, findings: &mut Findings) {
         scan(0, "", 1_025),
     ] {
         findings.check("Scan", client.scan(request).await, INVALID);
+    }
+}
+
+async fn watches(client: &mut Client, findings: &mut Findings) {
+    for (what, namespace, prefix, cursor, expected) in [
+        ("no namespace", "", 0, "", INVALID),
+        ("an unknown namespace", "unknown", 0, "", NOT_FOUND),
+        ("a prefix of 1,025 bytes", "small", 1_025, "", INVALID),
+        ("a made-up cursor", "small", 0, "here", INVALID),
+    ] {
+        let request = pb::WatchRequest {
+            namespace: namespace.to_owned(),
+            prefix: vec![7; prefix].into(),
+            cursor: cursor.into(),
+        };
+        let answer = client.watch(request).await;
+        findings.check(&format!("Watch with {what}"), answer, expected);
     }
 }
 

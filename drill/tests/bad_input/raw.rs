@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 50] = [
+pub(crate) const CLIENT_METHODS: [&str; 51] = [
     "/lockstep.lock.v1.LockService/OpenSession",
     "/lockstep.lock.v1.LockService/KeepAlive",
     "/lockstep.lock.v1.LockService/CloseSession",
@@ -59,6 +59,7 @@ pub(crate) const CLIENT_METHODS: [&str; 50] = [
     "/lockstep.cache.v1.CacheService/Execute",
     "/lockstep.cache.v1.CacheService/ExecuteStream",
     "/lockstep.cache.v1.CacheService/Scan",
+    "/lockstep.cache.v1.CacheService/Watch",
     "/lockstep.cache.v1.CacheService/Inspect",
     "/lockstep.cache.v1.CacheService/GetActivity",
 ];

@@ -12,6 +12,7 @@ pub mod command;
 mod define;
 pub mod definition;
 mod expire;
+pub mod history;
 pub mod query;
 pub mod redis;
 pub mod reply;
@@ -34,6 +35,7 @@ use crate::{
     id::{LogIndex, Millis, ShardTime},
     sequence_set::SequenceSet,
 };
+use history::History;
 use row::Row;
 
 /// How long answers are kept for those who ask again. Clients give up before.
@@ -59,6 +61,7 @@ pub struct Memory {
     unsaved: CowMap<CacheKey, Change>,
     last_change: Change,
     index: Index,
+    history: History,
 }
 
 /// A definition that came.
@@ -130,6 +133,7 @@ impl Memory {
         place: Place,
         command: CacheCommand,
     ) -> Result<CacheReply, CacheRefusal> {
+        self.history.reach(place.index);
         match command {
             CacheCommand::Set {
                 namespace,
@@ -174,6 +178,7 @@ impl Memory {
         let mut successor = Self {
             agents: BTreeSet::new(),
             terms_before: self.term(TERM_GAP),
+            history: History::default(),
             ..self.clone()
         };
         successor.change_all();

@@ -4,6 +4,8 @@
 #[cfg(test)]
 mod expiry;
 #[cfg(test)]
+mod history;
+#[cfg(test)]
 mod homes;
 #[cfg(test)]
 mod memory;

@@ -89,6 +89,7 @@ const CACHE: Methods = &[
     ("ExecuteStream", Read, ByHandler),
     ("Borrow", Read, ByHandler),
     ("Scan", Read, In(&["namespace"])),
+    ("Watch", Read, In(&["namespace"])),
     ("Inspect", Read, In(&["namespace"])),
     ("GetActivity", Read, Nothing),
 ];

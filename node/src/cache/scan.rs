@@ -20,7 +20,7 @@ use super::{convert, definitions};
 use crate::{api::error::Fault, router::Router};
 
 /// Values that are read at once.
-const READS_AT_ONCE: usize = 32;
+pub(super) const READS_AT_ONCE: usize = 32;
 /// How often a key is looked at again whose value was replaced while it was read.
 const MAX_TRIES: usize = 10;
 
@@ -33,10 +33,7 @@ pub async fn scan(
     request: pb::ScanRequest,
 ) -> Result<pb::ScanResponse, Fault> {
     let limit = convert::page_size(request.page_size)?;
-    if request.prefix.len() > MAX_KEY_BYTES {
-        let words = format!("must have at most {MAX_KEY_BYTES} bytes, as keys have");
-        return Err(Fault::invalid("prefix", words));
-    }
+    check_prefix(&request.prefix)?;
     let record = definitions::find(router, &request.namespace).await?;
     let record = &record.record;
     if record.definition.redis.is_some() {
@@ -81,8 +78,16 @@ pub async fn scan(
     })
 }
 
+pub(super) fn check_prefix(prefix: &[u8]) -> Result<(), Fault> {
+    if prefix.len() > MAX_KEY_BYTES {
+        let words = format!("must have at most {MAX_KEY_BYTES} bytes, as keys have");
+        return Err(Fault::invalid("prefix", words));
+    }
+    Ok(())
+}
+
 /// A key with what it holds, and its shard and that shard's time.
-type Row = ((CacheKey, KeyView), (ShardId, ShardTime));
+pub(super) type Row = ((CacheKey, KeyView), (ShardId, ShardTime));
 
 async fn read(router: &Router, query: Query, limit: u32) -> Result<Merged, Fault> {
     let shards = router.directory().data_shards();
@@ -121,7 +126,11 @@ struct Merged {
 }
 
 /// A key as clients see it; none if it has no value any more.
-async fn entry(router: &Router, row: &Row, keys_only: bool) -> Result<Option<pb::KeyValue>, Fault> {
+pub(super) async fn entry(
+    router: &Router,
+    row: &Row,
+    keys_only: bool,
+) -> Result<Option<pb::KeyValue>, Fault> {
     let ((key, view), (shard, now)) = row;
     let mut view = view.clone();
     for _ in 0..MAX_TRIES {

@@ -36,6 +36,7 @@ use super::{
     latency, now,
     redis::Session,
     scan::scan,
+    watch::{Messages, watch},
 };
 use crate::{
     access::{Access, Verb},
@@ -177,6 +178,7 @@ fn mismatch() -> Status {
 impl CacheService for CacheServer {
     type BorrowStream = ReceiverStream<Result<pb::BorrowResponse, Status>>;
     type ExecuteStreamStream = ReceiverStream<Result<pb::ExecuteStreamResponse, Status>>;
+    type WatchStream = Messages;
 
     async fn create_namespace(
         &self,
@@ -412,6 +414,18 @@ impl CacheService for CacheServer {
     ) -> Result<Response<pb::ScanResponse>, Status> {
         let router = self.entry.router()?;
         Ok(Response::new(scan(&router, request.into_inner()).await?))
+    }
+
+    async fn watch(
+        &self,
+        request: Request<pb::WatchRequest>,
+    ) -> Result<Response<Messages>, Status> {
+        let messages = watch(
+            self.entry.router()?,
+            request.into_inner(),
+            self.stop.clone(),
+        );
+        Ok(Response::new(messages.await?))
     }
 
     async fn inspect(

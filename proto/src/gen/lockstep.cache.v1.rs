@@ -563,6 +563,32 @@ pub struct KeyValue {
     pub value_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchRequest {
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// Empty: all keys.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// The last cursor of an earlier watch of this prefix, from any node. Empty: begin now.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub cursor: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchResponse {
+    /// Keys that were written or touched.
+    #[prost(message, repeated, tag = "1")]
+    pub written: ::prost::alloc::vec::Vec<KeyValue>,
+    /// Keys that were deleted or have expired. No key is in both lists.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub deleted: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Some changes are no longer known: read the keys again. The watch goes on.
+    #[prost(bool, tag = "3")]
+    pub missed: bool,
+    /// Resumes the watch after this message.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub cursor: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectRequest {
     #[prost(string, tag = "1")]
     pub namespace: ::prost::alloc::string::String,
@@ -1165,6 +1191,33 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "Scan"));
             self.inner.unary(req, path, codec).await
         }
+        /// Follows the keys that begin with a prefix. Changes coalesce: an event shows a key's latest committed state, never
+        /// an older one than the event before, and may repeat it. The first message comes at once, then one at least every
+        /// second.
+        pub async fn watch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.cache.v1.CacheService/Watch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "Watch"));
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// Shows who has a key: the state of its line on every node, and what its home knows of it.
         pub async fn inspect(
             &mut self,
@@ -1336,6 +1389,19 @@ pub mod cache_service_server {
             &self,
             request: tonic::Request<super::ScanRequest>,
         ) -> std::result::Result<tonic::Response<super::ScanResponse>, tonic::Status>;
+        /// Server streaming response type for the Watch method.
+        type WatchStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WatchResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Follows the keys that begin with a prefix. Changes coalesce: an event shows a key's latest committed state, never
+        /// an older one than the event before, and may repeat it. The first message comes at once, then one at least every
+        /// second.
+        async fn watch(
+            &self,
+            request: tonic::Request<super::WatchRequest>,
+        ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status>;
         /// Shows who has a key: the state of its line on every node, and what its home knows of it.
         async fn inspect(
             &self,
@@ -2053,6 +2119,52 @@ pub mod cache_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.cache.v1.CacheService/Watch" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchSvc<T: CacheService>(pub Arc<T>);
+                    impl<
+                        T: CacheService,
+                    > tonic::server::ServerStreamingService<super::WatchRequest>
+                    for WatchSvc<T> {
+                        type Response = super::WatchResponse;
+                        type ResponseStream = T::WatchStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WatchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CacheService>::watch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -121,7 +121,7 @@ const NODE: Crate = Crate {
             "cache/uplink",
         ],
         &["cache/scan", "cache/through"],
-        &["cache/execute"],
+        &["cache/execute", "cache/watch"],
         &["cache/service"],
         // All together.
         &["api", "replica_host"],

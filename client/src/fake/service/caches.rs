@@ -87,6 +87,7 @@ impl Node {
 
 #[tonic::async_trait]
 impl CacheService for Node {
+    type WatchStream = ReceiverStream<Result<cache::WatchResponse, Status>>;
     type BorrowStream = ReceiverStream<Result<cache::BorrowResponse, Status>>;
     type ExecuteStreamStream = ReceiverStream<Result<ExecuteStreamResponse, Status>>;
 
@@ -272,6 +273,10 @@ impl CacheService for Node {
     }
 
     async fn get(&self, _: tonic::Request<cache::GetRequest>) -> Answered<cache::GetResponse> {
+        not_faked()
+    }
+
+    async fn watch(&self, _: tonic::Request<cache::WatchRequest>) -> Answered<Self::WatchStream> {
         not_faked()
     }
 

@@ -50,6 +50,7 @@ impl Memory {
             expires: None,
             remembered: row.remembered.clone(),
         };
+        self.history.record(key, false);
         self.change(key, 0);
         self.replace(key.clone(), row);
     }

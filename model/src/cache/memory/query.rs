@@ -9,7 +9,7 @@ use crate::{
         content::Answers,
         id::{AgentId, CacheKey, NamespaceId, Version},
     },
-    id::ShardTime,
+    id::{LogIndex, ShardTime},
 };
 
 /// A question.
@@ -45,6 +45,15 @@ pub enum CacheQuery {
     },
     /// Who may have leases.
     Agents,
+    /// Keys that changed lately.
+    Changes {
+        /// In which namespace.
+        namespace: NamespaceId,
+        /// Only keys that begin with this.
+        prefix: Vec<u8>,
+        /// After which entry of the log; none asks only for the present position.
+        after: Option<LogIndex>,
+    },
 }
 
 /// An answer.
@@ -65,6 +74,34 @@ pub enum CacheAnswer {
     },
     /// All of them.
     Agents(Vec<AgentId>),
+    /// What changed.
+    Changes {
+        /// As in [`Self::Keys`].
+        now: ShardTime,
+        /// What the shard knows of it.
+        changes: Changes,
+    },
+}
+
+/// What a shard knows of the changes after an entry of its log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Changes {
+    /// All of them, or a page.
+    Keys {
+        /// The last entry that this covers.
+        to: LogIndex,
+        /// With what each holds now, but without its answers.
+        keys: Vec<(CacheKey, KeyView)>,
+    },
+    /// Not all of them.
+    Missed {
+        /// The present position.
+        to: LogIndex,
+    },
+    /// Nothing: it has applied no command of the cache since its snapshot.
+    NoPosition,
+    /// The namespace was deleted.
+    Gone,
 }
 
 /// A namespace, as one shard sees it.

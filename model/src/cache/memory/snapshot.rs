@@ -27,6 +27,7 @@ impl Encode for Memory {
             unsaved,
             last_change,
             index: _,
+            history: _,
         } = self;
         namespaces.encode_into(out);
         gone.encode_into(out);

@@ -48,6 +48,14 @@ impl Memory {
                     keys: keys.take(page(*limit)).collect(),
                 }
             }
+            CacheQuery::Changes {
+                namespace,
+                prefix,
+                after,
+            } => CacheAnswer::Changes {
+                now: ShardTime(0),
+                changes: self.changes(*namespace, prefix, *after),
+            },
             CacheQuery::Agents => CacheAnswer::Agents(self.agents.iter().copied().collect()),
         }
     }

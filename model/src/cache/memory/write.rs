@@ -59,6 +59,9 @@ impl Memory {
             expires: expires.filter(|_| body.is_some()),
             remembered: before.and_then(|row| row.remembered.clone()),
         };
+        if body.is_some() || before.is_some_and(|row| row.body.is_some()) {
+            self.history.record(&key, body.is_some());
+        }
         row.remember(&write.answers, place.at);
         self.change(&key, body.map_or(0, |body| body.length));
         self.replace(key, row);

@@ -209,7 +209,7 @@ impl ShardHome {
     }
 
     /// Something of the memory as it is now.
-    fn memory<T>(&self, read: impl FnOnce(&Memory) -> T) -> Option<T> {
+    pub fn memory<T>(&self, read: impl FnOnce(&Memory) -> T) -> Option<T> {
         match &*self.replica.machine.read() {
             Machine::Data(shard) => Some(read(shard.cache())),
             Machine::Meta(_) => None,

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a tag keeps its meaning for ever.
 
-use super::{CacheAnswer, CacheQuery, KeyView, NamespaceView};
+use super::{CacheAnswer, CacheQuery, Changes, KeyView, NamespaceView};
 use crate::{
     cache::{id::MAX_KEY_BYTES, memory::Usage},
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, fields, put, tagged},
@@ -21,6 +21,11 @@ impl Encode for CacheQuery {
                 limit,
             } => put(out, 4, &[namespace, prefix, after, limit]),
             Self::Agents => out.push(5),
+            Self::Changes {
+                namespace,
+                prefix,
+                after,
+            } => put(out, 6, &[namespace, prefix, after]),
         }
     }
 }
@@ -45,6 +50,11 @@ impl Decode for CacheQuery {
                 limit: Decode::decode_from(input)?,
             },
             5 => Self::Agents,
+            6 => Self::Changes {
+                namespace: Decode::decode_from(input)?,
+                prefix: bounded_list(input, "prefix's length", 0, MAX_KEY_BYTES)?,
+                after: Decode::decode_from(input)?,
+            },
             tag => {
                 let what = "cache query";
                 return Err(DecodeError::UnknownTag { what, tag });
@@ -59,6 +69,14 @@ tagged!(CacheAnswer, "cache answer", {
     3 => Key(view),
     4 => Keys { now, keys },
     5 => Agents(agents),
+    6 => Changes { now, changes },
+});
+
+tagged!(Changes, "changes of the cache", {
+    1 => Keys { to, keys },
+    2 => Missed { to },
+    3 => NoPosition,
+    4 => Gone,
 });
 
 fields!(NamespaceView {

@@ -1,0 +1,130 @@
+//! What a watch is told of changes: all of them, or that it missed some.
+
+use lockstep_model::{
+    LogIndex,
+    body::Body,
+    cache::{
+        content::Answers,
+        id::{CacheKey, Change, NamespaceId, Version},
+        memory::{
+            CacheCommand, Definition, Memory, Place,
+            command::{RowWrite, ValueWrite},
+            history::MAX_HISTORY,
+            query::Changes,
+            redis::{Password, Redis, Text},
+        },
+        operation::Ttl,
+    },
+    codec::{decode_versioned, encode_versioned},
+};
+
+const NAMESPACE: NamespaceId = NamespaceId(1);
+const PUT: ValueWrite = ValueWrite::Put(Body {
+    length: 1,
+    checksum: 0,
+});
+
+fn memory(redis: Option<Redis>) -> Memory {
+    let mut memory = Memory::new();
+    let set = CacheCommand::Set {
+        namespace: NAMESPACE,
+        revision: 1,
+        definition: Definition {
+            redis,
+            ..Definition::default()
+        },
+    };
+    execute(&mut memory, 1, set);
+    memory
+}
+
+fn execute(memory: &mut Memory, index: u64, command: CacheCommand) {
+    let place = Place {
+        index: LogIndex(index),
+        ..Place::default()
+    };
+    memory.execute(place, command).unwrap();
+}
+
+fn key(name: &str) -> CacheKey {
+    CacheKey::new(NAMESPACE, name.as_bytes()).unwrap()
+}
+
+fn write(memory: &mut Memory, index: u64, name: &str, value: ValueWrite) {
+    let key = key(name);
+    let base = memory.get(&key).version;
+    let write = RowWrite {
+        base,
+        version: Version {
+            sequence: base.sequence + 1,
+            ..base
+        },
+        value,
+        ttl: Ttl::Never,
+        answers: Answers::default(),
+    };
+    execute(memory, index, CacheCommand::Write { key, write });
+}
+
+fn changes(memory: &Memory, after: u64) -> Changes {
+    let changes = memory.changes(NAMESPACE, b"a", Some(LogIndex(after)));
+    decode_versioned(&encode_versioned(&changes)).unwrap()
+}
+
+#[test]
+fn changes_of_a_prefix_coalesce() {
+    let mut memory = memory(None);
+    for (index, name) in (2..).zip(["a0", "a1", "a1", "a2", "b"]) {
+        write(&mut memory, index, name, PUT);
+    }
+    write(&mut memory, 7, "a2", ValueWrite::Remove);
+    let keys = ["a1", "a2"].map(|name| (key(name), memory.get(&key(name))));
+    let (to, keys) = (LogIndex(7), keys.to_vec());
+    assert_eq!(changes(&memory, 2), Changes::Keys { to, keys });
+}
+
+#[test]
+fn pages_cover_the_history_and_what_is_older_is_missed() {
+    let mut memory = memory(None);
+    // Three keys an entry. One of the first entry's drops out.
+    for nth in 0..=MAX_HISTORY as u64 {
+        write(&mut memory, 2 + nth / 3, &format!("a{nth}"), PUT);
+    }
+    assert!(matches!(changes(&memory, 1), Changes::Missed { .. }));
+    let (mut after, mut seen) = (2, 0);
+    while let Changes::Keys { to, keys } = changes(&memory, after)
+        && to.0 > after
+    {
+        assert!(keys.len() <= 1_002);
+        (after, seen) = (to.0, seen + keys.len());
+    }
+    assert_eq!(seen, MAX_HISTORY - 2);
+}
+
+#[test]
+fn a_snapshot_has_no_history() {
+    let mut memory = memory(None);
+    write(&mut memory, 2, "a", PUT);
+    let mut memory: Memory = decode_versioned(&encode_versioned(&memory)).unwrap();
+    assert_eq!(changes(&memory, 1), Changes::NoPosition);
+    execute(&mut memory, 3, CacheCommand::Forget);
+    let (to, keys) = (LogIndex(3), Vec::new());
+    assert_eq!(changes(&memory, 1), Changes::Missed { to });
+    assert_eq!(changes(&memory, 2), Changes::Keys { to, keys });
+}
+
+#[test]
+fn a_value_that_is_left_to_redis_does_not_look_deleted() {
+    let mut memory = memory(Some(Redis {
+        url: Text::default(),
+        password: Password::default(),
+        authorities: Text::default(),
+        prefix: Text::default(),
+    }));
+    write(&mut memory, 2, "a", PUT);
+    let (namespace, to, key) = (NAMESPACE, Change(1), key("a"));
+    execute(&mut memory, 3, CacheCommand::Saved { namespace, to });
+    let version = memory.get(&key).version;
+    execute(&mut memory, 4, CacheCommand::Release { key, version });
+    assert_eq!(changes(&memory, 1), Changes::Missed { to: LogIndex(4) });
+}
