@@ -9,6 +9,7 @@ mod error;
 mod namespaces;
 mod near;
 pub(crate) mod pipe;
+mod typed;
 mod watch;
 mod write;
 
@@ -30,6 +31,7 @@ pub use self::{
         Namespace, NamespaceInfo, NamespaceSettings, Namespaces, Redis, RedisStatus, WritePolicy,
     },
     near::NearCacheStats,
+    typed::{TypedCache, TypedEntry, TypedReadError},
     watch::{CacheEvent, CacheWatch},
     write::{Delete, Increment, Put},
 };

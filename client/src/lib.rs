@@ -104,8 +104,8 @@ pub use self::{
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
         CacheRow, CacheWatch, Delete, Increment, LineState, Namespace, NamespaceInfo,
-        NamespaceSettings, Namespaces, NearCacheStats, Put, Redis, RedisStatus, WritePolicy,
-        Written,
+        NamespaceSettings, Namespaces, NearCacheStats, Put, Redis, RedisStatus, TypedCache,
+        TypedEntry, TypedReadError, WritePolicy, Written,
     },
     client::{Client, Release},
     config::ClientConfig,

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use lockstep_client::{
-    Cache, CacheError, Client, NamespaceSettings, Reason, RequestError, WritePolicy, Written,
+    Cache, CacheError, Client, NamespaceSettings, Reason, RequestError, TypedEntry, TypedReadError,
+    WritePolicy, Written,
     fake::{FakeCluster, Fault},
 };
 use tokio::{task::JoinSet, time::timeout};
@@ -228,4 +229,23 @@ async fn namespaces_are_created_changed_and_deleted() {
     namespaces.delete("n").await.unwrap();
     let refused = cache.get("key").await;
     assert_eq!(reason(refused), Some(Reason::NamespaceNotFound));
+}
+
+#[tokio::test]
+async fn typed_values_are_json_and_others_are_refused() {
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Cart {
+        items: u32,
+    }
+    let fake = FakeCluster::start(1).await;
+    let (_client, cache) = cache(&fake).await;
+    let (carts, value) = (cache.typed::<Cart>(), Cart { items: 2 });
+    let version = carts.put("a", &value).unwrap().await.unwrap().version();
+    let stored = cache.get("a").await.unwrap().unwrap();
+    assert_eq!(stored.value, r#"{"items":2}"#);
+    let found = carts.get_many(["a", "b"]).await.unwrap();
+    assert_eq!(found, [Some(TypedEntry { value, version }), None]);
+    let other = cache.put("a", "7").await.unwrap().version();
+    let error = carts.get("a").await.unwrap_err();
+    assert!(matches!(error, TypedReadError::Decode { version, .. } if version == other));
 }
