@@ -47,6 +47,7 @@ pub(crate) async fn check(cluster: &Cluster, findings: &mut Findings) -> anyhow:
     watches(&mut client, findings).await;
     batches(&mut client, findings).await?;
     loans(&mut client, findings).await?;
+    foreign_version(&mut client).await?;
     largest(&mut client).await
 }
 
@@ -403,6 +404,36 @@ async fn loans(client: &mut Client, findings: &mut Findings) -> anyhow::Result<(
         let answer = answers.into_inner().message().await;
         findings.check(&format!("Borrow with {what}"), answer, expected);
     }
+    Ok(())
+}
+
+/// The version of another key is a condition that fails: nothing changes, and the answer has the key's own version.
+async fn foreign_version(client: &mut Client) -> anyhow::Result<()> {
+    let mut write =
+        async |key: &[u8]| anyhow::Ok(client.put(put("small", key, 1)).await?.into_inner().version);
+    let own = write(b"own").await?;
+    let mut foreign = write(b"foreign").await?;
+    // Shards count apart, so two keys may have the same version.
+    if foreign == own {
+        foreign = write(b"foreign").await?;
+    }
+    let condition = Some(pb::Condition {
+        condition: foreign.map(condition::Condition::Version),
+    });
+    let request = pb::PutRequest {
+        condition: condition.clone(),
+        ..put("small", b"own", 2)
+    };
+    let answer = client.put(request).await?.into_inner();
+    ensure!(!answer.written && answer.version == own, "{answer:?}");
+    let request = pb::DeleteRequest {
+        namespace: "small".to_owned(),
+        key: "own".into(),
+        condition,
+        identity: None,
+    };
+    let answer = client.delete(request).await?.into_inner();
+    ensure!(!answer.deleted && answer.version == own, "{answer:?}");
     Ok(())
 }
 
