@@ -1,9 +1,10 @@
 //! What a read costs that finds its line: `cargo run --release -p lockstep-node --example cache_hits`.
 //!
 //! An agent with 100,000 keys of 16 bytes reads them one after another, on one thread and on two. What counts is the
-//! median of several rounds.
+//! median of several rounds. An argument sets their number: with 500, a profile shows little but the hits.
 
 use std::{
+    env,
     io::{self, Write},
     sync::Arc,
     thread,
@@ -110,10 +111,11 @@ fn median(mut all: Vec<f64>) -> f64 {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
+    let rounds = env::args().nth(1).map_or(Ok(ROUNDS), |text| text.parse())?;
     let agent = agent().await?;
-    let alone = median((0..ROUNDS).map(|_| read(&agent)).collect());
+    let alone = median((0..rounds).map(|_| read(&agent)).collect());
     let beside = median(
-        (0..ROUNDS)
+        (0..rounds)
             .map(|_| {
                 thread::scope(|scope| {
                     let other = scope.spawn(|| read(&agent));

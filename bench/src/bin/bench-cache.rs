@@ -5,7 +5,7 @@
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::{Context, ensure};
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use lockstep_bench::{
     cache::{
         load, probe,
@@ -13,7 +13,7 @@ use lockstep_bench::{
         scenario::Scenario,
         store::{
             Store,
-            lockstep::{Lockstep, Policy},
+            lockstep::{Lockstep, Policy, REPLICAS},
             redis::{self, Durability, Redis},
         },
     },
@@ -28,7 +28,11 @@ use lockstep_harness::{
 };
 
 /// What was agreed.
-const GOALS: [Agreed; 8] = [
+const GOALS: [Agreed; 9] = [
+    agreed(
+        "back_reads_64_nodes_9_server_cpu_over_one_node",
+        Goal::at_most(1.25),
+    ),
     agreed("back_reads_1_nodes_1_read_p50", Goal::at_most(150.0)),
     agreed(
         "back_reads_64_nodes_3_server_cpu_over_one_node",
@@ -61,7 +65,24 @@ const fn agreed(name: &'static str, goal: Goal) -> Agreed {
     Agreed { name, goal }
 }
 
-/// Starts three nodes of Lockstep, and then Redis, and measures how fast clients read and write, from a process
+/// What can be measured by itself.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// The scenarios on Lockstep.
+    Load,
+    /// The scenarios on Redis.
+    Redis,
+    /// Hits of a near cache.
+    Near,
+    /// The memory of a line, at its agent and at its home.
+    Lines,
+    /// Many keys through a cache of 64 MiB.
+    Small,
+    /// An eviction storm in caches of 1 MiB.
+    Storm,
+}
+
+/// Starts a cluster of Lockstep, and then Redis, and measures how fast clients read and write, from a process
 /// of its own, with the same load.
 ///
 /// Without Redis (the program that LOCKSTEP_REDIS names, or `redis-server` in the PATH) measures Lockstep
@@ -69,8 +90,19 @@ const fn agreed(name: &'static str, goal: Goal) -> Agreed {
 #[derive(Parser)]
 #[command(version)]
 struct Cli {
+    /// Which parts to run.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "load,redis,near,lines,small,storm"
+    )]
+    parts: Vec<Part>,
+    /// Under which policies the scenarios run.
+    #[arg(long, value_delimiter = ',', default_value = "back,local,through,near")]
+    policies: Vec<Policy>,
     /// What to measure, as MIX:CLIENTS/NODES: reads, writes (of 16 keys), hot (writes of one), mix95 or mix50 (zipf).
-    /// With @RATE so many requests are due a second, whether or not earlier ones are answered.
+    /// With @RATE so many requests are due a second, whether or not earlier ones are answered. The cluster has as many
+    /// nodes as the largest NODES, 3 to 9.
     #[arg(
         long,
         value_delimiter = ',',
@@ -87,7 +119,7 @@ struct Cli {
     /// How long the load runs before each, in seconds.
     #[arg(long, default_value_t = 1)]
     warmup: u64,
-    /// With how many keys memory is measured, and a cache of 64 MiB overfilled; 0 leaves both out.
+    /// With how many keys memory is measured, and a cache of 64 MiB overfilled.
     #[arg(long, default_value_t = 300_000)]
     keys: u32,
     /// Chooses the keys.
@@ -103,24 +135,27 @@ async fn main() -> ExitCode {
 async fn run(cli: &Cli) -> anyhow::Result<()> {
     ensure!(cli.rounds > 0, "--rounds must be 1 or more");
     ensure!(cli.seconds > 0, "--seconds must be 1 or more");
+    ensure!(cli.keys > 0, "--keys must be 1 or more");
     let mut figures = Figures::new("cache");
     figures.set("seconds", cli.seconds);
     figures.set("rounds", cli.rounds);
     figures.set("warmup", cli.warmup);
     figures.set("seed", cli.seed);
     figures.set("lockstep", env!("CARGO_PKG_VERSION"));
-    let redis = redis::program();
+    let redis = redis::program().filter(|_| cli.parts.contains(&Part::Redis));
     match &redis {
         Some(program) => {
             let version = redis::version(program).await?;
             say(format_args!("Redis {version}: {}", program.display()));
             figures.set("redis", version);
         }
-        None => say("there is no Redis here: Lockstep is measured alone"),
+        None => say("Lockstep is measured without Redis"),
     }
     let mut book = Book::default();
     for round in 1..=cli.rounds {
-        measure_lockstep(cli, round, &mut book).await?;
+        if cli.parts.contains(&Part::Load) {
+            measure_lockstep(cli, round, &mut book).await?;
+        }
         measure_redis(cli, round, redis.as_ref(), &mut book).await?;
     }
     say(format_args!(
@@ -129,19 +164,30 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     ));
     say(book.table());
     book.add_figures(&mut figures, &GOALS);
-    probe::near_hits(Duration::from_secs(cli.seconds), &mut figures).await?;
-    if cli.keys > 0 {
-        figures.set("keys", cli.keys);
-        probe::line_memory(cli.keys, &mut figures).await?;
-        probe::small_cache(cli.keys, &mut figures).await?;
+    figures.set("keys", cli.keys);
+    for part in &cli.parts {
+        match part {
+            Part::Load | Part::Redis => {}
+            Part::Near => probe::near_hits(Duration::from_secs(cli.seconds), &mut figures).await?,
+            Part::Lines => probe::line_memory(cli.keys, &mut figures).await?,
+            Part::Small => probe::small_cache(cli.keys, &mut figures).await?,
+            Part::Storm => probe::eviction_storm(&mut figures).await?,
+        }
     }
     figures.publish()?;
     Ok(())
 }
 
 async fn measure_lockstep(cli: &Cli, round: usize, book: &mut Book) -> anyhow::Result<()> {
-    let mut lockstep = Lockstep::start(ClusterOptions::new("bench-cache")).await?;
-    for policy in Policy::ALL {
+    let nodes = cli.scenarios.iter().map(|scenario| scenario.nodes);
+    let nodes = nodes.fold(REPLICAS, usize::max);
+    let options = ClusterOptions {
+        nodes,
+        founders: nodes,
+        ..ClusterOptions::new("bench-cache")
+    };
+    let mut lockstep = Lockstep::start(options).await?;
+    for &policy in &cli.policies {
         if let Err(error) = measure(cli, round, &lockstep.namespace(policy), book).await {
             return Err(lockstep.explain(error));
         }

@@ -1,14 +1,15 @@
-//! What is measured of Lockstep alone: hits of a near cache, memory, and many keys through a small cache.
+//! What is measured of Lockstep alone: hits of a near cache, memory, and caches that are too small.
 //!
 //! Invariant: each probe has a cluster of its own, so that none uses memory that another has freed.
 
 use std::{
     hint::black_box,
+    ops::Range,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, ensure};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use lockstep_client::CacheError;
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions},
@@ -28,6 +29,10 @@ const BATCH: usize = 500;
 const AT_ONCE: usize = 4;
 /// The small cache, in MiB.
 const SMALL_MIB: u32 = 64;
+/// Counters of the eviction storm: three times what the smallest cache holds.
+const STORM_KEYS: u32 = 20_000;
+/// Keys that are read before memory is first measured, so that buffers do not count as lines.
+const WARM_KEYS: u32 = 50_000;
 /// A cache that evicts nothing, in MiB.
 const AMPLE_MIB: u32 = 1 << 20;
 /// A node samples its memory once a second.
@@ -70,17 +75,16 @@ pub async fn line_memory(keys: u32, figures: &mut Figures) -> anyhow::Result<()>
     let options = ClusterOptions::new("bench-lines").with_shards(1);
     let lockstep = Lockstep::start(options.with_env(CAPACITY, AMPLE_MIB)).await?;
     let cluster = lockstep.cluster();
-    cluster
-        .wait_settled("the leaders are placed", cluster.size())
-        .await?;
     let home = cluster.leader_of(1).await.context("no home")?;
     let agent = (home + 1) % cluster.size();
     let cache = lockstep.namespace(Policy::Back).client(agent)?;
+    let read = async |keys: Vec<Key>| cache.get_many(keys).await.map(drop);
+    in_batches(keys..keys.saturating_add(WARM_KEYS), &read).await?;
     let before = (
         resident(cluster, agent).await?,
         resident(cluster, home).await?,
     );
-    in_batches(keys, async |keys| cache.get_many(keys).await.map(drop)).await?;
+    in_batches(0..keys, &read).await?;
     ensure!(
         cluster.leader_of(1).await == Some(home),
         "the home has moved"
@@ -102,7 +106,7 @@ pub async fn small_cache(keys: u32, figures: &mut Figures) -> anyhow::Result<()>
     let cluster = lockstep.cluster();
     let cache = lockstep.namespace(Policy::Back).client(0)?;
     let (before, began) = (resident(cluster, 1).await?, Instant::now());
-    in_batches(keys, async |keys| {
+    in_batches(0..keys, async |keys| {
         cache
             .put_many(keys.into_iter().map(|key| (key, &VALUE[..])))
             .await
@@ -124,11 +128,48 @@ pub async fn small_cache(keys: u32, figures: &mut Figures) -> anyhow::Result<()>
     Ok(())
 }
 
+/// Counts the same keys up through all nodes at once, with the smallest cache that a node can have: 1 MiB.
+///
+/// # Errors
+/// If the cluster does not answer, nothing is evicted, or a count is wrong.
+pub async fn eviction_storm(figures: &mut Figures) -> anyhow::Result<()> {
+    let options = ClusterOptions::new("bench-storm").with_env(CAPACITY, 1);
+    let lockstep = Lockstep::start(options).await?;
+    let (cluster, namespace) = (lockstep.cluster(), lockstep.namespace(Policy::Back));
+    let count_up = async |at| {
+        let cache = namespace.client(at)?;
+        let add = |key| cache.increment(key, 1).into_future();
+        let batch = async |keys: Vec<Key>| try_join_all(keys.into_iter().map(add)).await.map(drop);
+        anyhow::Ok(in_batches(0..STORM_KEYS, batch).await?)
+    };
+    let (nodes, began) = (cluster.size(), Instant::now());
+    try_join_all((0..nodes).map(&count_up)).await?;
+    let rate = f64::from(STORM_KEYS) * nodes as f64 / began.elapsed().as_secs_f64();
+    figures.note("storm_writes", rate, "ops/s");
+    let metrics = cluster.metrics(0).await?;
+    let evictions = metrics.sum("lockstep_cache_evictions");
+    ensure!(evictions > 0.0, "nothing was evicted");
+    figures.note("storm_evictions_of_one_node", evictions, "count");
+    let mib = metrics.sum("lockstep_cache_size_bytes") / f64::from(1 << 20);
+    figures.note("storm_cache_size", mib, "MiB");
+    let counters = namespace.client(0)?.typed::<usize>();
+    for first in (0..STORM_KEYS).step_by(BATCH) {
+        for found in counters
+            .get_many((first..STORM_KEYS).take(BATCH).map(key))
+            .await?
+        {
+            let count = found.map(|entry| entry.value);
+            ensure!(count == Some(nodes), "a counter is {count:?}, not {nodes}");
+        }
+    }
+    Ok(())
+}
+
 async fn in_batches(
-    keys: u32,
+    keys: Range<u32>,
     work: impl AsyncFn(Vec<Key>) -> Result<(), CacheError>,
 ) -> Result<(), CacheError> {
-    let batches = stream::iter(0..keys).map(key).chunks(BATCH).map(Ok);
+    let batches = stream::iter(keys).map(key).chunks(BATCH).map(Ok);
     batches
         .try_for_each_concurrent(AT_ONCE, |keys| work(keys))
         .await

@@ -6,6 +6,8 @@ use std::{fmt, str::FromStr};
 
 use rand::{Rng, rngs::StdRng};
 
+/// Most nodes that clients spread over.
+pub const MAX_NODES: usize = 9;
 /// Keys that are read without being written: few enough for every node to have all.
 const READ_KEYS: usize = 1_000;
 /// Keys that all clients write.
@@ -171,12 +173,15 @@ impl FromStr for Scenario {
             Some(Self {
                 mix,
                 clients: clients.parse().ok().filter(|clients| *clients > 0)?,
-                nodes: nodes.parse().ok().filter(|nodes| (1..=3).contains(nodes))?,
+                nodes: nodes
+                    .parse()
+                    .ok()
+                    .filter(|nodes| (1..=MAX_NODES).contains(nodes))?,
                 rate,
             })
         };
         let help = "write MIX:CLIENTS/NODES or MIX:CLIENTS/NODES@RATE; MIX is reads, writes, hot, mix95 or mix50, and \
-                    NODES 1 to 3";
+                    NODES 1 to 9";
         parse().ok_or_else(|| help.to_owned())
     }
 }
@@ -196,7 +201,7 @@ mod tests {
             "reads",
             "reads:1",
             "reads:0/1",
-            "reads:1/4",
+            "reads:1/10",
             "mix:1/1",
             "mix50:1/1@0",
         ] {

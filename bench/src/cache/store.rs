@@ -23,7 +23,7 @@ pub trait Store {
     /// What is lost of acknowledged writes, and what a read may miss: for the table.
     fn guarantees(&self) -> &'static str;
 
-    /// A client. Clients of equal `connection`, 0 to 2, share one; where there are nodes, it leads to the node
+    /// A client. Clients of equal `connection`, from 0, share one; where there are nodes, it leads to the node
     /// of that number.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! Lockstep as a cache: three nodes, eight shards with three replicas each, and the Rust SDK.
+//! Lockstep as a cache: three to nine nodes, eight shards with three replicas each, and the Rust SDK.
 //!
 //! Invariant: the write policies are namespaces of one cluster, so nothing else differs between them.
 
@@ -14,6 +14,8 @@ use crate::{
     usage::{ProcessId, children},
 };
 
+/// Copies of each shard, and so the fewest nodes.
+pub const REPLICAS: usize = 3;
 /// Bytes of a near cache: room for all keys of a scenario.
 const NEAR_BYTES: usize = 64 << 20;
 
@@ -26,7 +28,7 @@ pub struct Lockstep {
 }
 
 /// How it is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Policy {
     /// By the owner of a key, acknowledged when committed.
     Back,
@@ -85,7 +87,7 @@ impl Lockstep {
         let before = children()?;
         let cluster = Cluster::start(options).await?;
         cluster
-            .wait_leaders("every shard has a leader", |_| true)
+            .wait_settled("the leaders are placed", cluster.size())
             .await?;
         let mut servers = children()?;
         servers.retain(|process| !before.contains(process));
@@ -176,8 +178,7 @@ impl Store for Namespace<'_> {
             let answer = cluster.http(at, "/metrics").await?;
             replicated += Counters::of_node(&answer.body)?.entries;
         }
-        // Each is on every node.
-        Ok(replicated / cluster.size() as f64)
+        Ok(replicated / REPLICAS as f64)
     }
 }
 

@@ -22,12 +22,10 @@ use tokio::process::{Child, Command};
 
 pub use self::resp::Connection;
 use super::{Store, StoreClient, VALUE, name};
-use crate::usage::ProcessId;
+use crate::{cache::scenario::MAX_NODES, usage::ProcessId};
 
 /// How long the server may take to answer.
 const START_LIMIT: Duration = Duration::from_secs(10);
-/// As many as Lockstep has nodes.
-const CONNECTIONS: usize = 3;
 
 /// The program: what `LOCKSTEP_REDIS` names, or else `redis-server` in the `PATH`; none if there is none.
 #[must_use]
@@ -105,7 +103,7 @@ impl Redis {
             .spawn()
             .with_context(|| format!("starting {}", program.display()))?;
         let mut connections = Vec::new();
-        for _ in 0..CONNECTIONS {
+        for _ in 0..MAX_NODES {
             let connected = until("Redis answers", START_LIMIT, || async {
                 let connected = Connection::open(address).await;
                 connected.map_err(|error| error.to_string())
