@@ -19,6 +19,7 @@ use lockstep_check::{
     cache::Coherence,
     group::Group,
     locks::scenario::Scenario,
+    near::NearCache,
     queue::Queueing,
     run::{Report, Subject, check, counterexample},
 };
@@ -72,6 +73,8 @@ enum Job {
     Queue(Queueing),
     /// The cache.
     Cache(Coherence),
+    /// A near cache.
+    Near(NearCache),
 }
 
 impl Job {
@@ -81,6 +84,7 @@ impl Job {
             Self::Members(_) => Group::NAME,
             Self::Queue(queue) => queue.name(),
             Self::Cache(cache) => cache.setting.name,
+            Self::Near(near) => near.name(),
         }
     }
 }
@@ -88,10 +92,20 @@ impl Job {
 /// What the arguments ask for; none if one of them is not known.
 fn jobs(arguments: impl Iterator<Item = String>) -> Option<Vec<Job>> {
     let (options, names): (Vec<_>, Vec<_>) = arguments.partition(|word| word.starts_with('-'));
-    let (sound, queues, caches) = if options.is_empty() {
-        (Scenario::all(), Queueing::all(), Coherence::all())
+    let (sound, queues, caches, near) = if options.is_empty() {
+        (
+            Scenario::all(),
+            Queueing::all(),
+            Coherence::all(),
+            NearCache::all(),
+        )
     } else {
-        (Scenario::small(), Queueing::small(), Coherence::small())
+        (
+            Scenario::small(),
+            Queueing::small(),
+            Coherence::small(),
+            NearCache::small(),
+        )
     };
     let planted = Scenario::planted();
     let scenarios = sound.into_iter().chain(planted);
@@ -100,6 +114,7 @@ fn jobs(arguments: impl Iterator<Item = String>) -> Option<Vec<Job>> {
     jobs.extend(Group::planted().into_iter().map(Job::Members));
     jobs.extend(queues.into_iter().map(Job::Queue));
     jobs.extend(caches.into_iter().map(Job::Cache));
+    jobs.extend(near.into_iter().map(Job::Near));
     let is_known = |name: &String| jobs.iter().any(|job| job.name() == name);
     if options.iter().any(|option| option != "--quick") || !names.iter().all(is_known) {
         return None;
@@ -122,6 +137,7 @@ fn work(jobs: Vec<Job>) -> Sum {
                         Job::Members(group) => judge(&group, &sum),
                         Job::Queue(queue) => judge(&queue, &sum),
                         Job::Cache(cache) => judge(&cache, &sum),
+                        Job::Near(near) => judge(&near, &sum),
                     }
                 }
             });

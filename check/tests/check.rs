@@ -6,6 +6,7 @@ use lockstep_check::{
     cache::Coherence,
     group::Group,
     locks::scenario::Scenario,
+    near::NearCache,
     queue::Queueing,
     run::{Subject, check, counterexample},
 };
@@ -53,6 +54,7 @@ fn every_planted_bug_is_found_by_the_property_that_it_breaks() {
 #[test]
 fn the_cache_is_coherent_and_mistakes_around_it_are_found() {
     hold_unless_planted(Coherence::small());
+    hold_unless_planted(NearCache::small());
 }
 
 #[test]

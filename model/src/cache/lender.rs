@@ -31,7 +31,7 @@ const MAX_LOANS: usize = 1 << 20;
 const MAX_CHILDREN: usize = 4_096;
 
 /// What a child is told.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum News {
     /// It may keep this copy.
     Lent(CacheKey, LoanNumber, Option<CacheValue>, Version),
@@ -42,11 +42,11 @@ pub enum News {
 }
 
 /// A child may still read a recalled copy. Try again when one is returned, or at this time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StillLent(pub BootTime);
 
 /// See the module.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Lender {
     /// When the lease of each is surely over.
     children: BTreeMap<ChildId, BootTime>,
@@ -60,7 +60,7 @@ pub struct Lender {
 }
 
 /// The loans of one shard's keys.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Loans {
     /// The agent's lease that they were made under.
     lease: LeaseNumber,
@@ -69,7 +69,7 @@ struct Loans {
     all_due: Option<StillLent>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Loan {
     number: LoanNumber,
     /// Once it is recalled: when it ends even without an answer.

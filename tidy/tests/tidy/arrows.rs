@@ -250,7 +250,10 @@ const OPERATOR: Crate = Crate {
 
 const CHECK: Crate = Crate {
     src: "check/src/",
-    layers: &[&["piece", "run"], &["cache", "group", "locks", "queue"]],
+    layers: &[
+        &["piece", "run"],
+        &["cache", "group", "locks", "near", "queue"],
+    ],
 };
 
 const CRATES: &[Crate] = &[
