@@ -1,12 +1,15 @@
-"""TLS, certificates and tokens."""
+"""TLS, certificates, tokens and limits."""
 
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from cluster import Cluster
+from cluster import Cluster, until
 
 import lockstep
+
+RATE = 10
 
 
 @pytest.fixture(scope="module")
@@ -26,6 +29,7 @@ def secure(pki: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clus
     (auth / "rights").write_text("ops * admin *\norders lock use orders/*\n")
     (pki / "orders.token").write_text(ctl("token", "new", "orders", "--add-to", str(auth / "tokens")))
     settings = {"TLS_DIR": str(pki / "node-1"), "AUTH_DIR": str(auth)}
+    settings |= {"LIMIT_REQUESTS_PER_SECOND": str(RATE), "LIMIT_SESSIONS": "1"}
     cluster = Cluster(tmp_path_factory.mktemp("secure"), 1, settings)
     yield cluster
     cluster.stop()
@@ -78,3 +82,49 @@ def test_strangers_are_told_what_is_missing(secure: Cluster, pki: Path) -> None:
         lockstep.connect(*secure.endpoints, request_timeout=2)
     with pytest.raises(lockstep.InvalidArgumentError, match="all three"):
         lockstep.connect(*secure.endpoints, certificate=pki / "ops/tls.crt")
+
+
+def test_a_caller_over_its_rate_is_slowed_down_and_loses_nothing(secure: Cluster, pki: Path) -> None:
+    own, rounds = pki / "ops", 2 * RATE
+    files = {"authority": pki / "ca.crt", "certificate": own / "tls.crt", "key": own / "tls.key"}
+    with lockstep.connect(*secure.endpoints, **files) as client, client.session() as session:
+        cache, queue, began = client.cache("limited"), client.queue("limited"), time.monotonic()
+        cache.create()
+        queue.create()
+        with queue.producer() as producer:
+            for count in range(1, rounds + 1):
+                with session.lock("limited"):
+                    assert cache.increment("count") == count
+                    producer.publish("one")
+        assert queue.depth().ready == rounds
+        assert time.monotonic() - began > rounds / RATE
+
+
+def test_a_limit_that_lasts_is_named(secure: Cluster, pki: Path) -> None:
+    files = {"authority": pki / "ca.crt", "token_file": pki / "orders.token"}
+    with (
+        lockstep.connect(*secure.endpoints, request_timeout=3, **files) as client,
+        client.session(),
+        pytest.raises(lockstep.RefusedError, match="LIMIT_EXCEEDED"),
+    ):
+        client.session()
+
+
+def test_a_session_outlives_the_token_that_opened_it(secure: Cluster, pki: Path) -> None:
+    tokens, file = pki / "auth/tokens", pki / "rotated.token"
+    others = tokens.read_text()
+    file.write_text(secure.ctl("token", "new", "ops", "--add-to", str(tokens)))
+
+    def connect() -> lockstep.Client | None:
+        try:
+            return lockstep.connect(*secure.endpoints, authority=pki / "ca.crt", token_file=file)
+        except lockstep.RefusedError:
+            return None
+
+    with until("the node knows the token", connect) as client, client.session() as session, session.lock("a") as lock:
+        link, successor = session.inner._core._link, pki / "tokens"
+        successor.write_text(others)
+        file.write_text(secure.ctl("token", "new", "ops", "--add-to", str(successor)))
+        successor.replace(tokens)
+        until("the node ends the stream", lambda: session.inner._core._link is not link)
+        lock.renew()

@@ -84,7 +84,7 @@ class Caller:
                 raise UnknownOutcomeError(f"{error}; the key may have been written: read it") from None
             raise
         except RefusedError as error:
-            if error.reason == "OUTCOME_FORGOTTEN":
+            if error.reason == "OUTCOME_FORGOTTEN" or (error.is_transient and request.identity.is_repeat):
                 raise UnknownOutcomeError(str(error)) from None
             raise
 

@@ -25,7 +25,9 @@ __all__ = [
 
 _DOMAIN = "lockstep.dev"
 # The same request may succeed later, as with all whose code is UNAVAILABLE.
-_TRANSIENT = frozenset({"DISK_LOW", "MEMORY_LOW", "OVERLOADED", "TOO_MANY_IN_FLIGHT", "UNKNOWN_OUTCOME"})
+_TRANSIENT = frozenset(
+    {"DISK_LOW", "LIMIT_EXCEEDED", "MEMORY_LOW", "OVERLOADED", "TOO_MANY_IN_FLIGHT", "UNKNOWN_OUTCOME"}
+)
 _SESSION_OVER = frozenset({"SESSION_CLOSED", "SESSION_EXPIRED", "SESSION_NOT_FOUND"})
 # What transports and proxies answer when a node is away.
 _NODE_IS_AWAY = frozenset(

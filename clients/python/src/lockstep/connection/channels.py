@@ -20,7 +20,7 @@ __all__ = ["Channels", "Credentials"]
 
 T = TypeVar("T")
 
-# How long files are used before they are read again: Kubernetes replaces a token minutes before it ends.
+# How long certificates are used before they are read again: they are renewed days before they expire.
 _FILES_AGE = 10.0
 # Largest answer that is accepted: a page of 1,000 locks with 100 waiters each is about 16 MB.
 _MAX_ANSWER_BYTES = 32 * 1024 * 1024
@@ -85,13 +85,14 @@ class Credentials:
 class _Fresh(Generic[T]):
     """What files say, read again after a while."""
 
-    def __init__(self, read: Callable[[], T]) -> None:
+    def __init__(self, read: Callable[[], T], age: float) -> None:
+        self._age = age
         self._read = read
         self._value = read()
         self._since = clock.now()
 
     def get(self) -> T:
-        if clock.now() - self._since > _FILES_AGE:
+        if clock.now() - self._since >= self._age:
             # While files are being replaced, the old ones may still be good.
             with contextlib.suppress(OSError, InvalidArgumentError):
                 self._value = self._read()
@@ -104,8 +105,9 @@ class Channels:
 
     def __init__(self, credentials: Credentials) -> None:
         """Read the files, so that a mistake in them shows at once."""
-        self._tls = _Fresh(credentials.tls)
-        self._metadata = _Fresh(credentials.metadata)
+        self._tls = _Fresh(credentials.tls, _FILES_AGE)
+        # For every call: a token may be revoked as soon as its file has the next one.
+        self._metadata = _Fresh(credentials.metadata, 0)
         self._open: dict[str, tuple[Any, grpc.aio.Channel]] = {}
         self._replaced: list[grpc.aio.Channel] = []
 

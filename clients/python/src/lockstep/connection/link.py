@@ -49,7 +49,7 @@ async def keep_linked(nodes: Nodes, serve: Callable[[Link], Awaitable[bool]]) ->
     """Call `serve` with a link to one node after another, until it returns True or is refused for good."""
     failures = 0
     while True:
-        link = Link(nodes)
+        link, pause = Link(nodes), 0.0
         try:
             async with link.silence:
                 if await serve(link):
@@ -60,8 +60,8 @@ async def keep_linked(nodes: Nodes, serve: Callable[[Link], Awaitable[bool]]) ->
         except RefusedError as error:
             if not error.is_transient:
                 raise
-            words = str(error)
+            words, pause = str(error), error.retry_after
         _log.debug("%s: %s", link.address, words)
         nodes.suspect(link.address)
         failures = 1 if link.has_served else failures + 1
-        await asyncio.sleep(backoff.pause(failures))
+        await asyncio.sleep(max(pause, backoff.pause(failures)))

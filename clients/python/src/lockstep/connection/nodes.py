@@ -106,6 +106,8 @@ class Nodes:
         last = "no node is known"
         failures = 0
         while True:
+            failures += 1
+            pause = backoff.pause(failures)
             for address in self.candidates():
                 left = deadline - clock.now()
                 if left <= 0:
@@ -121,8 +123,13 @@ class Nodes:
                     if error.is_in_doubt:
                         on_doubt()
                     last = f"{address}: {error}"
-            failures += 1
-            await asyncio.sleep(max(0, min(backoff.pause(failures), deadline - clock.now())))
+                    if error.reason == "LIMIT_EXCEEDED":
+                        # The node is well, and says when to come back.
+                        pause = max(pause, error.retry_after)
+                        if clock.now() + pause >= deadline:
+                            raise
+                        break
+            await asyncio.sleep(max(0, min(pause, deadline - clock.now())))
 
     async def ask(self, address: str, method: Method, request: Any, patience: float) -> Any:
         """Ask one node once. `UnreachableError` says that nothing was sent."""
