@@ -11,6 +11,7 @@ use lockstep_proto::{
     cluster::v1::cluster_service_client::ClusterServiceClient,
     lock::v1::lock_service_client::LockServiceClient,
     queue::v1::queue_service_client::QueueServiceClient,
+    session::v1::session_service_client::SessionServiceClient,
 };
 use parking_lot::Mutex;
 use tonic::{
@@ -51,6 +52,11 @@ impl Channels {
     /// The lock service of a node.
     pub(crate) fn locks(&self, address: &Address) -> LockServiceClient<Way> {
         LockServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    /// The session service of a node.
+    pub(crate) fn sessions(&self, address: &Address) -> SessionServiceClient<Way> {
+        SessionServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     /// The queue service of a node.

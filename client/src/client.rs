@@ -14,7 +14,7 @@ use std::{
 };
 
 use lockstep_model::id::SessionId;
-use lockstep_proto::lock::v1::CloseSessionRequest;
+use lockstep_proto::session::v1::CloseSessionRequest;
 use tokio::sync::watch;
 
 use crate::{
@@ -104,7 +104,7 @@ impl Client {
             at_once: release == Release::Now,
         };
         let closed = self
-            .locks(&Key::Session(id), |mut service| async move {
+            .sessions(&Key::Session(id), |mut service| async move {
                 service.close_session(request).await
             })
             .await?;

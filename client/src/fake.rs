@@ -28,6 +28,7 @@ use lockstep_proto::{
         lock_service_server::LockServiceServer, session_response::Response,
     },
     queue::v1::queue_service_server::QueueServiceServer,
+    session::v1::session_service_server::SessionServiceServer,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
@@ -215,6 +216,7 @@ impl FakeCluster {
                     shared: Arc::clone(&shared),
                 };
                 let server = Server::builder()
+                    .add_service(SessionServiceServer::new(service.clone()))
                     .add_service(LockServiceServer::new(service.clone()))
                     .add_service(QueueServiceServer::new(service.clone()))
                     .add_service(CacheServiceServer::new(service.clone()))

@@ -18,7 +18,7 @@ mod shared;
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use lockstep_model::id::{Priority, SessionId};
-use lockstep_proto::lock::v1::OpenSessionRequest;
+use lockstep_proto::session::v1::OpenSessionRequest;
 
 pub(crate) use self::{
     pending::{Hold, Outcome, Work, changed_token},
@@ -97,7 +97,7 @@ impl Client {
         };
         // A repeated request may open a second session; the first then expires unused.
         let (opened, sent) = self
-            .locks(&Key::Any, |mut service| {
+            .sessions(&Key::Any, |mut service| {
                 let request = request.clone();
                 async move {
                     let sent = LeaseTime::now();

@@ -11,7 +11,7 @@ use lockstep_model::{
     id::{FencingToken, Priority, SessionEpoch, SessionId, ShardId},
     locks::mode::Mode,
 };
-use lockstep_proto::lock::v1 as wire;
+use lockstep_proto::{lock::v1 as wire, session::v1 as session};
 
 use crate::mode::mode_of;
 
@@ -156,8 +156,8 @@ impl From<wire::Waiter> for Waiter {
     }
 }
 
-impl From<wire::SessionInfo> for SessionInfo {
-    fn from(session: wire::SessionInfo) -> Self {
+impl From<session::SessionInfo> for SessionInfo {
+    fn from(session: session::SessionInfo) -> Self {
         Self {
             id: SessionId(session.session_id),
             ttl: Duration::from_millis(session.ttl_ms),

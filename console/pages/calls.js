@@ -58,6 +58,7 @@ export async function call(name, message = {}, signal = undefined) {
 
 export const auth = (method, message, signal) => call(`lockstep.auth.v1.AuthService/${method}`, message, signal);
 export const cluster = (method, message, signal) => call(`lockstep.cluster.v1.ClusterService/${method}`, message, signal);
+export const sessionCall = (method, message, signal) => call(`lockstep.session.v1.SessionService/${method}`, message, signal);
 export const locks = (method, message, signal) => call(`lockstep.lock.v1.LockService/${method}`, message, signal);
 export const queues = (method, message, signal) => call(`lockstep.queue.v1.QueueService/${method}`, message, signal);
 export const cache = (method, message, signal) => call(`lockstep.cache.v1.CacheService/${method}`, message, signal);

@@ -2,7 +2,7 @@
 
 import { html } from './view.js';
 import { Act, Actions } from './act.js';
-import { locks, now } from './calls.js';
+import { locks, now, sessionCall } from './calls.js';
 import { Deadlocks } from './deadlocks.js';
 import { Details, Nothing, Prefix, Problem, Since, Table } from './elements.js';
 import { useLive } from './live.js';
@@ -91,7 +91,7 @@ const closing = (id, info) => ({
   name: id,
   line: `lockstepctl session close ${id}`,
   run: async () => {
-    const { leaseMs } = await locks('CloseSession', { sessionId: info.sessionId });
+    const { leaseMs } = await sessionCall('CloseSession', { sessionId: info.sessionId });
     return leaseMs === '0' ? 'It is over.' : `It ends in ${span(leaseMs)} at most.`;
   },
 });
@@ -116,7 +116,7 @@ function SessionDetails({ id, labels, at }) {
 
 /** The labels of the first sessions, by id. */
 function useLabels() {
-  const seen = useLive((signal) => locks('ListSessions', { pageSize: 1000 }, signal), '', LABELS_MS);
+  const seen = useLive((signal) => sessionCall('ListSessions', { pageSize: 1000 }, signal), '', LABELS_MS);
   return new Map(seen.data?.sessions.map((one) => [one.sessionId, one.labels]));
 }
 

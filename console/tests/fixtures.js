@@ -7,6 +7,7 @@ export const NOW = Date.parse('2026-03-14T14:02:00Z');
 
 export const GET_STATUS = 'lockstep.cluster.v1.ClusterService/GetStatus';
 const AUTH = 'lockstep.auth.v1.AuthService';
+const SESSION = 'lockstep.session.v1.SessionService';
 const LOCK = 'lockstep.lock.v1.LockService';
 const QUEUE = 'lockstep.queue.v1.QueueService';
 const CACHE = 'lockstep.cache.v1.CacheService';
@@ -281,7 +282,7 @@ function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlock
       return { locks: rows, nextPageToken: next };
     },
     [`${LOCK}/GetLock`]: ({ name }) => ({ lock: locks.find((one) => one.name === name) ?? lock(name, []) }),
-    [`${LOCK}/ListSessions`]: { sessions: sessions.map(info), nextPageToken: '' },
+    [`${SESSION}/ListSessions`]: { sessions: sessions.map(info), nextPageToken: '' },
     [`${LOCK}/GetSession`]: ({ sessionId }) => {
       const found = sessions.find(([id]) => id === sessionId);
       const has = (one) => one.sessionId === sessionId;
@@ -405,7 +406,7 @@ export const fixtures = {
   lost: {
     ...cluster({ nodes: [node(1), away(2), away(3)], settled: false }),
     ...Object.fromEntries(
-      [`${LOCK}/ListLocks`, `${LOCK}/ListSessions`, `${LOCK}/ListDeadlocks`, 'queues', `${CACHE}/ListNamespaces`].map((name) => [
+      [`${LOCK}/ListLocks`, `${SESSION}/ListSessions`, `${LOCK}/ListDeadlocks`, 'queues', `${CACHE}/ListNamespaces`].map((name) => [
         name,
         new Refused(503, 'unavailable', 'NO_LEADER', 'no leader of shard 0 can be reached; try again'),
       ]),

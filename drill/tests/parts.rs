@@ -70,7 +70,7 @@ async fn a_node_names_the_part_that_it_lacks() -> anyhow::Result<()> {
             cluster.terminate(VICTIM).await?;
             cluster.spawn_with(VICTIM, &[("LOCKSTEP_BREAK", part)])?;
             if part == "a flush of the storage" {
-                ballast::place(cluster.locks(0)?, BALLAST).await?;
+                ballast::place(cluster.sessions(0)?, cluster.locks(0)?, BALLAST).await?;
             }
             is_told(cluster, part, words).await?;
             cluster.kill(VICTIM).await?;

@@ -101,7 +101,7 @@ async fn a_node_without_memory_refuses_what_grows() -> anyhow::Result<()> {
         let client = connect(cluster).await?;
         let session = client.open_session(SessionOptions::default()).await?;
         let held = session.lock("memory").acquire().await?;
-        let filled = ballast::place(cluster.locks(0)?, 1 << 30).await;
+        let filled = ballast::place(cluster.sessions(0)?, cluster.locks(0)?, 1 << 30).await;
         let refused = filled.err().context("a gibibyte was taken on")?;
         let words = format!("{refused:#}");
         ensure!(words.contains("memory of the node"), "{words}");

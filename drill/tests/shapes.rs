@@ -13,11 +13,13 @@ use lockstep_client::{
 };
 use lockstep_drill::drill::Cut;
 use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
-use lockstep_proto::lock::v1::{
-    AcquireOperation, AcquireRequest, Change, ChangeKind, Grant, LockMode, LockSpec,
-    OpenSessionRequest, Position, ProclaimOperation, ProclaimRequest, ReleaseOperation,
-    ReleaseRequest, Wait, WatchRequest, WatchResponse, lock_service_client::LockServiceClient,
-    wait, watch_request::Target,
+use lockstep_proto::{
+    lock::v1::{
+        AcquireOperation, AcquireRequest, Change, ChangeKind, Grant, LockMode, LockSpec, Position,
+        ProclaimOperation, ProclaimRequest, ReleaseOperation, ReleaseRequest, Wait, WatchRequest,
+        WatchResponse, lock_service_client::LockServiceClient, wait, watch_request::Target,
+    },
+    session::v1::OpenSessionRequest,
 };
 use tokio::task::JoinSet;
 use tonic::{Code, Streaming, transport::Channel};
@@ -34,12 +36,17 @@ struct Caller {
 
 impl Caller {
     async fn open(cluster: &Cluster, node: usize) -> anyhow::Result<Self> {
-        let mut client = cluster.locks(node)?;
+        let client = cluster.locks(node)?;
         let request = OpenSessionRequest {
             ttl_ms: 60_000,
             ..OpenSessionRequest::default()
         };
-        let session_id = client.open_session(request).await?.into_inner().session_id;
+        let session_id = cluster
+            .sessions(node)?
+            .open_session(request)
+            .await?
+            .into_inner()
+            .session_id;
         Ok(Self {
             client,
             session_id,

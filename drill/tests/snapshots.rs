@@ -89,7 +89,12 @@ async fn a_transfer_that_breaks_off_goes_on_and_keeps_to_its_rate() -> anyhow::R
     with_cluster(options, LIMIT, async |cluster| {
         let session = session(cluster).await?;
         let (leader, follower) = leader_and_follower(cluster).await?;
-        ballast::place(cluster.locks(leader)?, BALLAST_MIB << 20).await?;
+        ballast::place(
+            cluster.sessions(leader)?,
+            cluster.locks(leader)?,
+            BALLAST_MIB << 20,
+        )
+        .await?;
         cluster.kill(follower).await?;
         write(&session, 4 * SNAPSHOT_ENTRIES).await?;
         let before = cluster.metrics(leader).await?.sum(SENT);

@@ -24,5 +24,10 @@ pub mod service;
     clippy::wildcard_enum_match_arm,
     reason = "a command has its kinds of reply; every other one is a peer's mistake"
 )]
+mod sessions;
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a command has its kinds of reply; every other one is a peer's mistake"
+)]
 pub mod stream;
 pub mod watch;

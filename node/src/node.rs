@@ -16,6 +16,7 @@ use lockstep_proto::{
     lock::v1::lock_service_server::LockServiceServer,
     queue::v1::queue_service_server::QueueServiceServer,
     raft::v1::peer_service_server::PeerServiceServer,
+    session::v1::session_service_server::SessionServiceServer,
 };
 use tokio::{
     task::JoinSet,
@@ -305,13 +306,16 @@ fn client_services(
         .register_encoded_file_descriptor_set(lockstep_proto::FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()?;
-    let locks = LockServiceServer::new(LockServer {
+    let locks = LockServer {
         ends: SessionEnds::default(),
         owners: Owners::default(),
         entry: entry.clone(),
         stop: stop.clone(),
-    })
-    .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
+    };
+    let sessions = SessionServiceServer::new(locks.clone())
+        .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
+    let locks = LockServiceServer::new(locks)
+        .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
     let queues = QueueServer::new(entry.clone(), config.queue_defaults, stop.clone());
     let queues = QueueServiceServer::new(queues)
         .max_decoding_message_size(transport::MAX_PUBLISH_MESSAGE_BYTES)
@@ -334,6 +338,7 @@ fn client_services(
     let services = Routes::new(health)
         .add_service(auth)
         .add_service(reflection)
+        .add_service(sessions)
         .add_service(locks)
         .add_service(queues)
         .add_service(cache)
@@ -354,6 +359,7 @@ async fn report_health(reporter: HealthReporter, entry: Entry, stop: Cancellatio
         // The empty name stands for the whole server.
         reporter.set_service_status("", status).await;
         for service in [
+            "lockstep.session.v1.SessionService",
             "lockstep.lock.v1.LockService",
             "lockstep.queue.v1.QueueService",
             "lockstep.cache.v1.CacheService",

@@ -26,7 +26,7 @@ pub mod cluster {
     }
 }
 
-/// Locks and sessions.
+/// Locks.
 pub mod lock {
     /// Version 1.
     pub mod v1 {
@@ -47,6 +47,14 @@ pub mod raft {
     /// Version 1.
     pub mod v1 {
         include!("gen/lockstep.raft.v1.rs");
+    }
+}
+
+/// Sessions.
+pub mod session {
+    /// Version 1.
+    pub mod v1 {
+        include!("gen/lockstep.session.v1.rs");
     }
 }
 

@@ -8,11 +8,14 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use lockstep_harness::poll::until;
-use lockstep_proto::lock::v1::{
-    AcquireOperation, AttachStream, Grant, LockMode, LockSpec, OpenSessionRequest, Operation,
-    ReleaseOperation, SessionRequest, SessionResponse, lock_service_client::LockServiceClient,
-    operation::Operation as Work, operation_result::Result as Answer, session_request::Request,
-    session_response::Response,
+use lockstep_proto::{
+    lock::v1::{
+        AcquireOperation, AttachStream, Grant, LockMode, LockSpec, Operation, ReleaseOperation,
+        SessionRequest, SessionResponse, lock_service_client::LockServiceClient,
+        operation::Operation as Work, operation_result::Result as Answer, session_request::Request,
+        session_response::Response,
+    },
+    session::v1::{OpenSessionRequest, session_service_client::SessionServiceClient},
 };
 use tokio::{
     sync::mpsc,
@@ -76,7 +79,7 @@ impl Sessions {
         let opening = stream::iter(0..count).map(|number| {
             let channel = channels.get(number / CLIENTS_PER_CONNECTION).cloned();
             async move {
-                let mut service = LockServiceClient::new(channel.context("no connection")?);
+                let mut service = SessionServiceClient::new(channel.context("no connection")?);
                 let asked = OpenSessionRequest {
                     ttl_ms: TTL.as_millis() as u64,
                     ..OpenSessionRequest::default()

@@ -11,9 +11,12 @@ use lockstep_harness::{
     console::say,
     figure::{Figures, Goal},
 };
-use lockstep_proto::lock::v1::{
-    AcquireOperation, AcquireRequest, LockMode, LockSpec, NoWait, OpenSessionRequest, Wait,
-    lock_service_client::LockServiceClient, wait,
+use lockstep_proto::{
+    lock::v1::{
+        AcquireOperation, AcquireRequest, LockMode, LockSpec, NoWait, Wait,
+        lock_service_client::LockServiceClient, wait,
+    },
+    session::v1::{OpenSessionRequest, session_service_client::SessionServiceClient},
 };
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -55,7 +58,7 @@ async fn measure(cluster: &mut Cluster, count: u64, figures: &mut Figures) -> an
     let begin = Instant::now();
     let mut filling = JoinSet::new();
     for part in 0..CONNECTIONS {
-        filling.spawn(fill(cluster.locks(0)?, part, count));
+        filling.spawn(fill(cluster.sessions(0)?, cluster.locks(0)?, part, count));
     }
     while let Some(ended) = filling.join_next().await {
         ended.context("a client panicked")??;
@@ -91,10 +94,15 @@ async fn measure(cluster: &mut Cluster, count: u64, figures: &mut Figures) -> an
 }
 
 /// Every [`CONNECTIONS`]th session, and as many locks.
-async fn fill(node: LockServiceClient<Channel>, part: u64, count: u64) -> anyhow::Result<()> {
+async fn fill(
+    opener: SessionServiceClient<Channel>,
+    node: LockServiceClient<Channel>,
+    part: u64,
+    count: u64,
+) -> anyhow::Result<()> {
     let mine = (part..count).step_by(CONNECTIONS as usize);
     let opening = stream::iter(mine.clone()).map(|_| {
-        let mut node = node.clone();
+        let mut node = opener.clone();
         async move {
             let open = OpenSessionRequest {
                 ttl_ms: TTL_MS,

@@ -5,7 +5,10 @@
 
 use std::time::Duration;
 
-use lockstep_proto::lock::v1::lock_service_client::LockServiceClient;
+use lockstep_proto::{
+    lock::v1::lock_service_client::LockServiceClient,
+    session::v1::session_service_client::SessionServiceClient,
+};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
@@ -30,6 +33,19 @@ impl Client {
         F: Future<Output = Result<T, Status>>,
     {
         self.call(key, |address| request(self.channels().locks(&address)))
+            .await
+    }
+
+    /// Calls the session service.
+    pub(crate) async fn sessions<T, F>(
+        &self,
+        key: &Key,
+        request: impl Fn(SessionServiceClient<Way>) -> F,
+    ) -> Result<T, RequestError>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        self.call(key, |address| request(self.channels().sessions(&address)))
             .await
     }
 

@@ -6,9 +6,9 @@ use lockstep_model::id::{FencingToken, LockName, SessionId};
 use lockstep_proto::{
     cluster::v1::GetStatusRequest,
     lock::v1::{
-        GetLockRequest, GetSessionRequest, ListDeadlocksRequest, ListLocksRequest,
-        ListSessionsRequest, ValidateRequest,
+        GetLockRequest, GetSessionRequest, ListDeadlocksRequest, ListLocksRequest, ValidateRequest,
     },
+    session::v1::ListSessionsRequest,
 };
 
 use super::Client;
@@ -36,7 +36,7 @@ impl Client {
             page_token: page_token.to_owned(),
         };
         let response = self
-            .locks(&Key::Any, |mut service| {
+            .sessions(&Key::Any, |mut service| {
                 let request = request.clone();
                 async move { service.list_sessions(request).await }
             })

@@ -9,10 +9,13 @@ mod watch;
 
 use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
 
-use lockstep_proto::lock::v1::{
-    self as lock, OperationAbandoned, SessionRequest, SessionResponse, StreamAttached,
-    StreamKeptAlive, lock_service_server::LockService, operation::Operation as Work,
-    session_request::Request, session_response::Response, wait::Wait,
+use lockstep_proto::{
+    lock::v1::{
+        self as lock, OperationAbandoned, SessionRequest, SessionResponse, StreamAttached,
+        StreamKeptAlive, lock_service_server::LockService, operation::Operation as Work,
+        session_request::Request, session_response::Response, wait::Wait,
+    },
+    session::v1::{self as session, session_service_server::SessionService},
 };
 use tokio::sync::mpsc;
 use tokio_stream::{Stream as AsyncStream, wrappers::ReceiverStream};
@@ -45,8 +48,8 @@ fn no_session() -> Status {
     )
 }
 
-fn info(id: u64, session: &FakeSession) -> lock::SessionInfo {
-    lock::SessionInfo {
+fn info(id: u64, session: &FakeSession) -> session::SessionInfo {
+    session::SessionInfo {
         session_id: id,
         ttl_ms: session.ttl_ms,
         epoch: session.epoch,
@@ -272,76 +275,6 @@ impl LockService for Node {
     type SessionStream =
         Pin<Box<dyn AsyncStream<Item = Result<SessionResponse, Status>> + Send + 'static>>;
 
-    async fn open_session(
-        &self,
-        request: tonic::Request<lock::OpenSessionRequest>,
-    ) -> Answered<lock::OpenSessionResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
-        let mut state = self.shared.state.lock();
-        let session_id = state.next_session;
-        state.next_session += 1;
-        state.sessions.insert(
-            session_id,
-            FakeSession {
-                ttl_ms: request.ttl_ms,
-                epoch: 1,
-                priority: request.priority,
-                labels: request.labels,
-                ended: None,
-                keep_alives: 0,
-            },
-        );
-        drop(state);
-        self.shared.changed();
-        Ok(Reply::new(lock::OpenSessionResponse {
-            session_id,
-            ttl_ms: request.ttl_ms,
-            epoch: 1,
-        }))
-    }
-
-    async fn close_session(
-        &self,
-        request: tonic::Request<lock::CloseSessionRequest>,
-    ) -> Answered<lock::CloseSessionResponse> {
-        self.check_up()?;
-        let id = request.into_inner().session_id;
-        let mut state = self.shared.state.lock();
-        if state.sessions.get(&id).is_none_or(|s| s.ended.is_some()) {
-            return Err(no_session());
-        }
-        state.end_session(id, "SESSION_CLOSED");
-        drop(state);
-        self.shared.changed();
-        Ok(Reply::new(lock::CloseSessionResponse { lease_ms: 0 }))
-    }
-
-    async fn list_sessions(
-        &self,
-        request: tonic::Request<lock::ListSessionsRequest>,
-    ) -> Answered<lock::ListSessionsResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
-        let after = request.page_token.parse().unwrap_or(0_u64);
-        let state = self.shared.state.lock();
-        let mut sessions: Vec<_> = state
-            .sessions
-            .iter()
-            .filter(|(id, session)| **id > after && session.ended.is_none())
-            .map(|(id, session)| info(*id, session))
-            .collect();
-        let more = sessions.len() > request.page_size as usize;
-        sessions.truncate(request.page_size as usize);
-        let last = sessions.last().map(|session| session.session_id);
-        Ok(Reply::new(lock::ListSessionsResponse {
-            next_page_token: last
-                .filter(|_| more)
-                .map_or_else(String::new, |id| id.to_string()),
-            sessions,
-        }))
-    }
-
     async fn get_session(
         &self,
         request: tonic::Request<lock::GetSessionRequest>,
@@ -465,13 +398,6 @@ impl LockService for Node {
         Ok(Reply::new(lock::ValidateResponse { valid }))
     }
 
-    async fn keep_alive(
-        &self,
-        _: tonic::Request<lock::KeepAliveRequest>,
-    ) -> Answered<lock::KeepAliveResponse> {
-        not_faked()
-    }
-
     async fn acquire(
         &self,
         _: tonic::Request<lock::AcquireRequest>,
@@ -515,6 +441,86 @@ impl LockService for Node {
         &self,
         _: tonic::Request<lock::ProclaimRequest>,
     ) -> Answered<lock::ProclaimResponse> {
+        not_faked()
+    }
+}
+
+#[tonic::async_trait]
+impl SessionService for Node {
+    async fn open_session(
+        &self,
+        request: tonic::Request<session::OpenSessionRequest>,
+    ) -> Answered<session::OpenSessionResponse> {
+        self.check_up()?;
+        let request = request.into_inner();
+        let mut state = self.shared.state.lock();
+        let session_id = state.next_session;
+        state.next_session += 1;
+        state.sessions.insert(
+            session_id,
+            FakeSession {
+                ttl_ms: request.ttl_ms,
+                epoch: 1,
+                priority: request.priority,
+                labels: request.labels,
+                ended: None,
+                keep_alives: 0,
+            },
+        );
+        drop(state);
+        self.shared.changed();
+        Ok(Reply::new(session::OpenSessionResponse {
+            session_id,
+            ttl_ms: request.ttl_ms,
+            epoch: 1,
+        }))
+    }
+
+    async fn close_session(
+        &self,
+        request: tonic::Request<session::CloseSessionRequest>,
+    ) -> Answered<session::CloseSessionResponse> {
+        self.check_up()?;
+        let id = request.into_inner().session_id;
+        let mut state = self.shared.state.lock();
+        if state.sessions.get(&id).is_none_or(|s| s.ended.is_some()) {
+            return Err(no_session());
+        }
+        state.end_session(id, "SESSION_CLOSED");
+        drop(state);
+        self.shared.changed();
+        Ok(Reply::new(session::CloseSessionResponse { lease_ms: 0 }))
+    }
+
+    async fn list_sessions(
+        &self,
+        request: tonic::Request<session::ListSessionsRequest>,
+    ) -> Answered<session::ListSessionsResponse> {
+        self.check_up()?;
+        let request = request.into_inner();
+        let after = request.page_token.parse().unwrap_or(0_u64);
+        let state = self.shared.state.lock();
+        let mut sessions: Vec<_> = state
+            .sessions
+            .iter()
+            .filter(|(id, session)| **id > after && session.ended.is_none())
+            .map(|(id, session)| info(*id, session))
+            .collect();
+        let more = sessions.len() > request.page_size as usize;
+        sessions.truncate(request.page_size as usize);
+        let last = sessions.last().map(|session| session.session_id);
+        Ok(Reply::new(session::ListSessionsResponse {
+            next_page_token: last
+                .filter(|_| more)
+                .map_or_else(String::new, |id| id.to_string()),
+            sessions,
+        }))
+    }
+
+    async fn keep_alive(
+        &self,
+        _: tonic::Request<session::KeepAliveRequest>,
+    ) -> Answered<session::KeepAliveResponse> {
         not_faked()
     }
 }

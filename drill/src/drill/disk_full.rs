@@ -90,7 +90,11 @@ pub async fn disk_full(options: DrillOptions, cluster: ClusterOptions) -> anyhow
 /// no room for a write; the others took on nothing that needed any.
 pub(super) async fn fill(cluster: &Cluster) -> anyhow::Result<u32> {
     // It is refused in the end, and has to be.
-    let burst = tokio::spawn(ballast::place(cluster.locks(0)?, BURST_BYTES));
+    let burst = tokio::spawn(ballast::place(
+        cluster.sessions(0)?,
+        cluster.locks(0)?,
+        BURST_BYTES,
+    ));
     let begin = Instant::now();
     let full = loop {
         let (mut noticed, mut full) = (0, 0);

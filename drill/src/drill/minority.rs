@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use lockstep_harness::cluster::Cluster;
-use lockstep_proto::lock::v1::{
-    AcquireOperation, AcquireRequest, LockMode, LockSpec, OpenSessionRequest, Wait, wait,
+use lockstep_proto::{
+    lock::v1::{AcquireOperation, AcquireRequest, LockMode, LockSpec, Wait, wait},
+    session::v1::OpenSessionRequest,
 };
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
@@ -29,7 +30,7 @@ impl MinorityRequest {
             ttl_ms: SESSION_TTL_MS,
             ..OpenSessionRequest::default()
         };
-        let opened = cluster.locks(0)?.open_session(request).await?;
+        let opened = cluster.sessions(0)?.open_session(request).await?;
         Ok(Self(AcquireRequest {
             session_id: opened.into_inner().session_id,
             serial: 0,

@@ -45,7 +45,12 @@ pub async fn scale(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Re
     };
     let mut exercise = Exercise::start("scale", options, cluster, expectations).await?;
     let shards = exercise.cluster.options().shards as usize;
-    ballast::place(exercise.cluster.locks(0)?, BALLAST_BYTES * shards).await?;
+    ballast::place(
+        exercise.cluster.sessions(0)?,
+        exercise.cluster.locks(0)?,
+        BALLAST_BYTES * shards,
+    )
+    .await?;
     let mut moved = Moved::default();
     let (mut grown, mut shrunk) = (vec![], vec![]);
     let (mut calm, mut moving) = (vec![], vec![]);

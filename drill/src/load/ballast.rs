@@ -3,9 +3,11 @@
 
 use anyhow::Context;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use lockstep_proto::lock::v1::{
-    AcquireOperation, AcquireRequest, LockMode, LockSpec, NoWait, OpenSessionRequest, Wait, wait,
+use lockstep_proto::{
+    lock::v1::{AcquireOperation, AcquireRequest, LockMode, LockSpec, NoWait, Wait, wait},
+    session::v1::{OpenSessionRequest, session_service_client::SessionServiceClient},
 };
+use tonic::transport::Channel;
 
 use super::arena::Door;
 
@@ -22,12 +24,16 @@ const AT_ONCE: usize = 32;
 ///
 /// # Errors
 /// If a lock is not granted.
-pub async fn place(mut door: Door, bytes: usize) -> anyhow::Result<()> {
+pub async fn place(
+    mut opener: SessionServiceClient<Channel>,
+    door: Door,
+    bytes: usize,
+) -> anyhow::Result<()> {
     let open = OpenSessionRequest {
         ttl_ms: TTL_MS,
         ..OpenSessionRequest::default()
     };
-    let session_id = door.open_session(open).await?.into_inner().session_id;
+    let session_id = opener.open_session(open).await?.into_inner().session_id;
     let value: Vec<u8> = (0..VALUE_BYTES).map(|at| (at % 251) as u8).collect();
     let locks = stream::iter(0..bytes / VALUE_BYTES).map(Ok::<_, anyhow::Error>);
     locks

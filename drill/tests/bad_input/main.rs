@@ -11,13 +11,19 @@ use std::{collections::HashMap, time::Duration};
 
 use anyhow::{Context, ensure};
 use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
-use lockstep_proto::lock::v1::{
-    AcquireOperation, AcquireRequest, AttachStream, CloseSessionRequest, DowngradeOperation,
-    DowngradeRequest, GetLockRequest, GetSessionRequest, KeepAliveRequest, ListLocksRequest,
-    ListSessionsRequest, LockMode, LockSpec, OpenSessionRequest, Operation, ReleaseOperation,
-    ReleaseRequest, RenewOperation, RenewRequest, SessionRequest, UpgradeOperation, UpgradeRequest,
-    ValidateRequest, Wait, lock_service_client::LockServiceClient, operation,
-    session_request::Request as Say, session_response::Response as Heard, wait,
+use lockstep_proto::{
+    lock::v1::{
+        AcquireOperation, AcquireRequest, AttachStream, DowngradeOperation, DowngradeRequest,
+        GetLockRequest, GetSessionRequest, ListLocksRequest, LockMode, LockSpec, Operation,
+        ReleaseOperation, ReleaseRequest, RenewOperation, RenewRequest, SessionRequest,
+        UpgradeOperation, UpgradeRequest, ValidateRequest, Wait,
+        lock_service_client::LockServiceClient, operation, session_request::Request as Say,
+        session_response::Response as Heard, wait,
+    },
+    session::v1::{
+        CloseSessionRequest, KeepAliveRequest, ListSessionsRequest, OpenSessionRequest,
+        session_service_client::SessionServiceClient,
+    },
 };
 use tonic::{Code, Status, transport::Channel};
 use tonic_types::StatusExt;
@@ -114,10 +120,13 @@ async fn every_rpc_refuses_bad_input_in_words() -> anyhow::Result<()> {
     };
     with_cluster(options, LIMIT, async |cluster| {
         let mut client = cluster.locks(0)?;
-        let opened = client.open_session(OpenSessionRequest::default()).await?;
+        let opened = cluster
+            .sessions(0)?
+            .open_session(OpenSessionRequest::default())
+            .await?;
         let session = opened.into_inner().session_id;
         let mut findings = Findings::default();
-        sessions(&mut client, &mut findings).await;
+        sessions(cluster.sessions(0)?, &mut client, &mut findings).await;
         acquisitions(&mut client, session, &mut findings).await;
         holds(&mut client, session, &mut findings).await?;
         questions(&mut client, &mut findings).await;
@@ -133,7 +142,11 @@ async fn every_rpc_refuses_bad_input_in_words() -> anyhow::Result<()> {
     .await
 }
 
-async fn sessions(client: &mut LockServiceClient<Channel>, findings: &mut Findings) {
+async fn sessions(
+    mut client: SessionServiceClient<Channel>,
+    locks: &mut LockServiceClient<Channel>,
+    findings: &mut Findings,
+) {
     let labels = |pairs: Vec<(String, String)>| OpenSessionRequest {
         labels: pairs.into_iter().collect(),
         ..OpenSessionRequest::default()
@@ -176,7 +189,7 @@ async fn sessions(client: &mut LockServiceClient<Channel>, findings: &mut Findin
         findings.check(&what, client.close_session(request).await, expected);
         let request = GetSessionRequest { session_id };
         let what = format!("GetSession of session {session_id}");
-        findings.check(&what, client.get_session(request).await, expected);
+        findings.check(&what, locks.get_session(request).await, expected);
     }
     for (page_size, page_token) in [(1_001, ""), (u32::MAX, ""), (10, "no token"), (10, "ffff")] {
         let request = ListSessionsRequest {

@@ -10,11 +10,18 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 51] = [
-    "/lockstep.lock.v1.LockService/OpenSession",
-    "/lockstep.lock.v1.LockService/KeepAlive",
-    "/lockstep.lock.v1.LockService/CloseSession",
-    "/lockstep.lock.v1.LockService/ListSessions",
+pub(crate) const CLIENT_METHODS: [&str; 58] = [
+    "/lockstep.lock.v1.LockService/Sessions",
+    "/lockstep.auth.v1.AuthService/PutUser",
+    "/lockstep.auth.v1.AuthService/DeleteUser",
+    "/lockstep.auth.v1.AuthService/PutRole",
+    "/lockstep.auth.v1.AuthService/DeleteRole",
+    "/lockstep.auth.v1.AuthService/AddToken",
+    "/lockstep.auth.v1.AuthService/RevokeToken",
+    "/lockstep.session.v1.SessionService/OpenSession",
+    "/lockstep.session.v1.SessionService/KeepAlive",
+    "/lockstep.session.v1.SessionService/CloseSession",
+    "/lockstep.session.v1.SessionService/ListSessions",
     "/lockstep.lock.v1.LockService/GetSession",
     "/lockstep.lock.v1.LockService/Session",
     "/lockstep.lock.v1.LockService/Acquire",

@@ -13,11 +13,16 @@ use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Protection, READY_LIMIT, STOP_LIMIT, with_cluster},
     poll::until,
 };
-use lockstep_proto::lock::v1::{
-    AbandonRequest, AcquireOperation, AcquireRequest, AttachStream, CloseSessionRequest,
-    DowngradeRequest, KeepAliveRequest, ListSessionsRequest, LockMode, LockSpec,
-    OpenSessionRequest, ProclaimRequest, ReleaseRequest, RenewRequest, SessionRequest,
-    UpgradeRequest, lock_service_client::LockServiceClient, session_request::Request as Say,
+use lockstep_proto::{
+    lock::v1::{
+        AbandonRequest, AcquireOperation, AcquireRequest, AttachStream, DowngradeRequest, LockMode,
+        LockSpec, ProclaimRequest, ReleaseRequest, RenewRequest, SessionRequest, UpgradeRequest,
+        lock_service_client::LockServiceClient, session_request::Request as Say,
+    },
+    session::v1::{
+        CloseSessionRequest, KeepAliveRequest, ListSessionsRequest, OpenSessionRequest,
+        session_service_client::SessionServiceClient,
+    },
 };
 use tonic::{
     Code, Status,
@@ -338,7 +343,8 @@ async fn a_node_with_anothers_certificate_or_another_authority_takes_no_part() -
 }
 
 /// A client that shows a token.
-type Known = LockServiceClient<InterceptedService<Channel, Token>>;
+type Known = (LockServiceClient<Way>, SessionServiceClient<Way>);
+type Way = InterceptedService<Channel, Token>;
 
 #[derive(Clone)]
 struct Token(String);
@@ -353,7 +359,7 @@ impl Interceptor for Token {
 }
 
 /// How every call for a session ends that somebody else has opened.
-async fn take_over(client: &mut Known, session_id: u64) -> [Option<Status>; 10] {
+async fn take_over((client, sessions): &mut Known, session_id: u64) -> [Option<Status>; 10] {
     let locks = vec![LockSpec {
         name: "theirs".to_owned(),
         mode: LockMode::Exclusive.into(),
@@ -412,8 +418,8 @@ async fn take_over(client: &mut Known, session_id: u64) -> [Option<Status>; 10] 
     [
         attached,
         client.acquire(acquire).await.err(),
-        client.keep_alive(keep_alive).await.err(),
-        client.close_session(close).await.err(),
+        sessions.keep_alive(keep_alive).await.err(),
+        sessions.close_session(close).await.err(),
         client.abandon(abandon).await.err(),
         client.release(release).await.err(),
         client.renew(renew).await.err(),
@@ -441,9 +447,12 @@ async fn a_session_is_its_owners_alone() -> anyhow::Result<()> {
         for name in ["a", "b", "ops"] {
             let made = ["token", "new", name, "--add-to", &tokens];
             let token = Token(cluster.lockstepctl(&made).await?);
-            clients.push(LockServiceClient::with_interceptor(channel.clone(), token));
+            clients.push((
+                LockServiceClient::with_interceptor(channel.clone(), token.clone()),
+                SessionServiceClient::with_interceptor(channel.clone(), token),
+            ));
         }
-        let [a, b, ops] = clients.as_mut_slice() else {
+        let [(_, a), b, (_, ops)] = clients.as_mut_slice() else {
             bail!("there are three clients");
         };
         until("the tokens are known", STEP, || async {

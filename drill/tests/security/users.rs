@@ -89,22 +89,22 @@ async fn a_token_is_replaced_under_a_lock_and_a_producer() -> anyhow::Result<()>
 async fn the_gateway_and_the_console_go_by_the_same_rights_and_limits() -> anyhow::Result<()> {
     const SCRIPT: &str = r#"
         ask() { curl -sS --fail-with-body --cacert "$LOCKSTEP_CA" -H 'Content-Type: application/json' "$HTTP/$1" "${@:2}"; }
-        locks=lockstep.lock.v1.LockService
-        call() { ask $locks/$2 -H "Authorization: Bearer $(cat pki/$1/token)" -d "$3" "${@:4}"; }
+        locks=lockstep.lock.v1.LockService sessions=lockstep.session.v1.SessionService
+        call() { ask $2 -H "Authorization: Bearer $(cat pki/$1/token)" -d "$3" "${@:4}"; }
         ask openapi.json | jq -e ".paths | has(\"/$locks/Acquire\") and (has(\"/$locks/Watch\") | not)"
         fails UNAUTHENTICATED ask $locks/ListLocks -d {}
-        eventually fails PERMISSION_DENIED call monitor ListLocks {}
-        fails NOT_OFFERED call admin Watch {}
-        fails INVALID_ARGUMENT call admin ListLocks '{"prefx": 1}'
+        eventually fails PERMISSION_DENIED call monitor $locks/ListLocks {}
+        fails NOT_OFFERED call admin $locks/Watch {}
+        fails INVALID_ARGUMENT call admin $locks/ListLocks '{"prefx": 1}'
 
-        session=$(call admin OpenSession '{"ttlMs": 60000}' | jq .sessionId)
-        fails limit_sessions call admin OpenSession {}
-        fails retry-after call admin OpenSession {} --include
+        session=$(call admin $sessions/OpenSession '{"ttlMs": 60000}' | jq .sessionId)
+        fails limit_sessions call admin $sessions/OpenSession {}
+        fails retry-after call admin $sessions/OpenSession {} --include
         lock='{"sessionId": '$session', "operation": {"locks": [{"name": "a", "mode": "LOCK_MODE_EXCLUSIVE"}]}}'
-        call admin Acquire "$lock"
-        fails NO_ANSWER call admin Acquire "$lock" -H 'Connect-Timeout-Ms: 50'
-        call admin CloseSession '{"sessionId": '$session', "atOnce": true}'
-        eventually call admin OpenSession {}
+        call admin $locks/Acquire "$lock"
+        fails NO_ANSWER call admin $locks/Acquire "$lock" -H 'Connect-Timeout-Ms: 50'
+        call admin $sessions/CloseSession '{"sessionId": '$session', "atOnce": true}'
+        eventually call admin $sessions/OpenSession {}
 
         fails UNAUTHENTICATED ask api/login -d '{"token": "admin.0"}'
         ask api/login -c jar -d "{\"token\": \"$(cat pki/admin/token)\"}"

@@ -8,6 +8,7 @@ use lockstep_proto::{
         GetStatusRequest, GetStatusResponse, cluster_service_client::ClusterServiceClient,
     },
     lock::v1::lock_service_client::LockServiceClient,
+    session::v1::session_service_client::SessionServiceClient,
 };
 use tonic::transport::{Channel, Endpoint};
 
@@ -82,6 +83,14 @@ impl Cluster {
     /// If there is no such node.
     pub fn locks(&self, at: usize) -> anyhow::Result<LockServiceClient<Channel>> {
         Ok(LockServiceClient::new(self.channel(at, CALL_LIMIT)?))
+    }
+
+    /// The same for sessions.
+    ///
+    /// # Errors
+    /// If there is no such node.
+    pub fn sessions(&self, at: usize) -> anyhow::Result<SessionServiceClient<Channel>> {
+        Ok(SessionServiceClient::new(self.channel(at, CALL_LIMIT)?))
     }
 
     /// Like [`Self::locks`], with calls that end after `limit`.

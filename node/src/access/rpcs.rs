@@ -30,11 +30,13 @@ use Verb::{Admin, Read, Use};
 
 type Methods = &'static [(&'static str, Verb, Names)];
 
-const LOCK: Methods = &[
+const SESSIONS: Methods = &[
     ("OpenSession", Use, ByHandler),
     ("KeepAlive", Use, Nothing),
     ("CloseSession", Use, Nothing),
     ("ListSessions", Read, All),
+];
+const LOCK: Methods = &[
     ("GetSession", Read, All),
     ("Session", Use, ByHandler),
     ("Sessions", Use, ByHandler),
@@ -129,7 +131,12 @@ const UNPACED: [&str; 8] = [
     "Sessions",
     "Settle",
 ];
-const SERVICES: [(&str, Service, Methods); 5] = [
+const SERVICES: [(&str, Service, Methods); 6] = [
+    (
+        "lockstep.session.v1.SessionService",
+        Service::Lock,
+        SESSIONS,
+    ),
     ("lockstep.auth.v1.AuthService", Service::Cluster, AUTH),
     ("lockstep.lock.v1.LockService", Service::Lock, LOCK),
     ("lockstep.queue.v1.QueueService", Service::Queue, QUEUE),

@@ -138,10 +138,12 @@ fn whoever_acts_for_a_session_must_show_that_it_is_his() {
         "Downgrade",
         "Proclaim",
     ] {
-        let path = format!("lockstep.lock.v1.LockService/{method}");
-        assert!(asked.contains(path.as_str()), "{path}");
-        let message = lock::KeepAliveRequest { session_id: 7 };
-        let rpc = rpcs.get(&path).unwrap();
+        let path = asked
+            .iter()
+            .find(|path| path.ends_with(&format!("/{method}")))
+            .expect(method);
+        let message = lockstep_proto::session::v1::KeepAliveRequest { session_id: 7 };
+        let rpc = rpcs.get(path).unwrap();
         let (request, admitted) = admit(Caller::Anybody, rpc, call(&message)).unwrap();
         assert!(admitted.was_checked().is_err(), "{path}");
         Access::of(&tonic::Request::from_http(request)).unwrap();

@@ -8,6 +8,7 @@ use crate::api::error::Fault;
 
 const AUTH: &str = "lockstep.auth.v1.AuthService";
 pub(super) const CLUSTER: &str = "lockstep.cluster.v1.ClusterService";
+const SESSION: &str = "lockstep.session.v1.SessionService";
 const LOCK: &str = "lockstep.lock.v1.LockService";
 pub(super) const QUEUE: &str = "lockstep.queue.v1.QueueService";
 const CACHE: &str = "lockstep.cache.v1.CacheService";
@@ -21,14 +22,9 @@ const FOR_ALL: Methods = &[
     (CLUSTER, &["GetStatus"]),
     (
         LOCK,
-        &[
-            "GetLock",
-            "GetSession",
-            "ListDeadlocks",
-            "ListLocks",
-            "ListSessions",
-        ],
+        &["GetLock", "GetSession", "ListDeadlocks", "ListLocks"],
     ),
+    (SESSION, &["ListSessions"]),
     (QUEUE, &["GetQueue", "ListQueues"]),
     (
         CACHE,
@@ -38,7 +34,7 @@ const FOR_ALL: Methods = &[
 /// Only where callers say who they are.
 const FOR_KNOWN: Methods = &[
     (CLUSTER, &["ActivateNode", "DrainNode", "TransferLeaders"]),
-    (LOCK, &["CloseSession"]),
+    (SESSION, &["CloseSession"]),
     (
         QUEUE,
         &["Peek", "Publish", "Purge", "Redrive", "UpdateQueue"],

@@ -21,7 +21,7 @@ use lockstep_model::{
         MAX_SESSION_TTL, MIN_SESSION_TTL, SessionView,
     },
 };
-use lockstep_proto::lock::v1 as pb;
+use lockstep_proto::{lock::v1 as pb, session::v1::SessionInfo};
 
 use crate::api::error::Fault;
 
@@ -370,8 +370,8 @@ pub fn lock_info(shard: u32, view: LockView) -> pb::LockInfo {
 
 /// A session as listed.
 #[must_use]
-pub fn session_info(view: SessionView) -> pb::SessionInfo {
-    pb::SessionInfo {
+pub fn session_info(view: SessionView) -> SessionInfo {
+    SessionInfo {
         session_id: view.session.0,
         ttl_ms: view.ttl.0,
         epoch: view.epoch.0,

@@ -8,13 +8,14 @@ use std::{fs, path::Path};
 
 use prost::Message as _;
 
-const PROTOS: [&str; 6] = [
+const PROTOS: [&str; 7] = [
     "lockstep/auth/v1/auth.proto",
     "lockstep/cache/v1/cache.proto",
     "lockstep/cluster/v1/cluster.proto",
     "lockstep/lock/v1/lock.proto",
     "lockstep/queue/v1/queue.proto",
     "lockstep/raft/v1/raft.proto",
+    "lockstep/session/v1/session.proto",
 ];
 
 fn generate(root: &Path, out: &Path) {

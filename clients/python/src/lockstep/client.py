@@ -18,7 +18,7 @@ from lockstep.cache import Cache, Caller
 from lockstep.connection import clock
 from lockstep.connection.channels import Channels, Credentials
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import LOCKS, lock
+from lockstep.connection.wire import LOCKS, SESSIONS, lock, sessions
 from lockstep.events import Position
 from lockstep.locks.acquire import Session
 from lockstep.locks.election import Candidate, Leader, Observer
@@ -157,8 +157,8 @@ class Client:
 
     async def list_sessions(self, *, page_size: int = 100, page_token: str = "") -> Page[SessionInfo]:
         """Open sessions, by id; at most 1,000 a page."""
-        request = lock.ListSessionsRequest(page_size=page_size, page_token=page_token)
-        found = await self._nodes.call(LOCKS.ListSessions, request)
+        request = sessions.ListSessionsRequest(page_size=page_size, page_token=page_token)
+        found = await self._nodes.call(SESSIONS.ListSessions, request)
         return Page(list(map(SessionInfo.from_wire, found.sessions)), found.next_page_token)
 
     async def close_session(self, session: str, *, at_once: bool = False) -> float:
@@ -166,8 +166,8 @@ class Client:
 
         `at_once` does not wait for its lease: a lock then has two holders until the first has heard of it.
         """
-        request = lock.CloseSessionRequest(session_id=int(session, 16), at_once=at_once)
-        return float((await self._nodes.call(LOCKS.CloseSession, request)).lease_ms / 1000)
+        request = sessions.CloseSessionRequest(session_id=int(session, 16), at_once=at_once)
+        return float((await self._nodes.call(SESSIONS.CloseSession, request)).lease_ms / 1000)
 
     async def deadlocks(self) -> list[Deadlock]:
         """The last 100 deadlocks that were broken, the newest first."""
@@ -198,7 +198,7 @@ class Client:
         await self.close()
 
     async def _open_session(self, ttl: float, labels: Mapping[str, str], priority: int) -> Session:
-        request = lock.OpenSessionRequest(ttl_ms=round(ttl * 1000), labels=_with_origin(labels), priority=priority)
+        request = sessions.OpenSessionRequest(ttl_ms=round(ttl * 1000), labels=_with_origin(labels), priority=priority)
         tried_at = 0.0
 
         def on_try() -> None:
@@ -206,7 +206,7 @@ class Client:
             tried_at = clock.now()
 
         # A repeated request may open a second session; the first then expires unused.
-        opened = await self._nodes.call(LOCKS.OpenSession, request, on_try=on_try)
+        opened = await self._nodes.call(SESSIONS.OpenSession, request, on_try=on_try)
         core = SessionCore(self._nodes, opened.session_id, opened.ttl_ms / 1000, tried_at)
         self._users.add(core)
         return Session(core)

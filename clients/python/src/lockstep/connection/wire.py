@@ -11,7 +11,7 @@ from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
-__all__ = ["CACHE", "CLUSTER", "LOCKS", "QUEUES", "Method", "cache", "cluster", "lock", "queue"]
+__all__ = ["CACHE", "CLUSTER", "LOCKS", "QUEUES", "SESSIONS", "Method", "cache", "cluster", "lock", "queue", "sessions"]
 
 
 @dataclass(frozen=True)
@@ -55,8 +55,10 @@ cache = _messages("cache")
 cluster = _messages("cluster")
 lock = _messages("lock")
 queue = _messages("queue")
+sessions = _messages("session")
 
 CACHE = _service("lockstep.cache.v1.CacheService")
 CLUSTER = _service("lockstep.cluster.v1.ClusterService")
 LOCKS = _service("lockstep.lock.v1.LockService")
 QUEUES = _service("lockstep.queue.v1.QueueService")
+SESSIONS = _service("lockstep.session.v1.SessionService")

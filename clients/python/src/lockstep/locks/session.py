@@ -14,7 +14,7 @@ from typing import Any
 from lockstep.connection import backoff, clock
 from lockstep.connection.link import Link, keep_linked
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import LOCKS, lock
+from lockstep.connection.wire import LOCKS, SESSIONS, lock, sessions
 from lockstep.errors import RefusedError, SessionLostError, UnreachableError, refusal
 from lockstep.locks.lease import Lease
 from lockstep.locks.operations import Operation, Operations
@@ -97,9 +97,9 @@ class SessionCore:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         if was_lost:
             return
-        request = lock.CloseSessionRequest(session_id=self.id, at_once=True)
+        request = sessions.CloseSessionRequest(session_id=self.id, at_once=True)
         try:
-            await self.nodes.call(LOCKS.CloseSession, request)
+            await self.nodes.call(SESSIONS.CloseSession, request)
         except RefusedError as error:
             # A close that had to be repeated finds what it did before.
             if not error.ends_session:
