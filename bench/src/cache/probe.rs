@@ -31,6 +31,8 @@ const AT_ONCE: usize = 4;
 const SMALL_MIB: u32 = 64;
 /// Counters of the eviction storm: three times what the smallest cache holds.
 const STORM_KEYS: u32 = 20_000;
+/// Increments of a batch that are under way at once: few enough for a busy machine to answer in time.
+const STORM_AT_ONCE: usize = 32;
 /// Keys that are read before memory is first measured, so that buffers do not count as lines.
 const WARM_KEYS: u32 = 50_000;
 /// A cache that evicts nothing, in MiB.
@@ -139,7 +141,12 @@ pub async fn eviction_storm(figures: &mut Figures) -> anyhow::Result<()> {
     let count_up = async |at| {
         let cache = namespace.client(at)?;
         let add = |key| cache.increment(key, 1).into_future();
-        let batch = async |keys: Vec<Key>| try_join_all(keys.into_iter().map(add)).await.map(drop);
+        let batch = async |keys: Vec<Key>| {
+            for keys in keys.chunks(STORM_AT_ONCE) {
+                try_join_all(keys.iter().copied().map(add)).await?;
+            }
+            Ok(())
+        };
         anyhow::Ok(in_batches(0..STORM_KEYS, batch).await?)
     };
     let (nodes, began) = (cluster.size(), Instant::now());
