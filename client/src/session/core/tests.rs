@@ -366,7 +366,7 @@ fn a_deadline_tells_the_caller_and_gives_the_wait_up() {
     assert_eq!(answer.try_recv().unwrap(), Err(Failure::NoAnswer { after }));
     assert_eq!(abandons(&rig.sent()).len(), 1);
     rig.answer(serial, granted(9));
-    assert_eq!(releases(&rig.sent()), [], "a late grant is undone");
+    assert!(releases(&rig.sent()).is_empty(), "a late grant is undone");
     rig.abandoned(serial, None);
 }
 

@@ -216,7 +216,7 @@ async fn a_large_snapshot_is_made_again_only_when_the_log_has_grown() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let store = store(&storage);
-    assert!(!store.may_wait(0), "there is none");
+    assert!(!store.may_wait(0, None), "there is none");
     for (index, chunks, grown, waits) in [
         (10, 1, 0, false),
         (20, LARGE, 9 * MIB, true),
@@ -224,18 +224,18 @@ async fn a_large_snapshot_is_made_again_only_when_the_log_has_grown() {
     ] {
         let save = store.save(meta(index), content(3, chunks), Origin::Built);
         save.await.unwrap();
-        assert_eq!(store.may_wait(grown), waits, "{chunks} MiB, {grown} bytes");
+        assert_eq!(store.may_wait(grown, None), waits, "{chunks} MiB, {grown} bytes");
     }
     store.usage().overrule();
-    assert!(!store.may_wait(0), "the log has outgrown its share");
+    assert!(!store.may_wait(0, None), "the log has outgrown its share");
     let save = store.save(meta(40), content(3, LARGE), Origin::Built);
     save.await.unwrap();
-    assert!(store.may_wait(0), "only one was let through");
+    assert!(store.may_wait(0, None), "only one was let through");
 
     let mut tries = 0;
     let write = || {
         tries += 1;
-        assert_eq!(store.may_wait(0), tries == 1, "a full disk cannot wait");
+        assert_eq!(store.may_wait(0, None), tries == 1, "a full disk cannot wait");
         if tries == 1 {
             return Err(EngineError::Full("no room".to_owned()));
         }
