@@ -10,9 +10,9 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 const STORAGE: u64 = 320;
 /// For the process itself: its log, timers, signals, and the three listeners.
 const PROCESS: u64 = 32;
-/// Connections for health checks and metrics: a scraper, a kubelet and a person need few.
-const HTTP: u64 = 64;
-/// Peers get an eighth of the limit each way, within these. A node has one connection each way
+/// The HTTP port gets a tenth of the limit, within these: each caller of the gateway holds a connection.
+const HTTP: std::ops::RangeInclusive<u64> = 64..=4_096;
+/// Peers get an eighth of the limit each way, within these. A node has a few connections each way
 /// with each other node, one more while it starts, and old ones until they are noticed to be dead.
 const PEERS: std::ops::RangeInclusive<u64> = 64..=2_048;
 /// Most connections of clients: each costs some 50 KiB.
@@ -29,7 +29,7 @@ pub struct Shares {
     pub clients: usize,
     /// From peers. As many again are reserved for those to peers.
     pub peers: usize,
-    /// For health checks and metrics.
+    /// For health checks, metrics, the console and the gateway.
     pub http: usize,
 }
 
@@ -77,13 +77,14 @@ fn share(limit: u64) -> Result<Shares, TooFew> {
         return Err(TooFew { limit });
     }
     let peers = (limit / 8).clamp(*PEERS.start(), *PEERS.end());
-    let others = STORAGE + PROCESS + HTTP + 2 * peers;
+    let http = (limit / 10).clamp(*HTTP.start(), *HTTP.end());
+    let others = STORAGE + PROCESS + http + 2 * peers;
     let clients = limit.saturating_sub(others).min(MOST_CLIENTS);
     let count = |share: u64| usize::try_from(share).unwrap_or(usize::MAX);
     Ok(Shares {
         clients: count(clients),
         peers: count(peers),
-        http: count(HTTP),
+        http: count(http),
     })
 }
 

@@ -224,7 +224,11 @@ async fn a_large_snapshot_is_made_again_only_when_the_log_has_grown() {
     ] {
         let save = store.save(meta(index), content(3, chunks), Origin::Built);
         save.await.unwrap();
-        assert_eq!(store.may_wait(grown, None), waits, "{chunks} MiB, {grown} bytes");
+        assert_eq!(
+            store.may_wait(grown, None),
+            waits,
+            "{chunks} MiB, {grown} bytes"
+        );
     }
     store.usage().overrule();
     assert!(!store.may_wait(0, None), "the log has outgrown its share");
@@ -235,7 +239,11 @@ async fn a_large_snapshot_is_made_again_only_when_the_log_has_grown() {
     let mut tries = 0;
     let write = || {
         tries += 1;
-        assert_eq!(store.may_wait(0, None), tries == 1, "a full disk cannot wait");
+        assert_eq!(
+            store.may_wait(0, None),
+            tries == 1,
+            "a full disk cannot wait"
+        );
         if tries == 1 {
             return Err(EngineError::Full("no room".to_owned()));
         }
