@@ -21,6 +21,8 @@ use tokio::task::JoinSet;
 const LIMIT: Duration = Duration::from_secs(240);
 /// How long all that was written may take to come to Redis once nothing is in its way.
 const SAVED: Duration = Duration::from_secs(60);
+/// Well below the minute after which a change leaves the list anyway.
+const SOON: Duration = Duration::from_secs(30);
 const NAMESPACE: &str = "sessions";
 const PASSWORD: &str = "a-password-that-nobody-sees";
 const WRITERS: usize = 6;
@@ -216,9 +218,8 @@ async fn changes_are_kept_until_redis_confirms_them() -> anyhow::Result<()> {
     with_cluster(options, LIMIT, async |cluster| {
         let client = create(cluster, &redis).await?;
         let cache = client.cache(NAMESPACE);
-        // Well below the minute after which a change leaves the list anyway.
-        let unsaved = async |keys: u64| {
-            until(format!("{keys} keys are unsaved"), SAVED / 2, || async {
+        let unsaved = async |keys: u64, within| {
+            until(format!("{keys} keys are unsaved"), within, || async {
                 let found = client.namespaces().get(NAMESPACE).await;
                 let status = found.map_err(|error| error.to_string())?.redis;
                 let found = status.map(|status| status.unsaved_keys);
@@ -232,7 +233,13 @@ async fn changes_are_kept_until_redis_confirms_them() -> anyhow::Result<()> {
         println!("this Redis has WAITAOF: {confirms}");
         cache.put("key", "first").await?;
         saved(&redis, "key", Some("first")).await?;
-        unsaved(u64::from(!confirms)).await?;
+        unsaved(1, SOON).await?;
+        if confirms {
+            // A connection's first minute goes without confirmations.
+            unsaved(0, SAVED * 2).await?;
+            cache.put("key", "again").await?;
+            unsaved(0, SOON).await?;
+        }
         redis.kill().await?;
         cache.put("key", "second").await?;
         let aged = until("the change has waited for 2 s", SAVED, || async {
@@ -245,10 +252,10 @@ async fn changes_are_kept_until_redis_confirms_them() -> anyhow::Result<()> {
             (age > 2.0).then_some(()).ok_or(format!("{age} s"))
         });
         aged.await?;
-        unsaved(1).await?;
+        unsaved(1, SOON).await?;
         redis.run().await?;
         saved(&redis, "key", Some("second")).await?;
-        Ok(unsaved(u64::from(!confirms)).await?)
+        Ok(unsaved(1, SOON).await?)
     })
     .await
 }

@@ -91,7 +91,7 @@ impl Known {
             verb,
             names,
         } = right();
-        let names = names.as_deref().unwrap_or("NAMES");
+        let names = names.as_deref().unwrap_or("<names>");
         Err(Fault::permission_denied(format!(
             "{name:?} may not {verb} this: it lacks the rule `{service} {verb} {names}`"
         )))

@@ -4,8 +4,8 @@
 
 use std::{convert::Infallible, future::pending, time::Duration};
 
-use lockstep_model::cache::id::Change;
-use tokio::time::sleep;
+use lockstep_model::cache::{flush::KEPT_AFTER, id::Change};
+use tokio::time::{Instant, sleep};
 
 use super::{CHECK, MAX_LOADS, Work};
 use crate::cache::redis::{Durability, Fence, RedisError, Session};
@@ -37,10 +37,15 @@ impl Work {
     ) -> Result<Infallible, RedisError> {
         let mut session = Session::open(&self.redis).await?;
         let mut confirmed = Change::default();
+        // After a restart of Redis its replicas may connect later than the home. Until then they are only counted.
+        let trusted = Instant::now() + Duration::from_millis(KEPT_AFTER.0);
         loop {
             sleep(CHECK).await;
             let written = self.progress.lock().written;
-            if written > confirmed && durability.confirm(&mut session, fence).await? {
+            if written > confirmed
+                && durability.confirm(&mut session, fence).await?
+                && Instant::now() >= trusted
+            {
                 // A load under way may carry a value that has expired since. Only the list keeps that out.
                 drop(self.loads.acquire_many(MAX_LOADS as u32).await);
                 self.kept(written).await?;
