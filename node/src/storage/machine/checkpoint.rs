@@ -101,6 +101,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let saved = match encoded.content {
             snapshot::Written::Whole(bytes) => {
                 whole = bytes.into();
+                // The changes may have been too many for a link.
+                last_link = last_link.map(|size| size.saturating_mul(4).min(whole.len() as u64));
                 core.snapshots
                     .save(meta.clone(), whole.clone(), Origin::Built)
                     .await
