@@ -120,6 +120,7 @@ impl Peers {
             address: address.to_owned(),
             heartbeats: heartbeat::Lane::open(
                 self.apart(node, address)?,
+                client.clone(),
                 Arc::clone(&liveness),
                 stop.clone(),
             ),

@@ -38,14 +38,15 @@ pub struct Lane {
 
 impl Lane {
     pub(super) fn open(
-        client: PeerClient,
+        own: PeerClient,
+        shared: PeerClient,
         liveness: Arc<Liveness>,
         stop: CancellationToken,
     ) -> Self {
         let (beats, waiting) = mpsc::channel(MAX_WAITING);
         tokio::spawn(async move {
             let _ = stop
-                .run_until_cancelled_owned(run(client, liveness, waiting))
+                .run_until_cancelled_owned(run(own, shared, liveness, waiting))
                 .await;
         });
         Self { beats }
@@ -93,11 +94,21 @@ fn hand_out(
     }
 }
 
-async fn run(client: PeerClient, liveness: Arc<Liveness>, mut waiting: mpsc::Receiver<Beat>) {
+async fn run(
+    own: PeerClient,
+    shared: PeerClient,
+    liveness: Arc<Liveness>,
+    mut waiting: mpsc::Receiver<Beat>,
+) {
     let mut beats = Vec::new();
     while waiting.recv_many(&mut beats, MAX_WAITING).await > 0 {
         let (heartbeats, answers) = message(&mut beats, &liveness);
-        let mut client = client.clone();
+        let mut client = if liveness.entries_fail() {
+            &shared
+        } else {
+            &own
+        }
+        .clone();
         let liveness = Arc::clone(&liveness);
         tokio::spawn(async move {
             liveness.asked();

@@ -8,7 +8,7 @@
 //! A silent peer gets empty heartbeats, which only ask whether it is there.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
@@ -27,6 +27,8 @@ pub struct Liveness {
     /// Milliseconds from `began` to the first message after the last answer; 0 if there is none.
     asked: AtomicU64,
     again: Notify,
+    /// The last entries were not answered.
+    entries_fail: AtomicBool,
 }
 
 impl Default for Liveness {
@@ -36,6 +38,7 @@ impl Default for Liveness {
             began: Instant::now(),
             asked: AtomicU64::new(0),
             again: Notify::new(),
+            entries_fail: AtomicBool::new(false),
         }
     }
 }
@@ -54,6 +57,17 @@ impl Liveness {
     pub fn answered(&self) {
         self.asked.store(0, Ordering::Relaxed);
         self.again.notify_waiters();
+    }
+
+    /// Notes whether the last entries went unanswered.
+    pub fn set_entries_fail(&self, fail: bool) {
+        self.entries_fail.store(fail, Ordering::Relaxed);
+    }
+
+    /// True if they did. Heartbeats then share their connection and their fate: a leader that cannot replicate must not
+    /// keep its followers from electing.
+    pub fn entries_fail(&self) -> bool {
+        self.entries_fail.load(Ordering::Relaxed)
     }
 
     fn elapsed(&self) -> u64 {

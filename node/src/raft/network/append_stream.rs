@@ -169,7 +169,11 @@ where
         sending.sends(BootTime::now());
         wire::append(to.take(), request)
     });
-    match timeout(open_timeout, peer.client().append(requests)).await {
+    let opened = timeout(open_timeout, peer.client().append(requests)).await;
+    if !matches!(opened, Ok(Ok(_))) {
+        peer.liveness.set_entries_fail(true);
+    }
+    match opened {
         Ok(Ok(response)) => Ok(Answers {
             answers: response.into_inner(),
             liveness: Arc::clone(&peer.liveness),
@@ -230,6 +234,7 @@ impl Answers {
             match answered {
                 Ok(Ok(Some(answer))) => {
                     self.liveness.answered();
+                    self.liveness.set_entries_fail(false);
                     let result = wire::to_append_result(answer).map_err(unreachable);
                     if let Ok(result) = &result {
                         self.exchange.answered(result);
@@ -242,6 +247,7 @@ impl Answers {
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => return Some(Err(unreachable(status.message()))),
                 Err(_) if owed => {
+                    self.liveness.set_entries_fail(true);
                     return Some(Err(unreachable("the follower owes answers and is silent")));
                 }
                 Err(_) => {}
