@@ -11,8 +11,7 @@ use std::{
 
 use futures::{
     Stream, StreamExt as _,
-    future::ready,
-    stream::{BoxStream, SelectAll, once},
+    stream::{AbortHandle, Abortable, BoxStream, SelectAll, once},
 };
 use lockstep_proto::lock::v1::{self as pb, session_request::Request};
 use prost::Message as _;
@@ -29,12 +28,12 @@ use super::{
     service::LockServer,
     stream::{serve, undecodable},
 };
-use crate::{access::Access, api::error::Fault, router::Router};
+use crate::{access::Access, api::error::Fault, router::Router, transport::origin::Budget};
 
 /// Open lanes: as many as a connection may have streams.
 const MAX_LANES: usize = 16_384;
-/// Bytes of requests that their lanes have not taken yet: as much as a connection's window.
-const MAX_UNREAD_BYTES: usize = 16 << 20;
+/// Bytes of unread requests that a lane may have although others have used up the connection's budget.
+const OWN_BYTES: usize = 2 << 10;
 /// What such a request takes beside its encoding.
 const REQUEST_OVERHEAD: usize = 256;
 /// A message takes no more answers once it has so many bytes.
@@ -42,14 +41,20 @@ const MESSAGE_BYTES: usize = 32 << 10;
 /// Messages that are read before the lanes run again.
 const READS_PER_TURN: usize = 16;
 
+struct Lane {
+    requests: mpsc::UnboundedSender<(pb::SessionRequest, OwnedSemaphorePermit)>,
+    unread: Arc<Semaphore>,
+    abort: AbortHandle,
+}
+
 /// The answers of all lanes. Whoever reads them does the work.
 pub struct Lanes {
     server: LockServer,
     router: Arc<Router>,
     access: Access,
     requests: Streaming<pb::SessionsRequest>,
-    open: HashMap<u64, mpsc::UnboundedSender<(pb::SessionRequest, OwnedSemaphorePermit)>>,
-    unread: Arc<Semaphore>,
+    open: HashMap<u64, Lane>,
+    budget: Arc<Budget>,
     answers: SelectAll<BoxStream<'static, pb::LaneResponse>>,
     stopped: Pin<Box<WaitForCancellationFutureOwned>>,
 }
@@ -59,6 +64,7 @@ impl Lanes {
         server: LockServer,
         router: Arc<Router>,
         access: Access,
+        budget: Arc<Budget>,
         requests: Streaming<pb::SessionsRequest>,
     ) -> Self {
         Self {
@@ -68,7 +74,7 @@ impl Lanes {
             access,
             requests,
             open: HashMap::new(),
-            unread: Arc::new(Semaphore::new(MAX_UNREAD_BYTES)),
+            budget,
             answers: SelectAll::new(),
         }
     }
@@ -82,23 +88,24 @@ impl Lanes {
             self.begin(lane)?;
         }
         let bytes = u32::try_from(request.encoded_len() + REQUEST_OVERHEAD).unwrap_or(u32::MAX);
-        let room = Arc::clone(&self.unread).try_acquire_many_owned(bytes);
-        let sent = room
-            .ok()
-            .zip(self.open.get(&lane))
-            .is_some_and(|(room, open)| open.send((request, room)).is_ok());
-        if !sent {
+        let Some(open) = self.open.get(&lane) else {
+            return Ok(());
+        };
+        let room = [&open.unread, &self.budget.unread]
+            .into_iter()
+            .find_map(|unread| Arc::clone(unread).try_acquire_many_owned(bytes).ok());
+        if room.is_none_or(|room| open.requests.send((request, room)).is_err()) {
             // It ends, or has ended; its client then repeats what is unanswered.
+            open.abort.abort();
             self.open.remove(&lane);
         }
         Ok(())
     }
 
     fn begin(&mut self, lane: u64) -> Result<(), Fault> {
-        // Lanes that are refused or dropped count until their end was sent.
-        if self.answers.len() >= 2 * MAX_LANES {
+        let Ok(seat) = Arc::clone(&self.budget.streams).try_acquire_owned() else {
             return Err(Fault::too_many_in_flight(MAX_LANES));
-        }
+        };
         let counted = if self.open.len() < MAX_LANES {
             self.access.stream()
         } else {
@@ -107,12 +114,21 @@ impl Lanes {
         let counted = match counted {
             Ok(counted) => counted,
             Err(fault) => {
-                self.answers
-                    .push(once(ready(answer(lane, Err(fault.into())))).boxed());
+                let refusal = once(async move {
+                    drop(seat);
+                    answer(lane, Err(fault.into()))
+                });
+                self.answers.push(refusal.boxed());
                 return Ok(());
             }
         };
         let (open, requests) = mpsc::unbounded_channel();
+        let (abort, aborted) = AbortHandle::new_pair();
+        let open = Lane {
+            requests: open,
+            unread: Arc::new(Semaphore::new(OWN_BYTES)),
+            abort,
+        };
         self.open.insert(lane, open);
         let requests = UnboundedReceiverStream::new(requests).map(|(request, _room)| Ok(request));
         let requests = requests.chain(once(async {
@@ -130,7 +146,7 @@ impl Lanes {
             stop.child_token(),
         );
         let end = once(async move {
-            drop(counted);
+            drop((counted, seat));
             pb::LaneResponse {
                 lane,
                 response: None,
@@ -138,7 +154,7 @@ impl Lanes {
             }
         });
         self.answers.push(
-            answers
+            Abortable::new(answers, aborted)
                 .map(move |told| answer(lane, told))
                 .chain(end)
                 .boxed(),

@@ -30,6 +30,7 @@ use crate::{
     entry::Entry,
     router::{RouteError, Router},
     session_ends::SessionEnds,
+    transport::origin::Remote,
 };
 
 /// Serves clients' locks and sessions.
@@ -116,6 +117,7 @@ impl LockService for LockServer {
             self.clone(),
             router,
             access,
+            Remote::of(request.extensions()).budget,
             request.into_inner(),
         )))
     }

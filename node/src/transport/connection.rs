@@ -185,7 +185,7 @@ impl Drop for Seat {
 }
 
 impl Connection {
-    pub(super) const fn new(
+    pub(super) fn new(
         stream: Wire,
         origin: Origin,
         from: std::net::SocketAddr,
@@ -196,6 +196,7 @@ impl Connection {
             remote: Remote {
                 origin,
                 address: Some(from),
+                budget: Arc::default(),
             },
             seat,
         }

@@ -6,6 +6,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use lockstep_model::subject::{Realm, Role, Subject};
 use rustls::pki_types::CertificateDer;
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::tls::subject_of;
@@ -18,14 +19,42 @@ pub struct Remote {
     pub origin: Origin,
     /// Where it is, for the audit log.
     pub address: Option<SocketAddr>,
+    /// What it has left for streams inside of its streams.
+    pub budget: Arc<Budget>,
+}
+
+/// Bounds for what HTTP/2 cannot see: streams that travel inside another stream.
+#[derive(Debug)]
+pub struct Budget {
+    /// Permits for such streams.
+    pub streams: Arc<Semaphore>,
+    /// Permits for bytes that they have not read yet.
+    pub unread: Arc<Semaphore>,
+}
+
+impl Budget {
+    /// Twice a connection's streams, because those that have ended count until their end was sent.
+    const STREAMS: usize = 32_768;
+    /// As much as a connection's window.
+    const UNREAD_BYTES: usize = 16 << 20;
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self {
+            streams: Arc::new(Semaphore::new(Self::STREAMS)),
+            unread: Arc::new(Semaphore::new(Self::UNREAD_BYTES)),
+        }
+    }
 }
 
 impl Remote {
     /// Of a request. The listener adds it to each; without it nobody is known.
     #[must_use]
     pub fn of(extensions: &http::Extensions) -> Self {
-        extensions.get().cloned().unwrap_or(Self {
+        extensions.get().cloned().unwrap_or_else(|| Self {
             origin: Origin::Anonymous,
+            budget: Arc::default(),
             address: None,
         })
     }
