@@ -16,6 +16,7 @@ from locust.runners import MasterRunner, WorkerRunner
 from lockstep_load import verdict
 from lockstep_load.loop import wait_for
 from lockstep_load.run import FINISH_LIMIT, Run
+from lockstep_load.users import GatewayUser
 
 # Default goals for p99, in milliseconds. After a kill, operations wait for an election, a lease, and those before them.
 _P99, _P99_WITH_KILLS = 500, 10_000
@@ -58,6 +59,13 @@ class Conductor:
 
             self._nodes = Nodes()
             environment.host = self._nodes.host
+            environment.parsed_options.gateway = self._nodes.gateway
+        if not environment.parsed_options.gateway:
+            environment.user_classes = [user for user in environment.user_classes if user is not GatewayUser]
+            environment.available_user_classes.pop(GatewayUser.__name__)
+            if not environment.user_classes:
+                logging.error("GatewayUser needs --gateway beside --host")
+                raise SystemExit(verdict.BROKEN)
         self._runner.register_message("finished", self._worker_finished)
         environment.events.test_start.add_listener(self._start)
         environment.events.test_stopping.add_listener(self._stop)

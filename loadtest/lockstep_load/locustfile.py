@@ -13,9 +13,9 @@ from locust import events, stats
 from locust.env import Environment
 
 from lockstep_load.conductor import Conductor
-from lockstep_load.users import CacheUser, LockUser, MixedUser, QueueUser
+from lockstep_load.users import CacheUser, GatewayUser, LockUser, MixedUser, QueueUser
 
-__all__ = ["CacheUser", "LockUser", "MixedUser", "QueueUser"]
+__all__ = ["CacheUser", "GatewayUser", "LockUser", "MixedUser", "QueueUser"]
 
 stats.bucket_response_time = lambda milliseconds: float(f"{milliseconds:.3g}")
 
@@ -28,6 +28,7 @@ def _add_options(parser: ArgumentParser) -> None:
     add("--max-failures", type=float, default=0.1, help="Goal for each operation, in percent")
     add("--kill-every", type=float, default=20.0, help="Seconds between the kills of --tags kill")
     add("--seed", type=int, default=secrets.randbits(31), help="Of the users' choices")
+    add("--gateway", metavar="URL,...", include_in_web_ui=False, help="HTTP ports of --host, for GatewayUser")
     for name in ("authority", "certificate", "key", "token-file"):
         add(f"--{name}", metavar="FILE", include_in_web_ui=False, help="As for the Python client")
 

@@ -26,6 +26,7 @@ class Nodes:
         self._cluster = Cluster(Path(tempfile.mkdtemp(prefix="lockstep-load-")), detached=True)
         atexit.register(self._cluster.stop)
         self.host = ",".join(self._cluster.endpoints)
+        self.gateway = ",".join(f"http://{address}" for address in self._cluster.http_addresses)
         logging.info("three nodes run; their console is at http://%s/", self._cluster.http_addresses[0])
 
     def kill_in_turn(self, every: float, until: Event) -> None:

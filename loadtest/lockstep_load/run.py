@@ -69,13 +69,17 @@ class Run:
         finally:
             self._under_way -= 1
 
+    def delivered(self, data: bytes, partition: int, sequence: int) -> None:
+        """Check a message, and record how long it took."""
+        number, due = data.split()
+        is_first = self.queue.delivered(int(number), (partition, sequence))
+        record.result("queue.deliver" if is_first else "queue.deliver[again]", float(due))
+
     async def consume(self, consumer: aio.Consumer) -> None:
         """Check and acknowledge messages until the consumer is closed."""
         try:
             async for delivery in consumer:
-                number, due = delivery.data.split()
-                is_first = self.queue.delivered(int(number), (delivery.partition, delivery.sequence))
-                record.result("queue.deliver" if is_first else "queue.deliver[again]", float(due))
+                self.delivered(delivery.data, delivery.partition, delivery.sequence)
                 with contextlib.suppress(LockstepError), record.timed("queue.ack"):
                     await delivery.ack()
         except LockstepError as error:

@@ -17,12 +17,17 @@ from lockstep_load.run import NAMESPACE, Run
 # Names follow Zipf's law: a few are fought over, most are not.
 _NAMES = range(1, 1_001)
 _WEIGHTS = list(itertools.accumulate(1 / rank for rank in _NAMES))
-_SHARED, _PAIRS, _WRITES = 0.3, 0.02, 0.2
-_BYTES = 256
+_SHARED, _PAIRS, WRITES = 0.3, 0.02, 0.2
+BYTES = 256
 # In seconds. A lock is held long enough for a second holder to be seen, and waited for through several elections.
-_HOLD, _WAIT = 0.002, 20
+HOLD, WAIT = 0.002, 20
 # Clients leave a node that dies and do not return. New visits spread them over all nodes again.
 _LENGTH = (20, 60)
+
+
+def some_name(run: Run) -> str:
+    """A lock or a key."""
+    return f"{run.name}/{run.random.choices(_NAMES, cum_weights=_WEIGHTS)[0]}"
 
 
 class Visit:
@@ -53,10 +58,10 @@ class Visit:
         if random.random() < _PAIRS:
             first, second = random.sample([f"{self._run.name}/left", f"{self._run.name}/right"], 2)
             async with self._holding(first, due), self._holding(second, time.monotonic()):
-                await asyncio.sleep(_HOLD)
+                await asyncio.sleep(HOLD)
         else:
-            async with self._holding(self._name(), due, shared=random.random() < _SHARED):
-                await asyncio.sleep(_HOLD)
+            async with self._holding(some_name(self._run), due, shared=random.random() < _SHARED):
+                await asyncio.sleep(HOLD)
 
     async def queue(self, due: float) -> None:
         """Publish a message. Whoever publishes also consumes."""
@@ -66,15 +71,15 @@ class Visit:
             self._consuming = asyncio.create_task(self._run.consume(await queue.consumer()))
         number = self._run.queue.sending()
         with timed("queue.publish", due):
-            await self._producer.publish(f"{number} {due}".ljust(_BYTES))
+            await self._producer.publish(f"{number} {due}".ljust(BYTES))
         self._run.queue.confirmed(number)
 
     async def cache(self, due: float) -> None:
         """Read or write a key."""
-        cache, checker, key = self._client.cache(NAMESPACE), self._run.cache, self._name()
+        cache, checker, key = self._client.cache(NAMESPACE), self._run.cache, some_name(self._run)
         floor = checker.floor(key)
-        if self._run.random.random() < _WRITES:
-            value = self._run.random.randbytes(_BYTES)
+        if self._run.random.random() < WRITES:
+            value = self._run.random.randbytes(BYTES)
             with timed("cache.put", due):
                 written = await cache.put(key, value)
             checker.written(key, floor, aio.Entry(value, written.version))
@@ -83,15 +88,12 @@ class Visit:
                 entry = await cache.get(key)
             checker.read(key, floor, entry)
 
-    def _name(self) -> str:
-        return f"{self._run.name}/{self._run.random.choices(_NAMES, cum_weights=_WEIGHTS)[0]}"
-
     @contextlib.asynccontextmanager
     async def _holding(self, name: str, due: float, *, shared: bool = False) -> AsyncIterator[None]:
         with timed("lock.acquire", due):
             if self._session is None or not self._session.is_alive:
                 self._session = await self._client.session()
-            hold = await self._session.lock(name, shared=shared, timeout=_WAIT, owner="user")
+            hold = await self._session.lock(name, shared=shared, timeout=WAIT, owner="user")
         self._run.locks.granted(hold, shared=shared)
         try:
             yield

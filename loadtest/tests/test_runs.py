@@ -26,7 +26,15 @@ def test_a_cluster_passes_while_nodes_are_killed_until_ctrl_c(tmp_path: Path) ->
             os.killpg(locust.pid, signal.SIGINT)
         said, _ = locust.communicate(timeout=LIMIT)
     assert locust.returncode == 0, log.read_text() + said
-    for operation in ("lock.release", "queue.ack", "cache.get", "cache.put"):
+    for operation in (
+        "lock.release",
+        "queue.ack",
+        "cache.get",
+        "cache.put",
+        "gateway.release",
+        "gateway.publish",
+        "gateway.get",
+    ):
         assert operation in said
 
 
