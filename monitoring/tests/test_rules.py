@@ -61,6 +61,9 @@ CASES = [
         },
     ),
     ("CredentialsRefused", {"lockstep_files_refused": ("1x60", "0x58 1 1")}),
+    ("CertificateOld", {"lockstep_certificate_expires_at_seconds": ("1200000x60", "1300000x60")}),
+    ("CertificateExpiring", {"lockstep_certificate_expires_at_seconds": ("250000x60", "0x60")}),
+    ("AuditIncomplete", {"lockstep_audit_dropped_total": ("0x55 3x4", "0x30 3x29")}),
     ("DeadlocksFrequent", {'lockstep_refusals_total reason="DEADLOCK"': ("0+7x60", "0+5x60")}),
     (
         "QueueStalled",

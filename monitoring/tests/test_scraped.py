@@ -95,10 +95,10 @@ def test_every_metric_exists(ask: Ask) -> None:
             ["leads", "reconciles_total", "actions_total", "refusals_total", "reconcile_duration_seconds_bucket"],
         ),
         ("node/src/scrape/cache.rs", "lockstep_", ["cache_redis_up"]),
-        ("node/src/metrics.rs", "lockstep_", ["files_refused"]),
+        ("node/src/metrics.rs", "lockstep_", ["files_refused", "certificate_expires_at_seconds"]),
     ):
         code = (SHIPPED.parents[2] / file).read_text()
-        known |= {prefix + name for name in names if f'"{re.sub("_total|_seconds_bucket", "", name)}",' in code}
+        known |= {prefix + name for name in names if f'"{re.sub("_total|_seconds|_bucket", "", name)}",' in code}
     text = (SHIPPED / "rules.yaml").read_text() + "".join(FILES.values())
     assert set(re.findall(r"(?<!:)\blockstep_\w+", text)) - known == set()
 

@@ -121,6 +121,27 @@ groups:
           summary: "Node {{ $labels.instance }} cannot use its new {{ $labels.what }}."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcredentialsrefused
 
+      - alert: LockstepCertificateOld
+        expr: (lockstep_certificate_expires_at_seconds > 0) - time() >= 3 * 86400 < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} of {{ $labels.job }} has less than 14 days left."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcertificateold
+
+      - alert: LockstepCertificateExpiring
+        expr: (lockstep_certificate_expires_at_seconds > 0) - time() < 3 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} of {{ $labels.job }} has less than 3 days left."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcertificateexpiring
+
+      - alert: LockstepAuditIncomplete
+        expr: increase(lockstep_audit_dropped_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} loses lines of its audit log."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepauditincomplete
+
   - name: lockstep-services
     rules:
       - record: queue:lockstep_queue_messages:sum
