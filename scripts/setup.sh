@@ -35,6 +35,7 @@ missing() {
     has_libclang || echo libclang-dev
     command -v make >/dev/null || echo make
     command -v curl >/dev/null || echo curl
+    command -v jq >/dev/null || echo jq
     exists /etc/ssl/certs/ca-certificates.crt /etc/ssl/cert.pem /etc/pki/tls/certs/ca-bundle.crt ||
         echo ca-certificates
 }

@@ -1,4 +1,4 @@
-//! What the documents tell a reader to run in a shell works, on one cluster of three nodes for all of it.
+//! What the documents tell a reader to run works on three nodes: in a shell, and in Rust.
 
 use std::{path::Path, time::Duration};
 
@@ -18,10 +18,35 @@ async fn every_example_that_is_to_run_runs() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let options = ClusterOptions::new("test-documents");
     with_cluster(options, LIMIT, async |cluster| {
+        let http = cluster.addresses(0)?.http.to_string();
         for example in &examples {
-            let ran = cluster.script(&example.text, dir.path()).await;
+            let script = example.text.replace("127.0.0.1:7402", &http);
+            let ran = cluster.script(&script, dir.path()).await;
             ran.with_context(|| format!("{}:{}", example.document, example.line))?;
         }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn rust_that_is_to_run_is_part_of_a_program_that_runs() -> anyhow::Result<()> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let program = include_str!("../../client/examples/first_hour.rs");
+    for example in examples(&root)? {
+        let is_to_run = example.tag == Some(Tag::Run) && example.language == "rust";
+        ensure!(
+            !is_to_run || program.contains(&example.text),
+            "{}:{} is not in first_hour.rs",
+            example.document,
+            example.line
+        );
+    }
+    let options = ClusterOptions::new("test-first-hour");
+    with_cluster(options, LIMIT, async |cluster| {
+        let script = r#""$(dirname "$(command -v lockstep-node)")/examples/first_hour""#;
+        let said = cluster.script(script, &root).await?;
+        ensure!(said.contains(r#""hello", try 2"#), "{said}");
         Ok(())
     })
     .await

@@ -1,4 +1,4 @@
-"""What docs/python.md and the README tell a reader to run works."""
+"""The Python that the documents tell a reader to run works."""
 
 import re
 import subprocess
@@ -9,12 +9,12 @@ import pytest
 from cluster import Cluster
 
 PACKAGE = Path(__file__).parents[1]
-DOCUMENTS = [PACKAGE / "../../docs/python.md", PACKAGE / "README.md"]
+DOCUMENTS = [*sorted((PACKAGE / "../../docs").glob("*.md")), PACKAGE / "README.md"]
 EXAMPLES = [
     pytest.param(example, id=f"{document.name}-{at}")
     for document in DOCUMENTS
     for at, example in enumerate(
-        re.findall(r"^```python[^\n]*\n(.*?)^```", document.read_text(), re.DOTALL | re.MULTILINE)
+        re.findall(r"^```python(?! text)[^\n]*\n(.*?)^```", document.read_text(), re.DOTALL | re.MULTILINE)
     )
 ]
 

@@ -16,7 +16,7 @@ use super::{conclude, root};
 /// Languages that some test checks.
 const CHECKED: [&str; 4] = ["sh", "toml", "yaml", "rust"];
 /// Languages that some test runs.
-const RUN: [&str; 2] = ["sh", "python"];
+const RUN: [&str; 3] = ["sh", "python", "rust"];
 
 #[test]
 fn every_example_is_kept_right() {
