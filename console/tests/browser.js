@@ -40,6 +40,10 @@ export async function open(browser, url, options = {}) {
   page.on('console', (line) => {
     if (line.type() === 'error' && !line.text().startsWith('Failed to load resource')) wrong.push(line.text());
   });
+  // The page then stays empty, and a timeout would not say why.
+  page.on('requestfailed', (request) => {
+    if (request.resourceType() === 'script') console.error(`${request.url()}: ${request.failure().errorText}`);
+  });
   await page.addInitScript(countCalls);
   await page.goto(url);
   return { page, wrong };

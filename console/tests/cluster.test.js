@@ -4,7 +4,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { request } from 'node:http';
+import { Agent, request } from 'node:http';
+import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 
@@ -86,11 +87,14 @@ test('the sentence follows nodes that die, and the page loads without a majority
   const { page } = await open(browser, url);
   const sentence = page.getByRole('status');
   await sentence.getByText('All 3 nodes are ready').waitFor();
+  const asked = [];
+  page.on('request', (request) => asked.push(request.url()));
   await cluster.kill(2);
   const began = Date.now();
   // Within three seconds where nothing else runs.
   await sentence.getByText('node-3 does not answer').waitFor({ timeout: 10_000 });
   test.diagnostic(`seen after ${Date.now() - began} ms`);
+  assert.deepEqual(asked.filter((one) => one.endsWith('GetStatus')), [], 'it came as an event');
   await cluster.kill(1);
   await sentence.getByText('No shard has a majority').waitFor({ timeout: 10_000 });
   await page.reload();
@@ -121,4 +125,33 @@ test('a viewer costs a node at most a few hundredths of a processor', { skip: sk
   await page.close();
   test.diagnostic(`in 10 s: ${alone.toFixed(2)} s of a processor alone, ${watched.toFixed(2)} s with a viewer`);
   assert.ok(watched - alone < 0.5);
+});
+
+test('ten thousand queues are listed at once', { skip }, async (test) => {
+  const numbers = Array(10_000).keys();
+  // A node bounds its HTTP connections.
+  const agent = new Agent({ keepAlive: true, maxSockets: 40 });
+  const create = async () => {
+    for (const number of numbers) {
+      const call = request(`${url}lockstep.queue.v1.QueueService/CreateQueue`, { method: 'POST', headers: { 'content-type': 'application/json' }, agent });
+      const [response] = await once(call.end(JSON.stringify({ name: `tenant/${number}` })), 'response');
+      assert.equal(response.statusCode, 200, await text(response));
+    }
+  };
+  await Promise.all(Array.from({ length: agent.maxSockets }, create));
+  agent.destroy();
+  // Nobody has looked at this node's queues, so it has to make the whole table.
+  const { page } = await open(browser, `${cluster.nodes[1].url}#/cluster`);
+  await loaded(page);
+  const took = await page.evaluate(async () => {
+    const began = performance.now();
+    location.hash = '#/queues?prefix=tenant/';
+    while (!document.querySelector('.pager, .problem')) await new Promise(requestAnimationFrame);
+    return performance.now() - began;
+  });
+  await page.getByText('1 to 50 of 10,000').waitFor();
+  await page.close();
+  test.diagnostic(`listed after ${Math.round(took)} ms`);
+  // The goal is 200 ms where nothing else runs.
+  assert.ok(took < 3_000);
 });
