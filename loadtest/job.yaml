@@ -21,6 +21,8 @@ spec:
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false
+      volumes:
+        - {name: tls, secret: {secretName: demo-client-tls}}
       containers:
         - name: locust
           image: lockstep-loadtest:dev
@@ -30,9 +32,14 @@ spec:
             - --only-summary
             - --expect-workers=2
             - --host=demo:7400
+            - --authority=/tls/ca.crt
+            - --certificate=/tls/tls.crt
+            - --key=/tls/tls.key
             - --users=200
             - --spawn-rate=20
             - --run-time=3m
+          volumeMounts:
+            - {name: tls, mountPath: /tls, readOnly: true}
           resources:
             requests: {cpu: 100m, memory: 128Mi}
             limits: {memory: 512Mi}
@@ -57,12 +64,16 @@ spec:
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false
+      volumes:
+        - {name: tls, secret: {secretName: demo-client-tls}}
       containers:
         - name: locust
           image: lockstep-loadtest:dev
           args:
             - --worker
             - --master-host=loadtest
+          volumeMounts:
+            - {name: tls, mountPath: /tls, readOnly: true}
           resources:
             requests: {cpu: 500m, memory: 128Mi}
             limits: {memory: 512Mi}

@@ -52,7 +52,7 @@ class GatewayVisit:
         name = some_name(self._run)
         with timed("gateway.acquire", due):
             if (now := time.monotonic()) > self._opened + _SESSION_USE:
-                self._session = self._call("lock", "OpenSession", ttlMs=_SESSION_TTL * 1000)["sessionId"]
+                self._session = self._call("session", "OpenSession", ttlMs=_SESSION_TTL * 1000)["sessionId"]
                 self._serial, self._opened = 0, now
             locks = [{"name": name, "mode": "LOCK_MODE_EXCLUSIVE"}]
             token = self._operate("Acquire", locks=locks, wait={"timeoutMs": WAIT * 1000})["grants"][0]["token"]
