@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use lockstep_client::{
     Cache, Client, Consumer, NamespaceSettings, Producer, QueueSettings, Session, SessionOptions,
-    SessionState,
+    SessionState, SettleError,
 };
 use lockstep_harness::{
     cluster::Cluster,
@@ -34,6 +34,8 @@ pub(super) struct Steady {
     consumer: Consumer,
     cache: Cache,
     rounds: u64,
+    /// Acknowledgements whose answer was lost with their connection.
+    unconfirmed: u32,
     verdict: Verdict,
 }
 
@@ -52,6 +54,7 @@ impl Steady {
             consumer: queues.consumer(NAME, 1),
             cache: client.cache(NAME),
             rounds: 0,
+            unconfirmed: 0,
             verdict: Verdict::default(),
         };
         steady.round().await?;
@@ -98,8 +101,16 @@ impl Steady {
                 .await?
                 .is_some_and(|entry| entry.value == text)
         );
-        self.producer.publish(text).await?;
-        self.consumer.next().await?.ack().await?;
+        self.producer.publish(text.clone()).await?;
+        let delivery = self.consumer.next().await?;
+        ensure!(
+            delivery.message.data == text,
+            "an acknowledged message came again"
+        );
+        match delivery.ack().await {
+            Err(SettleError::UnknownOutcome) => self.unconfirmed += 1,
+            told => told?,
+        }
         guard.release().await?;
         Ok(())
     }
@@ -110,6 +121,12 @@ impl Steady {
         figures.judge(
             "failed_requests",
             self.verdict.violation_count as f64,
+            "count",
+            Goal::exactly(0.0),
+        );
+        figures.judge(
+            "unconfirmed_acks",
+            self.unconfirmed.into(),
             "count",
             Goal::exactly(0.0),
         );
