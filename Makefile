@@ -166,12 +166,10 @@ test-check: setup ## Format, lint and test the model check, within small bounds
 	cargo test $(CARGO_FLAGS) --manifest-path check/Cargo.toml
 
 gen-crds: operator ## Generate the CRDs from their types
-	'$(BIN)/lockstep-operator' crd >crds/lockstep.dev_syncclusters.yaml
-	'$(BIN)/lockstep-operator' crd sync-queue >crds/lockstep.dev_syncqueues.yaml
-	'$(BIN)/lockstep-operator' crd sync-cache >crds/lockstep.dev_synccaches.yaml
-	'$(BIN)/lockstep-operator' crd --chart >charts/lockstep-crds/templates/syncclusters.yaml
-	'$(BIN)/lockstep-operator' crd sync-queue --chart >charts/lockstep-crds/templates/syncqueues.yaml
-	'$(BIN)/lockstep-operator' crd sync-cache --chart >charts/lockstep-crds/templates/synccaches.yaml
+	set -e; for kind in syncclusters syncqueues synccaches syncusers syncbackups syncbackupschedules; do \
+		'$(BIN)/lockstep-operator' crd $$kind >crds/lockstep.dev_$$kind.yaml; \
+		'$(BIN)/lockstep-operator' crd $$kind --chart >charts/lockstep-crds/templates/$$kind.yaml; \
+	done
 
 # Says so and does nothing where there is no Kubernetes and none can be started.
 e2e-kube: build operator ## Run the scenarios on $KUBECONFIG, or on a Kubernetes of its own (ARGS="install create")

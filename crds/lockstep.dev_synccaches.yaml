@@ -47,6 +47,26 @@ spec:
           spec:
             description: A namespace of keys in the cache of a Lockstep cluster.
             properties:
+              backing:
+                description: "A store behind the cache. Cannot be added or removed later. Default: the cluster keeps all keys."
+                nullable: true
+                properties:
+                  redis:
+                    description: A Redis.
+                    properties:
+                      secretName:
+                        description: |-
+                          A Secret with `url`, such as `redis://HOST:6379/0`, and if needed `password` and `ca.crt`. It is read every hour,
+                          and whenever this object changes.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
+                    type: object
+                required:
+                - redis
+                type: object
               cacheName:
                 description: |-
                   The name of the namespace of keys in the cluster, 1 to 255 bytes. Default: the name of this object. Fixed for
@@ -62,6 +82,14 @@ spec:
                     description: Its name.
                     maxLength: 253
                     minLength: 1
+                    type: string
+                  namespace:
+                    description: |-
+                      Its namespace. Default: this object's. Another one works only if the cluster's `allowedNamespaces` selects this
+                      object's.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
                     type: string
                 required:
                 - name
@@ -95,6 +123,18 @@ spec:
                 description: "The largest value, such as `64Ki`: at most `16Mi`, default `1Mi`."
                 pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|k|M)?$
                 type: string
+              nearCache:
+                description: >-
+                  Whether clients may keep values in their own memory. With `false`, no client
+                  can delay a writer. Default `true`.
+                nullable: true
+                type: boolean
+              requireEncryption:
+                description: >-
+                  Refused unless the cluster has `spec.encryption`. Not with `backing`. Default
+                  `false`.
+                nullable: true
+                type: boolean
               writeBackDelayMs:
                 default: 100
                 description: "With `WriteBackLocal`: within how many milliseconds a write is committed. 1 to 10,000, default 100."
@@ -120,9 +160,22 @@ spec:
             description: What the operator says about a resource.
             nullable: true
             properties:
+              binding:
+                description: "Of a user: its Secret, as Service Binding looks for it."
+                nullable: true
+                properties:
+                  name:
+                    description: Its name.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9][-.a-z0-9]*$
+                    type: string
+                required:
+                - name
+                type: object
               conditions:
                 default: []
-                description: "`Available`: it is as `spec` says."
+                description: "`Available` and `Ready`: it is as `spec` says."
                 items:
                   description: One of the conditions of a cluster.
                   properties:
@@ -174,6 +227,10 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              secretVersion:
+                description: "Of a cache with a Redis: the version of the Secret that the cluster was last given."
+                nullable: true
+                type: string
             type: object
         required:
         - spec

@@ -1,10 +1,14 @@
 # How many operators run. One acts; the others wait for its lease.
 replicas: 1
 
+# Put before the repository of every image, such as registry.example.com/lockstep. Without it, the names are those that
+# `make images` gives.
+registry: ""
+
 image:
-  repository: ghcr.io/lockstep-dev/lockstep-operator
+  repository: lockstep-operator
   # The chart's appVersion, if empty.
-  tag: ""
+  tag: dev
   # Pins the image, whatever the tag says: sha256:...
   digest: ""
   pullPolicy: IfNotPresent
@@ -12,10 +16,14 @@ imagePullSecrets: []
 
 # The image of clusters whose spec names none.
 nodeImage:
-  repository: ghcr.io/lockstep-dev/lockstep-node
-  # The chart's appVersion, if empty.
-  tag: ""
-  # Pins the image, whatever the tag says: sha256:...
+  repository: lockstep-node
+  tag: dev
+  digest: ""
+
+# The image that saves and restores backups. Keep it at the operator's version.
+cliImage:
+  repository: lockstep-cli
+  tag: dev
   digest: ""
 
 # Nodes and volumes of all machines are read in any case, to know which machine is away.
@@ -29,7 +37,7 @@ serviceAccount:
   annotations: {}
 
 rbac:
-  # Adds clusters, queues and caches to the roles view, edit and admin of Kubernetes. Whoever may edit a SyncCluster can
+  # Adds all of Lockstep's kinds to the roles view, edit and admin of Kubernetes. Whoever may edit a SyncCluster can
   # run any pod in its namespace, as edit and admin can already.
   aggregate: true
 

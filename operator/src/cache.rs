@@ -3,14 +3,17 @@
 //! Invariant: as of [`crate::queue`]: what a spec asks for and what a cluster answers become the same [`Definition`].
 
 pub mod definition;
+pub mod redis;
 mod service;
+
+use std::borrow::Cow;
 
 use tonic::Status;
 
 use crate::{
     cluster::validate::Problem,
-    crd::v1alpha1::{DeletionPolicy, ExternalStatus, Services, SyncCache},
-    external::{External, Member, plan::Resource},
+    crd::v1alpha1::{ClusterRef, DeletionPolicy, ExternalStatus, Services, SyncCache},
+    external::{External, Member, Scene, SecretError, plan::Resource, tenant},
 };
 use definition::Definition;
 
@@ -19,12 +22,12 @@ impl External for SyncCache {
 
     const NAME_FIELD: &'static str = "spec.cacheName";
 
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn cluster(&self) -> &ClusterRef {
+        &self.spec.cluster_ref
     }
 
-    fn external_name(&self) -> &str {
-        definition::name(self)
+    fn external_name(&self) -> Cow<'_, str> {
+        definition::name(self).into()
     }
 
     fn deletion_policy(&self) -> DeletionPolicy {
@@ -41,6 +44,25 @@ impl External for SyncCache {
         _: Option<&Definition>,
     ) -> Result<Definition, Vec<Problem>> {
         definition::define(self, &services.cache.defaults)
+    }
+
+    fn trespasses(&self, tenant: &str) -> Vec<Problem> {
+        let own = tenant::confine(tenant, Self::NAME_FIELD, definition::name(self));
+        // It would have the nodes connect to any address.
+        let backing = self
+            .spec
+            .backing
+            .as_ref()
+            .map(|_| tenant::forbid("spec.backing", "a Redis"));
+        own.into_iter().chain(backing).collect()
+    }
+
+    async fn resolve(
+        &self,
+        scene: Scene<'_, Definition>,
+        definition: &mut Definition,
+    ) -> Result<Option<String>, SecretError> {
+        redis::resolve(self, scene, definition).await
     }
 
     async fn look(

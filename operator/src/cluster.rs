@@ -5,9 +5,11 @@
 //! touched. Both yield to what a user says to protect volumes.
 
 pub mod apply;
+mod autogrow;
 pub mod build;
 mod caution;
 pub mod certificates;
+mod decide;
 pub mod dereference;
 pub mod identity;
 pub(crate) mod keeper;
@@ -16,13 +18,12 @@ pub mod memory;
 pub mod observed;
 pub mod plan;
 pub mod ports;
+pub mod restore;
 pub mod status;
+pub(crate) mod tenants;
 pub mod validate;
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::Duration};
 
 use k8s_openapi::jiff::Timestamp;
 use kube::{
@@ -42,10 +43,12 @@ use crate::{
 };
 use build::MANAGER;
 use certificates::{CertificateError, Renewed};
+use decide::{Decided, decide, decide_by_last};
 use dereference::DereferenceError;
 use memory::GROW_AGAIN;
-use observed::{Members, Observed, RefusedGrowth};
+use observed::{Observed, RefusedGrowth};
 use plan::{Plan, Step};
+use restore::Restore;
 use status::Outcome;
 
 /// After an action: what it did is looked at as soon as it can be seen.
@@ -140,7 +143,11 @@ async fn steps(
         context.sentinel.forget(&this);
         return Ok(Requeue::await_change());
     }
-    let seen = dereference::dereference(&context.client, cluster, &context.memory);
+    let seen = Box::pin(dereference::dereference(
+        &context.client,
+        cluster,
+        &context.memory,
+    ));
     let seen = match seen.instrument(info_span!("dereference")).await {
         Ok(seen) => seen,
         Err(DereferenceError::Gone) => return Ok(Requeue::await_change()),
@@ -160,6 +167,18 @@ async fn steps(
             None => return report_invalid(cluster, context, &why).await,
         },
     };
+    Box::pin(follow(cluster, context, seen, decided, invalid)).await
+}
+
+/// Acts on a decision and reports it. `invalid`: why the spec before this one has decided.
+async fn follow(
+    cluster: &SyncCluster,
+    context: &Context,
+    seen: dereference::Dereferenced,
+    decided: Decided,
+    invalid: Option<String>,
+) -> Result<Requeue, ReconcileError> {
+    let this = ObjectRef::from_obj(cluster);
     let Decided {
         valid,
         plan,
@@ -168,6 +187,12 @@ async fn steps(
     } = decided;
     Span::current().record("step", plan.step.reason());
     let done = Box::pin(act(context, cluster, &valid, &seen, objects, &plan)).await;
+    let is_paused = valid.desired.state == plan::RunState::Paused;
+    let trust = trust_revision(
+        certificates.as_ref(),
+        &seen,
+        done.missing.is_empty() && !is_paused,
+    );
     let done = done.with(certificates);
     if done.is_namespace_ending {
         // Kubernetes deletes one object after another, and the SyncCluster may be the last.
@@ -180,8 +205,10 @@ async fn steps(
         failure: done.failure.as_deref(),
         missing: &done.missing,
         invalid: invalid.as_deref(),
+        trust: trust.as_deref(),
     };
     write_status(cluster, context, &outcome).await?;
+    let has_tenants = !is_paused && Box::pin(tenants::evict(&context.client, &valid, &seen)).await;
     context.sentinel.watch(
         this.clone(),
         Watched::new(
@@ -195,73 +222,19 @@ async fn steps(
         return Err(ReconcileError::Failed(failure));
     }
     let again = context.memory.repeated(&this, plan.step.reason());
-    let at_most = done.at_most(&seen.observed);
+    let at_most = done.at_most(&valid, &seen.observed, has_tenants);
     Ok(Requeue::requeue(pause(&plan.step, again).min(at_most)))
 }
 
-/// What is to be done, and what there is to be.
-struct Decided {
-    valid: validate::Valid,
-    plan: Plan,
-    objects: build::Objects,
-    /// What its Secrets are to hold; none without TLS.
-    certificates: Option<Result<Renewed, CertificateError>>,
-}
-
-/// The steps that are functions: validate, plan, build.
-///
-/// # Errors
-/// With what is wrong with the spec, in words.
-fn decide(
-    cluster: &SyncCluster,
+/// Users copy what the Secrets hold, so they are told of nothing that may not have been written.
+fn trust_revision(
+    made: Option<&Result<Renewed, CertificateError>>,
     seen: &dereference::Dereferenced,
-    context: &Context,
-    unread: Option<&str>,
-) -> Result<Decided, String> {
-    if let Some(why) = unread {
-        return Err(why.to_owned());
-    }
-    let valid = info_span!("validate")
-        .in_scope(|| validate::validate(cluster, seen.founded.as_ref(), &context.default_image));
-    let valid = valid.map_err(|problems| {
-        let why: Vec<String> = problems.iter().map(ToString::to_string).collect();
-        why.join("; ")
-    })?;
-    let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
-    // The plan has judged the StatefulSet of the spec before: a roll may be about to begin.
-    let last = seen.last_spec.as_ref();
-    if plan.step == Step::Done && last.is_some_and(|last| *last != valid.spec) {
-        plan.step = Step::Wait(plan::Waiting::TemplateUnseen);
-    }
-    let served = context.served();
-    let members = seen.observed.members.as_ref();
-    let evictable = members.map_or(1, Members::evictable);
-    let pods = plan.replicas.max(valid.desired.nodes);
-    let certificates = valid.tls.as_ref().map(|tls| {
-        let now = SystemTime::now();
-        certificates::renew(&valid, tls, pods, &seen.certificates, now)
-    });
-    let made = certificates.as_ref().and_then(|made| made.as_ref().ok());
-    let objects = info_span!("build")
-        .in_scope(|| build::build(&valid, &plan, served, evictable, &context.keeper, made));
-    Ok(Decided {
-        objects: objects.map_err(|error| error.to_string())?,
-        valid,
-        plan,
-        certificates,
-    })
-}
-
-/// What the last spec that was valid asks for, if there was one: a cluster whose spec was spoiled is still to
-/// be repaired.
-fn decide_by_last(
-    cluster: &SyncCluster,
-    seen: &dereference::Dereferenced,
-    context: &Context,
-) -> Option<Decided> {
-    let mut before = cluster.clone();
-    before.spec = caution::merge(seen.last_spec.clone()?, &cluster.spec);
-    decide(&before, seen, context, None).ok()
+    is_written: bool,
+) -> Option<String> {
+    let made = made?.as_ref().ok().filter(|_| is_written);
+    let held = made.map_or(&seen.certificates.held, |made| &made.held);
+    Some(held.trust_revision())
 }
 
 /// What came of the objects and the action.
@@ -289,10 +262,14 @@ impl Done {
     }
 
     /// The longest until the cluster is looked at again.
-    const fn at_most(&self, observed: &Observed) -> Duration {
+    fn at_most(&self, valid: &validate::Valid, observed: &Observed, has_tenants: bool) -> Duration {
         // No event tells that a webhook has changed its mind, nor that volumes may grow by now.
         if !self.missing.is_empty() {
             WHILE_MISSING
+        } else if autogrow::is_pending(valid, observed) {
+            autogrow::SETTLE
+        } else if has_tenants {
+            tenants::RECHECK
         } else if observed.refused_growth.is_some() {
             GROW_AGAIN
         } else if self.is_authority_changing {
@@ -342,7 +319,7 @@ async fn act(
         served,
         &context.memory,
     );
-    let applied = applied.instrument(info_span!("apply")).await;
+    let applied = Box::pin(applied.instrument(info_span!("apply"))).await;
     let apply::Applied {
         missing,
         unchanged_set,
@@ -350,10 +327,9 @@ async fn act(
         Ok(applied) => applied,
         Err(error) => {
             return Done {
-                missing: Vec::new(),
                 failure: Some(error.to_string()),
                 is_namespace_ending: error.is_end_of_namespace(),
-                is_authority_changing: false,
+                ..Done::default()
             };
         }
     };
@@ -368,17 +344,20 @@ async fn act(
         tracing::warn!(cluster = %cluster.name_any(), namespace = %valid.namespace, %error, "an object is missing");
     }
     let unchanged_set = unchanged_set.map(|error| error.to_string());
-    let failure = match &plan.step {
-        Step::Act(action) if unchanged_set.is_none() || !action.needs_set() => {
+    let failure = match (&plan.step, &seen.restore) {
+        (Step::Wait(plan::Waiting::Restoring), Some(Restore::Due(source))) => {
+            let started = restore::start(context, cluster, valid, &seen.volumes, source).await;
+            started.err().map(|error| error.to_string())
+        }
+        (Step::Act(action), _) if unchanged_set.is_none() || !action.needs_set() => {
             carry_out(context, cluster, valid, seen, action).await
         }
-        Step::Act(_) | Step::Wait(_) | Step::Refuse(_) | Step::Done => None,
+        _ => None,
     };
     Done {
         missing,
         failure: failure.or(unchanged_set),
-        is_namespace_ending: false,
-        is_authority_changing: false,
+        ..Done::default()
     }
 }
 

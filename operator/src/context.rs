@@ -12,7 +12,9 @@ use kube::{Client, runtime::events::Recorder};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::{cluster::memory::Memory, metrics::Metrics, sentinel::Sentinel, served::Served};
+use crate::{
+    cluster::memory::Memory, job::Images, metrics::Metrics, sentinel::Sentinel, served::Served,
+};
 
 /// How the reconciles of an object have gone since it was last as wanted.
 #[derive(Debug, Default)]
@@ -29,6 +31,8 @@ pub struct Context {
     pub recorder: Recorder,
     /// The image of clusters that name none.
     pub default_image: String,
+    /// The images of Jobs.
+    pub images: Images,
     /// Who keeps clusters here: `namespace/name` of the lease.
     pub keeper: String,
     /// What is counted.
@@ -58,6 +62,7 @@ impl Context {
             client,
             recorder,
             default_image,
+            images: Images::default(),
             keeper,
             metrics: crate::metrics::get(),
             memory: Memory::default(),

@@ -5,13 +5,14 @@
 //! up to a bound, while the others go on: also if it cannot even be read, because its definition is of
 //! another version than the operator. What the API server serves anew is watched without a restart.
 
+mod backups;
 pub(crate) mod pace;
 
 use std::{sync::Arc, time::Instant};
 
 use futures::{
     StreamExt as _,
-    future::{join_all, join3},
+    future::{join_all, join5},
     stream,
 };
 use k8s_openapi::api::{
@@ -40,7 +41,7 @@ use crate::{
         build::{INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, pod_monitor_resource},
     },
     context::Context,
-    crd::v1alpha1::{SyncCache, SyncCluster, SyncQueue},
+    crd::v1alpha1::{SyncCache, SyncCluster, SyncQueue, SyncUser},
     external::{self, External},
     health::Health,
     served::Served,
@@ -94,6 +95,14 @@ pub async fn run(
                 .iter()
                 .filter(|_| served.caches)
                 .map(|scope| held::<SyncCache>(&context, &health, scope.as_deref(), &until));
+            let users = scopes
+                .iter()
+                .filter(|_| served.users)
+                .map(|scope| held::<SyncUser>(&context, &health, scope.as_deref(), &until));
+            let backups = scopes
+                .iter()
+                .filter(|_| served.backups)
+                .map(|scope| backups::run(&context, &health, scope.as_deref(), &until));
             let another = async {
                 // The context outlives this.
                 let _ = serves.changed().await;
@@ -102,7 +111,7 @@ pub async fn run(
                 std::future::pending::<()>().await;
             };
             tokio::select! {
-                _ = join3(join_all(controllers), join_all(queues), join_all(caches)) => {}
+                _ = join5(join_all(controllers), join_all(queues), join_all(caches), join_all(users), join_all(backups)) => {}
                 () = another => {}
             }
         }

@@ -2,15 +2,17 @@
 //! calls it. One reconcile takes one step: dereference, plan, the step, status.
 //!
 //! Invariants: a kind says only what its resource is and how the cluster is asked for it ([`External`]); all else is
-//! the same for every kind. Only dereference, apply and status talk to anybody.
+//! the same for every kind. Only dereference, apply, status and a kind's Secrets talk to anybody.
 
 mod apply;
 pub mod controller;
 mod dereference;
 pub mod plan;
+mod secrets;
 mod status;
+pub(crate) mod tenant;
 
-use std::{fmt::Debug, time::Duration};
+use std::{borrow::Cow, fmt::Debug, time::Duration};
 
 use kube::{
     Resource, ResourceExt as _,
@@ -20,15 +22,16 @@ use kube::{
 use serde::de::DeserializeOwned;
 
 use crate::{
-    cluster::{WHILE_WELL, keeper, validate::Problem},
+    cluster::{WHILE_WELL, keeper, tenants, validate::Problem},
     context::Context,
     controller::pace::retry_after,
-    crd::v1alpha1::{DeletionPolicy, ExternalStatus, Services},
+    crd::v1alpha1::{ClusterRef, DeletionPolicy, ExternalStatus, Services},
     events,
 };
 pub use dereference::Member;
-use dereference::{Object, Read};
-use plan::{Definition, Observed, Refusal, Step, Wanted};
+use dereference::{Object, Read, Seen};
+use plan::{Cluster, Definition, Observed, Refusal, Step, Wanted};
+pub use secrets::{Scene, SecretError};
 use status::Verdict;
 
 /// After a step: the next one is taken as soon as its outcome can be seen.
@@ -52,11 +55,13 @@ pub trait External:
     type Definition: Definition + Send + Sync;
     /// The field of its spec that names the resource.
     const NAME_FIELD: &'static str;
+    /// The resource grants access, and its Secret follows the cluster's authority.
+    const IS_ACCESS: bool = false;
 
-    /// The SyncCluster that has it, in the same namespace.
-    fn cluster(&self) -> &str;
+    /// The SyncCluster that has it.
+    fn cluster(&self) -> &ClusterRef;
     /// The resource's name in its cluster, as the spec has it.
-    fn external_name(&self) -> &str;
+    fn external_name(&self) -> Cow<'_, str>;
     /// What becomes of the resource when the object is deleted.
     fn deletion_policy(&self) -> DeletionPolicy;
     /// What the operator last said.
@@ -70,6 +75,20 @@ pub trait External:
         services: &Services,
         found: Option<&Self::Definition>,
     ) -> Result<Self::Definition, Vec<Problem>>;
+    /// What the spec asks for that this tenant may not have.
+    fn trespasses(&self, tenant: &str) -> Vec<Problem>;
+    /// The Secret that the operator writes for it.
+    fn binding(&self) -> Option<&str> {
+        None
+    }
+    /// Completes a definition with what is in Secrets. Gives the version to note in the status once the cluster has it.
+    fn resolve(
+        &self,
+        _scene: Scene<'_, Self::Definition>,
+        _definition: &mut Self::Definition,
+    ) -> impl Future<Output = Result<Option<String>, SecretError>> + Send {
+        async { Ok(None) }
+    }
 
     /// Asks for the resource; `this` is how it names this object as its manager.
     fn look(
@@ -158,54 +177,128 @@ pub async fn reconcile<K: External>(
         tracing::debug!(object = %this, other, "other operators keep the cluster");
         return Ok(Requeue::requeue(WHILE_KEPT));
     }
-    let wanted = match wanted(read, &seen.services, seen.cluster.definition()) {
+    Box::pin(step(context, this, &object, read, seen)).await
+}
+
+/// Plans one step, and takes it.
+async fn step<K: External>(
+    context: &Context,
+    this: &ObjectRef<K>,
+    object: &Object<K>,
+    read: &K,
+    seen: Seen<K::Definition>,
+) -> Result<Requeue, ReconcileError> {
+    let is_tenant = tenant::of(read).is_some();
+    let mut wanted = match wanted(read, &seen.services, seen.cluster.definition()) {
         Ok(wanted) => wanted,
         Err(why) => {
-            status::write(context, &object, Verdict::refused("InvalidSpec", why)).await?;
+            status::write(context, object, Verdict::refused("InvalidSpec", why)).await?;
             return Ok(Requeue::requeue(WHILE_WELL));
         }
     };
+    let resolved = resolve(context, read, &seen, &mut wanted).await;
     let observed = Observed {
         cluster: seen.cluster,
         is_held: object.is_held(),
     };
-    match plan::plan(&wanted, &observed) {
-        Step::Done if matches!(wanted, Wanted::Gone { .. }) => {
+    let is_deleted = matches!(wanted, Wanted::Gone { .. });
+    let step = match (plan::plan(&wanted, &observed), &resolved) {
+        (Step::Refuse(_), _) if is_deleted && seen.is_namespace_ending => Step::Release,
+        // Trouble with a Secret must not keep rights from being taken away.
+        (step @ (Step::Hold | Step::Release | Step::Update { .. }), _) if K::IS_ACCESS => step,
+        (_, Err(error)) => Step::Refuse(Refusal::NoSecret(error.to_string())),
+        (step, Ok(_)) => step,
+    };
+    match step {
+        Step::Done if is_deleted => {
             context.succeeded(this);
             Ok(Requeue::await_change())
         }
         Step::Done => {
             context.succeeded(this);
-            status::write(context, &object, Verdict::as_wanted()).await?;
-            Ok(Requeue::requeue(WHILE_WELL))
+            status::write(context, object, Verdict::as_wanted()).await?;
+            Ok(Requeue::requeue(while_well(read)))
         }
         Step::Refuse(refusal) => {
             let verdict = Verdict::refused(refusal.reason(), refusal.to_string());
-            status::write(context, &object, verdict).await?;
-            let failures = context.failed(this);
-            // A SyncCluster that comes is an event.
-            let is_told = refusal == Refusal::NoCluster;
-            let pause = if is_told {
-                WHILE_WELL
-            } else {
-                retry_after(failures)
-            };
-            Ok(Requeue::requeue(pause))
+            status::write(context, object, verdict).await?;
+            let soon = retry_after(context.failed(this));
+            // A SyncCluster that comes is an event; a namespace's new label is not.
+            let is_told = refusal == Refusal::NoCluster && !is_tenant;
+            Ok(Requeue::requeue(if is_told { WHILE_WELL } else { soon }))
         }
-        step @ (Step::Hold
+        Step::Hold
         | Step::Release
         | Step::Create(_)
         | Step::Update { .. }
-        | Step::Delete { .. }) => {
-            let done = apply::carry_out(context, &object, read, seen.member.as_ref(), step).await;
-            if let Err(error @ ReconcileError::Cluster { .. }) = &done {
-                let verdict = Verdict::refused("ClusterRefuses", error.to_string());
-                status::write(context, &object, verdict).await?;
-            }
-            done?;
-            after_step(context, this, &object).await
+        | Step::Delete { .. } => {
+            take(
+                context,
+                object,
+                read,
+                seen.member.as_ref(),
+                step,
+                resolved.ok().flatten(),
+            )
+            .await?;
+            after_step(context, this, object).await
         }
     }
+}
+
+/// A tenant's user may be evicted, and with `watchNamespaces` it hears nothing of a new authority.
+fn while_well<K: External>(object: &K) -> Duration {
+    if K::IS_ACCESS && tenant::of(object).is_some() {
+        tenants::RECHECK
+    } else {
+        WHILE_WELL
+    }
+}
+
+/// Carries a step out, and notes a refusal, or the version of the Secret that the cluster now has.
+async fn take<K: External>(
+    context: &Context,
+    object: &Object<K>,
+    read: &K,
+    member: Option<&Member>,
+    step: Step<K::Definition>,
+    secret_version: Option<String>,
+) -> Result<(), ReconcileError> {
+    let defines = matches!(step, Step::Create(_) | Step::Update { .. });
+    if defines && K::IS_ACCESS {
+        // Access that was granted must be found again, whatever the spec says later.
+        status::note(context, object, "name", &name(read)).await?;
+    }
+    let done = apply::carry_out(context, object, read, member, step).await;
+    if let Err(error @ ReconcileError::Cluster { .. }) = &done {
+        let verdict = Verdict::refused("ClusterRefuses", error.to_string());
+        status::write(context, object, verdict).await?;
+    }
+    done?;
+    match secret_version.filter(|_| defines) {
+        Some(version) => status::note(context, object, "secretVersion", &version).await,
+        None => Ok(()),
+    }
+}
+
+/// Lets the kind deal with its Secrets, if its resource is wanted and the cluster answers.
+async fn resolve<K: External>(
+    context: &Context,
+    read: &K,
+    seen: &Seen<K::Definition>,
+    wanted: &mut Wanted<K::Definition>,
+) -> Result<Option<String>, SecretError> {
+    let (Wanted::Resource { definition, .. }, Cluster::Answers(found)) = (wanted, &seen.cluster)
+    else {
+        return Ok(None);
+    };
+    let scene = Scene {
+        client: &context.client,
+        services: &seen.services,
+        has_tls: seen.has_tls,
+        found: found.as_ref(),
+    };
+    Box::pin(read.resolve(scene, definition)).await
 }
 
 /// The next step is taken at once, unless so many have led nowhere: otherwise two that undo each other's changes would
@@ -243,10 +336,10 @@ async fn leave<K: External>(
 }
 
 /// The resource's name in its cluster: the one that it was created with, whatever the spec says since.
-fn name<K: External>(object: &K) -> &str {
+fn name<K: External>(object: &K) -> Cow<'_, str> {
     let noted = object.status().map(|status| status.name.as_str());
     let noted = noted.filter(|name| !name.is_empty());
-    noted.unwrap_or_else(|| object.external_name())
+    noted.map_or_else(|| object.external_name(), Cow::Borrowed)
 }
 
 /// What the object says is to become of its resource.
@@ -279,6 +372,10 @@ fn define<K: External>(
     services: &Services,
     found: Option<&K::Definition>,
 ) -> Result<K::Definition, Vec<Problem>> {
+    let trespasses = tenant::of(object).map(|tenant| object.trespasses(tenant));
+    if let Some(problems) = trespasses.filter(|problems| !problems.is_empty()) {
+        return Err(problems);
+    }
     let name = name(object);
     if object.external_name() == name {
         return object.define(services, found);

@@ -1,9 +1,10 @@
-//! The Kubernetes operator of Lockstep: reconciles each `SyncCluster`, and the queues and caches in it that
-//! `SyncQueue` and `SyncCache` objects describe.
+//! The Kubernetes operator of Lockstep: reconciles each `SyncCluster`, the queues, caches and users in it, and its
+//! backups.
 //!
 //! Invariant: functions without a client make all decisions (`cluster/{validate,plan,build}`, `external/plan`); the
 //! rest reads, writes and says when.
 
+pub mod backup;
 pub mod cache;
 pub mod cluster;
 pub mod context;
@@ -11,13 +12,21 @@ pub mod controller;
 pub mod crd;
 mod events;
 pub mod external;
+mod finalizer;
 pub mod health;
+mod hex;
 pub mod http;
+pub mod job;
 pub mod lease;
 pub mod members;
 pub mod metrics;
 pub mod queue;
 pub mod run;
+pub mod schedule;
+mod secret;
 pub mod sentinel;
 pub mod served;
 pub mod telemetry;
+pub mod token;
+pub mod transfer;
+pub mod user;

@@ -1,16 +1,13 @@
-//! `lockstep-operator`: runs the operator, or prints the CRD.
+//! `lockstep-operator`: runs the operator, prints a CRD, or moves a backup.
 
 use std::{io::Write as _, process::ExitCode};
 
-use clap::{Parser, Subcommand, ValueEnum};
-use kube::CustomResourceExt;
+use anyhow::Context as _;
+use clap::{Parser, Subcommand};
 use lockstep_operator::{
-    crd::{
-        self,
-        v1alpha1::{SyncCache, SyncCluster, SyncQueue},
-    },
-    run,
+    crd, run,
     telemetry::{self, Telemetry},
+    transfer,
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -34,34 +31,23 @@ enum Command {
     },
     /// Print the definition of a custom resource as YAML.
     Crd {
-        /// Of which.
-        #[arg(value_enum, default_value = "sync-cluster")]
-        kind: Kind,
+        /// Of which, in the plural.
+        #[arg(default_value = "syncclusters")]
+        plural: String,
         /// As a template of the chart lockstep-crds.
         #[arg(long)]
         chart: bool,
     },
-}
-
-/// The custom resources.
-#[derive(Clone, Copy, ValueEnum)]
-enum Kind {
-    #[value(name = "sync-cluster")]
-    Cluster,
-    #[value(name = "sync-queue")]
-    Queue,
-    #[value(name = "sync-cache")]
-    Cache,
+    /// Move a backup: the Jobs of the operator run this.
+    #[command(subcommand)]
+    Transfer(transfer::Command),
 }
 
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Command::Run { options, telemetry } => serve(*options, &telemetry),
-        Command::Crd { kind, chart } => match kind {
-            Kind::Cluster => print::<SyncCluster>(chart),
-            Kind::Queue => print::<SyncQueue>(chart),
-            Kind::Cache => print::<SyncCache>(chart),
-        },
+        Command::Crd { plural, chart } => print(&plural, chart),
+        Command::Transfer(command) => transfer::run(&command),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -73,11 +59,15 @@ fn main() -> ExitCode {
     }
 }
 
-fn print<K: CustomResourceExt>(chart: bool) -> anyhow::Result<()> {
+fn print(plural: &str, chart: bool) -> anyhow::Result<()> {
+    let found = crd::all()
+        .into_iter()
+        .find(|crd| crd.spec.names.plural == plural);
+    let found = found.with_context(|| format!("there are no {plural}"))?;
     let text = if chart {
-        crd::chart_template::<K>()?
+        crd::chart_template(&found)?
     } else {
-        crd::manifest::<K>()?
+        crd::manifest(&found)?
     };
     Ok(std::io::stdout().write_all(text.as_bytes())?)
 }

@@ -387,6 +387,7 @@ fn member(node: &NodeStatus, cluster: &str) -> Member {
         lifecycle,
         is_reachable: node.reachable,
         is_ready: node.ready,
+        is_disk_low: !node.disk_low.is_empty(),
         version: node.version.clone(),
         zone: node.zone.clone(),
         led: node.shards_led,

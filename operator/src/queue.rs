@@ -6,12 +6,14 @@
 pub mod definition;
 mod service;
 
+use std::borrow::Cow;
+
 use tonic::Status;
 
 use crate::{
     cluster::validate::Problem,
-    crd::v1alpha1::{DeletionPolicy, ExternalStatus, Services, SyncQueue},
-    external::{External, Member, plan::Resource},
+    crd::v1alpha1::{ClusterRef, DeletionPolicy, ExternalStatus, Services, SyncQueue},
+    external::{External, Member, plan::Resource, tenant},
 };
 use definition::Definition;
 
@@ -20,12 +22,12 @@ impl External for SyncQueue {
 
     const NAME_FIELD: &'static str = "spec.queueName";
 
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn cluster(&self) -> &ClusterRef {
+        &self.spec.cluster_ref
     }
 
-    fn external_name(&self) -> &str {
-        definition::name(self)
+    fn external_name(&self) -> Cow<'_, str> {
+        definition::name(self).into()
     }
 
     fn deletion_policy(&self) -> DeletionPolicy {
@@ -42,6 +44,13 @@ impl External for SyncQueue {
         found: Option<&Definition>,
     ) -> Result<Definition, Vec<Problem>> {
         definition::define(self, &services.queue, found)
+    }
+
+    fn trespasses(&self, tenant: &str) -> Vec<Problem> {
+        let own = tenant::confine(tenant, Self::NAME_FIELD, definition::name(self));
+        let dead = self.spec.dead_letter.queue_name.as_deref();
+        let dead = dead.and_then(|name| tenant::confine(tenant, "spec.deadLetter.queueName", name));
+        own.into_iter().chain(dead).collect()
     }
 
     async fn look(

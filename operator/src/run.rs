@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    context::Context, controller, health::Health, http, lease::Election, metrics,
+    context::Context, controller, health::Health, http, job::Images, lease::Election, metrics,
     sentinel::Sentinel, served::ask_served,
 };
 
@@ -32,8 +32,15 @@ const GRACE: Duration = Duration::from_secs(20);
 #[group(id = "run")]
 pub struct Options {
     /// The image of clusters that name none.
-    #[arg(long, env = "LOCKSTEP_OPERATOR_NODE_IMAGE", default_value = concat!("lockstep-node:", env!("CARGO_PKG_VERSION")))]
+    #[arg(
+        long,
+        env = "LOCKSTEP_OPERATOR_NODE_IMAGE",
+        default_value = "lockstep-node:dev"
+    )]
     pub node_image: String,
+    /// The images of Jobs.
+    #[command(flatten)]
+    pub images: Images,
     /// Namespaces whose clusters are kept, comma-separated [default: all].
     #[arg(long, env = "LOCKSTEP_OPERATOR_NAMESPACES", value_delimiter = ',')]
     pub namespaces: Vec<String>,
@@ -117,14 +124,16 @@ async fn lead(
     };
     let recorder = Recorder::new(client.clone(), reporter);
     let (sentinel, changes) = Sentinel::new();
-    let context = Arc::new(Context::new(
+    let mut context = Context::new(
         client,
         recorder,
         options.node_image.clone(),
         format!("{}/{}", options.lease_namespace, options.lease),
         sentinel.clone(),
         served,
-    ));
+    );
+    context.images = options.images.clone();
+    let context = Arc::new(context);
     let watching = tokio::spawn(sentinel.run(stop.clone()));
     let asking = tokio::spawn(keep_asking(Arc::clone(&context), stop.clone()));
     let namespaces: Vec<String> = options

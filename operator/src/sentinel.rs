@@ -214,6 +214,7 @@ fn digest(members: Option<&Members>) -> u64 {
             lifecycle,
             member.is_reachable,
             member.is_ready,
+            member.is_disk_low,
             member.placed,
         )
             .hash(&mut hasher);

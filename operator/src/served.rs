@@ -26,6 +26,10 @@ pub struct Served {
     pub queues: bool,
     /// Whether `SyncCache` is.
     pub caches: bool,
+    /// Whether `SyncUser` is.
+    pub users: bool,
+    /// Whether `SyncBackup` and `SyncBackupSchedule` are.
+    pub backups: bool,
     /// Whether the platform gives each namespace users of its own, as OpenShift does, and refuses others.
     pub assigns_users: bool,
     /// Whether pods have IPv6 addresses first: they listen to both families then. Elsewhere a machine may have
@@ -95,6 +99,9 @@ pub async fn ask_served(client: &Client) -> Result<Served, kube::Error> {
         pod_monitor: has("monitoring.coreos.com", "v1", "PodMonitor"),
         queues: has(LOCKSTEP, "v1alpha1", "SyncQueue"),
         caches: has(LOCKSTEP, "v1alpha1", "SyncCache"),
+        users: has(LOCKSTEP, "v1alpha1", "SyncUser"),
+        backups: has(LOCKSTEP, "v1alpha1", "SyncBackup")
+            && has(LOCKSTEP, "v1alpha1", "SyncBackupSchedule"),
         assigns_users: found.has_group(OPENSHIFT),
         is_ipv6: std::env::var(API_HOST).is_ok_and(|host| is_ipv6(&host)),
     })

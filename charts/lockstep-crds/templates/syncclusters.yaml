@@ -891,6 +891,224 @@ spec:
                         type: array
                     type: object
                 type: object
+              allowedNamespaces:
+                description: |-
+                  Other namespaces whose queues, caches and users may refer to this cluster; `{}` selects all. Each gets only the
+                  names that begin with its own name and a dot. Default none.
+                nullable: true
+                properties:
+                  matchExpressions:
+                    description: >-
+                      matchExpressions is a list of label selector requirements. The requirements are
+                      ANDed.
+                    items:
+                      description: >-
+                        A label selector requirement is a selector that contains values, a key, and an
+                        operator that relates the key and values.
+                      properties:
+                        key:
+                          description: key is the label key that the selector applies to.
+                          type: string
+                        operator:
+                          description: >-
+                            operator represents a key's relationship to a set of values. Valid operators
+                            are In, NotIn, Exists and DoesNotExist.
+                          type: string
+                        values:
+                          description: >-
+                            values is an array of string values. If the operator is In or NotIn, the values
+                            array must be non-empty. If the operator is Exists or DoesNotExist, the values
+                            array must be empty. This array is replaced during a strategic merge patch.
+                          items:
+                            type: string
+                          type: array
+                      required:
+                      - key
+                      - operator
+                      type: object
+                    type: array
+                  matchLabels:
+                    additionalProperties:
+                      type: string
+                    description: >-
+                      matchLabels is a map of {key,value} pairs. A single {key,value} in the
+                      matchLabels map is equivalent to an element of matchExpressions, whose key field is
+                      "key", the operator is "In", and the values array contains only "value". The
+                      requirements are ANDed.
+                    type: object
+                type: object
+              auth:
+                description: "How callers prove who they are. Default: with TLS, by a certificate or a token. A change restarts the nodes."
+                nullable: true
+                properties:
+                  enabled:
+                    description: "Whether callers must prove who they are. Default: `true` if the cluster has TLS, which this needs."
+                    nullable: true
+                    type: boolean
+                  oidc:
+                    description: "Also accept tokens of an OpenID Connect provider. Default: not accepted."
+                    nullable: true
+                    properties:
+                      audience:
+                        description: The audience that a token must name.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      issuer:
+                        description: The issuer that a token must name.
+                        maxLength: 2048
+                        minLength: 1
+                        type: string
+                      jwksUrl:
+                        description: "Where the provider publishes its keys: an `https` URL."
+                        pattern: ^https://.+$
+                        type: string
+                    required:
+                    - audience
+                    - issuer
+                    - jwksUrl
+                    type: object
+                  serviceAccountTokens:
+                    description: |-
+                      Also accept tokens of Kubernetes ServiceAccounts. The nodes' own ServiceAccount needs the right to create
+                      `tokenreviews`. Default: not accepted.
+                    nullable: true
+                    properties:
+                      audience:
+                        description: The audience that a token must name. Give each cluster its own.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - audience
+                    type: object
+                type: object
+              bootstrap:
+                description: "What a new cluster starts from. A cluster that has volumes already ignores it. Default: it starts empty."
+                nullable: true
+                properties:
+                  recovery:
+                    description: A backup. Clients are kept out until it is restored.
+                    properties:
+                      backupRef:
+                        description: A `SyncBackup` in this namespace.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Its name.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9][-.a-z0-9]*$
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      source:
+                        description: >-
+                          A file in a store, such as a backup from another namespace or another
+                          Kubernetes.
+                        nullable: true
+                        properties:
+                          file:
+                            description: "The file in it: `status.file` of its `SyncBackup`."
+                            maxLength: 1024
+                            minLength: 1
+                            type: string
+                          sha256:
+                            description: "Its checksum: `status.sha256` of its `SyncBackup`. Default: only the checksums inside the file are verified."
+                            nullable: true
+                            pattern: ^[0-9a-f]{64}$
+                            type: string
+                          store:
+                            description: The store.
+                            properties:
+                              encryption:
+                                description: "Encrypts backups before they leave their pod. Default: not encrypted."
+                                nullable: true
+                                properties:
+                                  secretName:
+                                    description: |-
+                                      A Secret whose entry `keys` has one key a line, each 64 hexadecimal digits. The first key encrypts. Keep a copy
+                                      elsewhere: without it the data is lost.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - secretName
+                                type: object
+                              s3:
+                                description: A bucket of S3, or of a compatible service.
+                                nullable: true
+                                properties:
+                                  bucket:
+                                    description: Its name. It must exist.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  endpoint:
+                                    description: "The service, such as `https://s3.example.com`. Default: Amazon's."
+                                    maxLength: 2048
+                                    nullable: true
+                                    pattern: ^https?://[^@]+$
+                                    type: string
+                                  prefix:
+                                    description: A folder in it. Default none.
+                                    maxLength: 512
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  region:
+                                    description: Its region. Default `us-east-1`.
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  secretName:
+                                    description: |-
+                                      A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and with `ca.crt` if the endpoint has a private
+                                      authority. Default: the pod's workload identity.
+                                    maxLength: 253
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                required:
+                                - bucket
+                                type: object
+                              serviceAccountName:
+                                description: >-
+                                  The ServiceAccount of the pods that use the store, for a cloud's workload
+                                  identity. Default `default`.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              volume:
+                                description: A volume.
+                                nullable: true
+                                properties:
+                                  claimName:
+                                    description: Its PersistentVolumeClaim. It must exist.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - claimName
+                                type: object
+                            type: object
+                            x-kubernetes-validations:
+                            - message: set either s3 or volume
+                              rule: has(self.s3) != has(self.volume)
+                        required:
+                        - file
+                        - store
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set either backupRef or source
+                      rule: has(self.backupRef) != has(self.source)
+                required:
+                - recovery
+                type: object
               cache:
                 default:
                   defaults: {}
@@ -915,6 +1133,26 @@ spec:
                         - WriteThrough
                         type: string
                     type: object
+                type: object
+              deletionProtection:
+                description: |-
+                  While `true`, Kubernetes 1.30 and later refuses to delete this object, unless its namespace is deleted. Default
+                  `false`.
+                nullable: true
+                type: boolean
+              encryption:
+                description: "Encrypts the values on the nodes' volumes. Cannot be added or removed later. Default: not encrypted."
+                nullable: true
+                properties:
+                  secretName:
+                    description: |-
+                      A Secret whose entry `keys` has one key a line, each 64 hexadecimal digits. The first key encrypts. Keep a copy
+                      elsewhere: without it the data is lost.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - secretName
                 type: object
               image:
                 description: |-
@@ -946,6 +1184,13 @@ spec:
                   - name
                   type: object
                 type: array
+              inheritedLabels:
+                additionalProperties:
+                  type: string
+                description: |-
+                  Labels for the pods, the volume claims and all objects that the cluster owns. A change restarts the nodes.
+                  Default none.
+                type: object
               log:
                 default:
                   filter: info,openraft=warn
@@ -1129,7 +1374,9 @@ spec:
                       `true`.
                     type: boolean
                   monitors:
-                    description: "Who may reach port 7402, with metrics and the console, besides the nodes and the operator. Default: anybody."
+                    description: |-
+                      Who may reach port 7402, with metrics, the console and the HTTP gateway, besides the nodes and the operator.
+                      Default: as `clients`.
                     items:
                       description: >-
                         NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain
@@ -1381,6 +1628,22 @@ spec:
                     description: "Requested amounts by resource, such as `cpu: 250m` and `memory: 512Mi` (default)."
                     type: object
                 type: object
+              rollout:
+                description: The pace of a roll.
+                nullable: true
+                properties:
+                  delay:
+                    description: "How long a restarted pod must serve before the next one restarts, such as `2m`. Default: until it has caught up."
+                    nullable: true
+                    pattern: ^([0-9]{1,6}(s|m|h))+$
+                    type: string
+                  skipChecks:
+                    default: false
+                    description: |-
+                      Do not wait for lagging replicas, for leaders to spread, or for all nodes to reach each other: for a roll that
+                      cures just that. Every shard must still have a majority without the pod. Default `false`.
+                    type: boolean
+                type: object
               service:
                 default:
                   type: ClusterIP
@@ -1408,6 +1671,15 @@ spec:
                     items:
                       type: string
                     type: array
+                  nodeDomain:
+                    description: |-
+                      Gives each node such a service of its own, named after its pod, and the address `POD.DOMAIN:7400`, so that
+                      clients outside reach leaders directly. All clients must be able to resolve these names. Not with `NodePort`.
+                      Default none.
+                    maxLength: 190
+                    minLength: 1
+                    nullable: true
+                    type: string
                   type:
                     default: ClusterIP
                     description: "`ClusterIP` (default), `NodePort` or `LoadBalancer`."
@@ -1453,6 +1725,17 @@ spec:
                   size: 10Gi
                 description: Each node's volume.
                 properties:
+                  autogrow:
+                    description: "Enlarges all volumes by half when one runs low; `size` is then only the least size. Default: off."
+                    nullable: true
+                    properties:
+                      limit:
+                        description: The largest size, such as `100Gi`.
+                        pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        type: string
+                    required:
+                    - limit
+                    type: object
                   reclaimPolicy:
                     default: Retain
                     description: |-
@@ -1483,9 +1766,7 @@ spec:
                     has(self.storageClassName) == has(oldSelf.storageClassName) &&
                     (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
               tls:
-                description: |-
-                  Certificates for nodes and clients. Default: as the cluster was created; a new one has none, and speaks
-                  plain text.
+                description: "Certificates for nodes and clients. Default: as the cluster was created; a new one has TLS."
                 nullable: true
                 properties:
                   caSecretName:
@@ -1825,6 +2106,11 @@ spec:
                 - total
                 - underReplicated
                 type: object
+              trustRevision:
+                description: >-
+                  Changes with each step of a new certificate authority, so that the Secrets of
+                  users follow.
+                type: string
             type: object
         required:
         - spec

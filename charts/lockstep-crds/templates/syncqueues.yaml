@@ -55,6 +55,14 @@ spec:
                     maxLength: 253
                     minLength: 1
                     type: string
+                  namespace:
+                    description: |-
+                      Its namespace. Default: this object's. Another one works only if the cluster's `allowedNamespaces` selects this
+                      object's.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
                 required:
                 - name
                 type: object
@@ -168,6 +176,10 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              requireEncryption:
+                description: Refused unless the cluster has `spec.encryption`. Default `false`.
+                nullable: true
+                type: boolean
               visibilityTimeout:
                 description: |-
                   How long a consumer may have a message before another one gets it, such as `30s`: 1 second to 12 hours.
@@ -182,9 +194,22 @@ spec:
             description: What the operator says about a resource.
             nullable: true
             properties:
+              binding:
+                description: "Of a user: its Secret, as Service Binding looks for it."
+                nullable: true
+                properties:
+                  name:
+                    description: Its name.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9][-.a-z0-9]*$
+                    type: string
+                required:
+                - name
+                type: object
               conditions:
                 default: []
-                description: "`Available`: it is as `spec` says."
+                description: "`Available` and `Ready`: it is as `spec` says."
                 items:
                   description: One of the conditions of a cluster.
                   properties:
@@ -236,6 +261,10 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              secretVersion:
+                description: "Of a cache with a Redis: the version of the Secret that the cluster was last given."
+                nullable: true
+                type: string
             type: object
         required:
         - spec

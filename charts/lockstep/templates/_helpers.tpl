@@ -6,9 +6,9 @@
 {{ .Values.serviceAccount.name | default (include "lockstep.name" .) }}
 {{- end }}
 
-{{/* The reference of an image: takes its values and the chart. */}}
+{{/* The reference of an image: takes its values and the root context. */}}
 {{- define "lockstep.image" -}}
-{{ .image.repository }}:{{ .image.tag | default .chart.AppVersion }}{{ with .image.digest }}@{{ . }}{{ end }}
+{{ with .root.Values.registry }}{{ trimSuffix "/" . }}/{{ end }}{{ .image.repository }}:{{ .image.tag | default .root.Chart.AppVersion }}{{ with .image.digest }}@{{ . }}{{ end }}
 {{- end }}
 
 {{- define "lockstep.selector" -}}
@@ -34,11 +34,20 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
   resources: [syncclusters/status]
   verbs: [patch]
 - apiGroups: [lockstep.dev]
-  resources: [syncqueues, synccaches]
+  resources: [syncqueues, synccaches, syncusers]
   verbs: [get, list, watch, patch]
 - apiGroups: [lockstep.dev]
-  resources: [syncqueues/status, synccaches/status]
+  resources: [syncqueues/status, synccaches/status, syncusers/status, syncbackups/status, syncbackupschedules/status]
   verbs: [patch]
+- apiGroups: [lockstep.dev]
+  resources: [syncbackups]
+  verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [lockstep.dev]
+  resources: [syncbackupschedules]
+  verbs: [get, list, watch]
+- apiGroups: [batch]
+  resources: [jobs]
+  verbs: [get, create]
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
@@ -53,11 +62,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
   verbs: [get, list, watch, patch, delete]
 - apiGroups: [""]
   resources: [services]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [serviceaccounts]
   verbs: [get, list, watch, create, patch]
-# Certificates of clusters with TLS. They are not watched: that would take the right to list all Secrets.
+# Certificates, and the credentials of users. They are not watched: that would take the right to list all Secrets.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch]

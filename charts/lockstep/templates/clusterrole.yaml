@@ -20,6 +20,10 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get]
+  # Whether a cluster's allowedNamespaces selects a namespace.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [get]
   # Whether another release, which keeps a cluster, still does.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]

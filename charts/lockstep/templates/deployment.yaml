@@ -30,7 +30,7 @@ spec:
       securityContext: {{- toYaml (mergeOverwrite $user (.Values.podSecurityContext | default dict)) | nindent 8 }}
       containers:
         - name: operator
-          image: {{ include "lockstep.image" (dict "image" .Values.image "chart" .Chart) | quote }}
+          image: {{ include "lockstep.image" (dict "image" .Values.image "root" .) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [run]
           env:
@@ -45,7 +45,11 @@ spec:
             - name: LOCKSTEP_OPERATOR_LEASE
               value: {{ include "lockstep.name" . }}
             - name: LOCKSTEP_OPERATOR_NODE_IMAGE
-              value: {{ include "lockstep.image" (dict "image" .Values.nodeImage "chart" .Chart) | quote }}
+              value: {{ include "lockstep.image" (dict "image" .Values.nodeImage "root" .) | quote }}
+            - name: LOCKSTEP_OPERATOR_CLI_IMAGE
+              value: {{ include "lockstep.image" (dict "image" .Values.cliImage "root" .) | quote }}
+            - name: LOCKSTEP_OPERATOR_IMAGE
+              value: {{ include "lockstep.image" (dict "image" .Values.image "root" .) | quote }}
             - name: LOCKSTEP_OPERATOR_NAMESPACES
               value: {{ join "," .Values.watchNamespaces | quote }}
             - name: LOCKSTEP_OPERATOR_LOG

@@ -1,5 +1,5 @@
 {{- if .Values.rbac.aggregate }}
-# Whoever may view or edit a namespace may do so with its clusters, queues and caches. Kubernetes adds the rights of
+# Whoever may view or edit a namespace may do so with Lockstep's objects in it. Kubernetes adds the rights of
 # view to edit, and those of edit to admin.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -10,7 +10,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [lockstep.dev]
-    resources: [syncclusters, syncclusters/scale, syncqueues, synccaches]
+    resources: [syncclusters, syncclusters/scale, syncqueues, synccaches, syncusers, syncbackups, syncbackupschedules]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -22,6 +22,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [lockstep.dev]
-    resources: [syncclusters, syncclusters/scale, syncqueues, synccaches]
+    resources: [syncclusters, syncclusters/scale, syncqueues, synccaches, syncusers, syncbackups, syncbackupschedules]
     verbs: [create, update, patch, delete, deletecollection]
 {{- end }}

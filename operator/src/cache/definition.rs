@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use super::redis::Redis;
 use crate::{
     cluster::validate::{Problem, bytes, duration},
     crd::v1alpha1::{CacheDefaults, SyncCache, WritePolicy},
@@ -33,6 +34,12 @@ pub struct Definition {
     pub max_value_bytes: u64,
     /// Most bytes in each shard; none: no bound but room.
     pub max_bytes: Option<u64>,
+    /// Clients may keep values.
+    pub allows_near_cache: bool,
+    /// Every node must encrypt its disk.
+    pub requires_encryption: bool,
+    /// What is behind it.
+    pub redis: Option<Redis>,
 }
 
 /// When a write is acknowledged.
@@ -52,9 +59,10 @@ pub enum Policy {
 impl plan::Definition for Definition {
     const CONTENTS: &'static str = "keys";
 
-    /// Everything can change.
-    fn conflict(&self, _: &Self) -> Option<String> {
-        None
+    fn conflict(&self, found: &Self) -> Option<String> {
+        const WHY: &str =
+            "spec.backing cannot be added or removed: set it back, or choose another name";
+        (self.redis.is_some() != found.redis.is_some()).then(|| WHY.to_owned())
     }
 }
 
@@ -126,5 +134,9 @@ pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition,
         ttl,
         max_value_bytes,
         max_bytes: max_bytes.filter(|most| *most < MAX_BYTES),
+        allows_near_cache: spec.near_cache.unwrap_or(true),
+        requires_encryption: spec.require_encryption.unwrap_or(false),
+        // Filled in from its Secret.
+        redis: spec.backing.as_ref().map(|_| Redis::default()),
     })
 }

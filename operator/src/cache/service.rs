@@ -1,18 +1,21 @@
 //! Namespaces as their cluster knows them: calls of `lockstep.cache.v1`.
 //!
 //! Invariant: what is read of a namespace and written back is the same: [`settings`] and [`definition`] are each other's
-//! inverse.
+//! inverse, but for the password of a Redis.
 
 use std::time::Duration;
 
 use lockstep_proto::cache::v1::{
-    CreateNamespaceRequest, DeleteNamespaceRequest, GetNamespaceRequest, GetNamespaceResponse,
-    NamespaceSettings, UpdateNamespaceRequest, WritePolicy,
+    self as pb, CreateNamespaceRequest, DeleteNamespaceRequest, GetNamespaceRequest,
+    GetNamespaceResponse, NamespaceSettings, UpdateNamespaceRequest, WritePolicy,
     cache_service_client::CacheServiceClient,
 };
 use tonic::{Code, Status};
 
-use super::definition::{Definition, Policy};
+use super::{
+    definition::{Definition, Policy},
+    redis::Redis,
+};
 use crate::external::{
     Member,
     plan::{Manager, Resource},
@@ -105,8 +108,16 @@ fn settings(definition: &Definition) -> NamespaceSettings {
         default_ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),
         max_value_bytes: u32::try_from(definition.max_value_bytes).unwrap_or(u32::MAX),
         max_bytes: definition.max_bytes.unwrap_or(0),
-        redis: None,
-        no_near_cache: false,
+        redis: definition.redis.clone().map(|Redis { url, login }| {
+            let (password, authorities) = login.unwrap_or_default();
+            pb::Redis {
+                url,
+                password,
+                authorities,
+            }
+        }),
+        no_near_cache: !definition.allows_near_cache,
+        require_encryption: definition.requires_encryption,
     }
 }
 
@@ -122,5 +133,11 @@ fn definition(settings: NamespaceSettings) -> Definition {
         ttl: Some(Duration::from_millis(settings.default_ttl_ms)).filter(|ttl| !ttl.is_zero()),
         max_value_bytes: settings.max_value_bytes.into(),
         max_bytes: Some(settings.max_bytes).filter(|most| *most > 0),
+        allows_near_cache: !settings.no_near_cache,
+        requires_encryption: settings.require_encryption,
+        redis: settings.redis.map(|redis| Redis {
+            url: redis.url,
+            login: None,
+        }),
     }
 }

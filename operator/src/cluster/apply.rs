@@ -6,18 +6,21 @@
 
 mod action;
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::{
+    collections::BTreeMap,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+};
 
 use k8s_openapi::{
     api::{
-        core::v1::{PersistentVolumeClaim, Pod, Secret},
+        core::v1::{PersistentVolumeClaim, Pod, Secret, Service},
         networking::v1::NetworkPolicy,
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::{
     Api, Client, Resource, ResourceExt as _,
-    api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions},
+    api::{DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Preconditions},
     runtime::reflector::ObjectRef,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -25,7 +28,8 @@ use serde_json::json;
 
 use super::{
     build::{
-        CLUSTER_ID_ANNOTATION, MANAGER, Objects, VOLUME, ZONE_ANNOTATION, pod_monitor_resource,
+        CLUSTER_ID_ANNOTATION, ENCRYPTED_ANNOTATION, MANAGER, NODE_SERVICE_LABEL, Objects,
+        RESTORING_ANNOTATION, TLS_ANNOTATION, VOLUME, ZONE_ANNOTATION, pod_monitor_resource,
         selector,
     },
     certificates::CertificateError,
@@ -72,18 +76,20 @@ pub enum ApplyError {
 /// By what cause the API server refuses to make anything in a namespace that is being deleted.
 const NAMESPACE_ENDS: &str = "NamespaceTerminating";
 
+/// True if nothing can be created any more, because the namespace is being deleted.
+pub(crate) fn is_end_of_namespace(error: &kube::Error) -> bool {
+    let kube::Error::Api(answer) = error else {
+        return false;
+    };
+    let mut causes = answer.details.iter().flat_map(|details| &details.causes);
+    causes.any(|cause| cause.reason == NAMESPACE_ENDS)
+}
+
 impl ApplyError {
     /// True if nothing can be made any more, because the namespace goes, with all that is in it.
     #[must_use]
     pub fn is_end_of_namespace(&self) -> bool {
-        let Self::Refused { source, .. } = self else {
-            return false;
-        };
-        let kube::Error::Api(answer) = &**source else {
-            return false;
-        };
-        let mut causes = answer.details.iter().flat_map(|details| &details.causes);
-        causes.any(|cause| cause.reason == NAMESPACE_ENDS)
+        matches!(self, Self::Refused { source, .. } if is_end_of_namespace(source))
     }
 
     /// A stable name.
@@ -141,6 +147,7 @@ pub async fn apply(
         service_account,
         peers,
         clients,
+        node_services,
         budget,
         network_policy,
         pod_monitor,
@@ -167,6 +174,7 @@ pub async fn apply(
         return Err(missing.swap_remove(0));
     }
     missing.extend(applier.apply_secrets(&secrets).await.err());
+    missing.extend(applier.keep_node_services(&node_services).await.err());
     let budgets = Api::namespaced_with(client.clone(), &valid.namespace, &served.budget.resource());
     let budget = applier
         .apply_to("PodDisruptionBudget", &budgets, name, &budget)
@@ -247,6 +255,25 @@ pub async fn retain_volumes(
     own_volumes(client, valid, seen).await
 }
 
+/// What a volume says of itself, for when it is all that is left.
+fn notes(valid: &Valid, cluster: Option<ClusterId>) -> [(&'static str, Option<String>); 4] {
+    [
+        (
+            ENCRYPTED_ANNOTATION,
+            valid.spec.encryption.as_ref().map(|_| true.to_string()),
+        ),
+        (CLUSTER_ID_ANNOTATION, cluster.map(|id| id.to_string())),
+        (
+            TLS_ANNOTATION,
+            valid.tls.is_some().then(|| true.to_string()),
+        ),
+        (
+            RESTORING_ANNOTATION,
+            valid.is_restoring.then(|| true.to_string()),
+        ),
+    ]
+}
+
 /// Has volumes deleted with the cluster, or not, as the user says; found by the cluster's labels; and known by its id,
 /// also where nobody answers.
 async fn own_volumes(
@@ -259,12 +286,20 @@ async fn own_volumes(
         ReclaimPolicy::Delete => true,
         ReclaimPolicy::Retain => false,
     };
+    let mut labels = valid.spec.inherited_labels.clone();
+    labels.extend(selector(&valid.name));
     for (ordinal, claim) in &seen.observed.claims {
-        let is_labelled = !seen.unlabelled_claims.contains(ordinal);
         let cluster = cluster_on(&seen.observed, *ordinal, claim);
-        let is_as_wanted = is_labelled
-            && seen.owned_claims.contains(ordinal) == wanted
-            && claim.cluster == cluster;
+        let notes = notes(valid, cluster);
+        let is_marked = seen.volumes.get(ordinal).is_some_and(|found| {
+            labels
+                .iter()
+                .all(|(key, value)| found.labels().get(key) == Some(value))
+                && notes
+                    .iter()
+                    .all(|(key, value)| found.annotations().get(*key) == value.as_ref())
+        });
+        let is_as_wanted = is_marked && seen.owned_claims.contains(ordinal) == wanted;
         if claim.is_terminating || is_as_wanted {
             continue;
         }
@@ -274,14 +309,17 @@ async fn own_volumes(
                 "name": valid.name, "uid": valid.uid,
             }])
         });
-        let annotations = cluster.map(|id| json!({CLUSTER_ID_ANNOTATION: id.to_string()}));
+        let annotations: BTreeMap<&str, String> = notes
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, value?)))
+            .collect();
         let name = claim_name(&valid.name, *ordinal);
         // The unique id keeps a claim from being made that was deleted meanwhile.
         let patch = json!({
             "apiVersion": "v1", "kind": "PersistentVolumeClaim",
             "metadata": {
-                "name": name, "uid": claim.uid, "labels": selector(&valid.name),
-                "annotations": annotations.unwrap_or_else(|| json!({})),
+                "name": name, "uid": claim.uid, "labels": labels,
+                "annotations": annotations,
                 "ownerReferences": owners.unwrap_or_else(|| json!([])),
             },
         });
@@ -324,6 +362,27 @@ impl Applier<'_> {
         for secret in secrets {
             let name = secret.metadata.name.as_deref().unwrap_or_default();
             self.apply("Secret", name, secret).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the Services of single nodes, and deletes those of nodes that have gone.
+    async fn keep_node_services(&self, wanted: &[Service]) -> Result<(), ApplyError> {
+        const WHAT: &str = "Service of a node";
+        let api: Api<Service> = Api::namespaced(self.client.clone(), &self.valid.namespace);
+        let own =
+            ListParams::default().labels(&format!("{NODE_SERVICE_LABEL}={}", self.valid.name));
+        for found in api.list(&own).await.map_err(refused(WHAT))? {
+            if wanted
+                .iter()
+                .all(|service| service.metadata.name != found.metadata.name)
+            {
+                self.delete(WHAT, &api, &found.name_any()).await?;
+            }
+        }
+        for service in wanted {
+            self.apply_to(WHAT, &api, &service.name_any(), service)
+                .await?;
         }
         Ok(())
     }

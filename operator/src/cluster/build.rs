@@ -7,6 +7,7 @@
 mod access;
 mod budget;
 mod defaults;
+mod encryption;
 mod network;
 mod overlay;
 mod pod;
@@ -29,9 +30,10 @@ use kube::{Resource as _, core::DynamicObject};
 use super::{certificates::Renewed, plan::Plan, ports::CLIENT_PORT, validate::Valid};
 use crate::{crd::v1alpha1::SyncCluster, served::Served};
 
+pub(crate) use encryption::encrypts;
 pub(crate) use network::pod_monitor_resource;
-pub(crate) use tls::AUTHORITIES;
-pub use tls::{authority_secret, client_secret, nodes_secret, speaks_tls};
+pub(crate) use tls::{AUTHORITIES, TOKEN};
+pub use tls::{admin_secret, authority_secret, client_secret, nodes_secret, speaks_tls};
 
 /// The container that is a node.
 pub const CONTAINER: &str = "lockstep";
@@ -62,6 +64,14 @@ pub const CLUSTER_ID_ANNOTATION: &str = "lockstep.dev/cluster-id";
 pub const ZONE_ANNOTATION: &str = "lockstep.dev/zone";
 /// On a claim: see [`super::observed::Claim::node_id`].
 pub const NODE_ID_ANNOTATION: &str = "lockstep.dev/node-id";
+/// On a claim whose node speaks TLS: a new SyncCluster on retained volumes goes on as they were.
+pub const TLS_ANNOTATION: &str = "lockstep.dev/tls";
+/// On a claim whose node encrypts its data.
+pub const ENCRYPTED_ANNOTATION: &str = "lockstep.dev/encrypted";
+/// On a StatefulSet and its claims, until the backup that they start from is restored.
+pub const RESTORING_ANNOTATION: &str = "lockstep.dev/restoring";
+/// On the Service of one node: the name of its cluster.
+pub const NODE_SERVICE_LABEL: &str = "lockstep.dev/node-service";
 
 /// Every object that a cluster owns.
 #[derive(Clone, Debug)]
@@ -74,6 +84,8 @@ pub struct Objects {
     pub peers: Service,
     /// Where clients connect.
     pub clients: Service,
+    /// Where clients reach single nodes; none if not wanted.
+    pub node_services: Vec<Service>,
     /// How many nodes may be evicted at a time.
     pub budget: DynamicObject,
     /// Who may connect; none if not wanted.
@@ -120,11 +132,9 @@ pub fn build(
         service_account: access::service_account(valid),
         peers: service::peers(valid),
         clients: service::clients(valid),
+        node_services: service::nodes(valid, plan.replicas.max(valid.desired.nodes)),
         budget: budget::budget(valid, served.budget, evictable),
-        network_policy: valid
-            .spec
-            .network_policy
-            .enabled
+        network_policy: (valid.spec.network_policy.enabled || valid.is_restoring)
             .then(|| network::policy(valid, keeper)),
         pod_monitor: (served.pod_monitor && valid.spec.monitoring.pod_monitor)
             .then(|| network::pod_monitor(valid)),
@@ -142,6 +152,14 @@ pub fn peers_name(cluster: &str) -> String {
 #[must_use]
 pub fn pod_host(valid: &Valid, pod: &str) -> String {
     format!("{pod}.{}.{}.svc", peers_name(&valid.name), valid.namespace)
+}
+
+/// The name by which clients outside reach a pod, if it has one.
+pub(super) fn external_host(valid: &Valid, pod: &str) -> Option<String> {
+    Some(format!(
+        "{pod}.{}",
+        valid.spec.service.node_domain.as_ref()?
+    ))
 }
 
 /// Where clients connect.
@@ -163,8 +181,9 @@ pub fn selector(cluster: &str) -> BTreeMap<String, String> {
 }
 
 /// The labels of everything that a cluster owns.
-fn labels(cluster: &str) -> BTreeMap<String, String> {
-    let mut labels = selector(cluster);
+fn labels(valid: &Valid) -> BTreeMap<String, String> {
+    let mut labels = valid.spec.inherited_labels.clone();
+    labels.extend(selector(&valid.name));
     labels.insert(MANAGED_BY_LABEL.to_owned(), MANAGER.to_owned());
     labels
 }
@@ -187,7 +206,7 @@ fn metadata(valid: &Valid, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: Some(valid.namespace.clone()),
-        labels: Some(labels(&valid.name)),
+        labels: Some(labels(valid)),
         owner_references: Some(vec![owner(&valid.name, &valid.uid)]),
         ..ObjectMeta::default()
     }

@@ -22,6 +22,14 @@ pub(super) fn merge(mut last: SyncClusterSpec, invalid: &SyncClusterSpec) -> Syn
         last.replace_lost_nodes_after
             .clone_from(&invalid.replace_lost_nodes_after);
     }
+    // Tenants are admitted by the current spec, so they are evicted by it too.
+    let allowed = &invalid.allowed_namespaces;
+    if allowed
+        .clone()
+        .is_none_or(|allowed| kube::core::Selector::try_from(allowed).is_ok())
+    {
+        last.allowed_namespaces.clone_from(allowed);
+    }
     last.maintenance.in_progress |= invalid.maintenance.in_progress;
     last
 }

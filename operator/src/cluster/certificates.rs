@@ -11,9 +11,14 @@ use std::{
 
 use lockstep_authority::{Authority, AuthorityError, Certificate, Pair};
 use lockstep_model::subject::{Realm, Role, Subject, SubjectError};
+use ring::digest::{SHA256, digest};
 
 use super::validate::Valid;
-use crate::crd::v1alpha1::Tls;
+use crate::{
+    crd::v1alpha1::Tls,
+    hex::hex,
+    token::{NoRandomness, Token},
+};
 
 /// The trust domain, as lockstepctl has it: reserved for private use, so that it can be nobody's.
 const DOMAIN: &str = "lockstep.internal";
@@ -31,9 +36,11 @@ pub(super) const SPREAD: Duration = Duration::from_secs(300);
 
 /// The operator's name in the rights.
 pub(crate) const OPERATOR: &str = "operator";
+/// The name of people, and of backups.
+pub(crate) const ADMIN: &str = "admin";
 /// Clients that have a certificate, and what each may do with everything.
 pub(super) const CLIENTS: [(&str, &str); 3] =
-    [(OPERATOR, "admin"), ("admin", "admin"), ("client", "use")];
+    [(OPERATOR, "admin"), (ADMIN, "admin"), ("client", "use")];
 
 /// What there is.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +63,20 @@ pub struct Held {
     pub nodes: BTreeMap<String, Pair>,
     /// By name.
     pub clients: BTreeMap<String, Pair>,
+    /// For the console: browsers have no client certificate.
+    pub admin_token: Option<Token>,
+}
+
+impl Held {
+    /// Changes when other authorities are trusted, or another one issues.
+    pub(super) fn trust_revision(&self) -> String {
+        let issued = self
+            .clients
+            .get(OPERATOR)
+            .map_or("", |pair| &pair.certificate);
+        let sum = digest(&SHA256, format!("{}{issued}", self.believed).as_bytes());
+        format!("{:.16}", hex(sum.as_ref()))
+    }
 }
 
 /// What they are to hold.
@@ -85,6 +106,9 @@ pub enum CertificateError {
     /// Nothing can be issued.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
+    /// No token can be made.
+    #[error(transparent)]
+    Token(#[from] NoRandomness),
     /// A name that cannot stand in a certificate.
     #[error(transparent)]
     Subject(#[from] SubjectError),
@@ -102,7 +126,7 @@ pub fn renew(
     now: SystemTime,
 ) -> Result<Renewed, CertificateError> {
     let before = &seen.held;
-    let realm = Realm::new(DOMAIN, &format!("{}.{}", valid.namespace, valid.name))?;
+    let realm = realm(&valid.name, &valid.namespace)?;
     let pair = authority(tls, &realm, seen, now)?;
     let own = first(&pair.certificate);
     let is_known = before.believed.contains(own.trim_end());
@@ -137,6 +161,10 @@ pub fn renew(
     } else {
         format!("{own}{}", before.believed)
     };
+    let admin_token = before
+        .admin_token
+        .clone()
+        .map_or_else(|| Token::new(ADMIN), Ok)?;
     Ok(Renewed {
         is_underway: round.is_behind || believed != own,
         authority: tls.ca_secret_name.is_none().then_some(pair),
@@ -144,8 +172,35 @@ pub fn renew(
             believed,
             nodes,
             clients,
+            admin_token: Some(admin_token),
         },
     })
+}
+
+/// What the certificates of a cluster name it by.
+pub(crate) fn realm(cluster: &str, namespace: &str) -> Result<Realm, SubjectError> {
+    Realm::new(DOMAIN, &format!("{namespace}.{cluster}"))
+}
+
+/// A user's certificate: the one that it has `held`, or a new one. It moves to a new authority when the `operator`'s own
+/// has, because all nodes trust that authority by then.
+pub(crate) fn renew_user(
+    authority: &Pair,
+    operator: &Pair,
+    subject: &Subject,
+    held: Option<&Pair>,
+    now: SystemTime,
+) -> Result<Pair, CertificateError> {
+    let own = first(&authority.certificate);
+    let mut round = Round {
+        authority: Authority::open(authority)?,
+        own: &own,
+        may_replace: Certificate::read(&operator.certificate)
+            .is_some_and(|read| read.is_believed(&own, now)),
+        is_behind: false,
+        now,
+    };
+    round.keep(subject, &[], held)
 }
 
 /// The given one; or the operator's own, which is made and renewed here.
@@ -225,6 +280,7 @@ fn hosts(valid: &Valid, tls: &Tls, pod: &str) -> Vec<String> {
         service_host(name, namespace),
         format!("{name}.{namespace}.svc.cluster.local"),
     ];
+    hosts.extend(super::build::external_host(valid, pod));
     hosts.extend(tls.hosts.iter().cloned());
     hosts
 }

@@ -23,16 +23,17 @@ use kube::{
 
 use super::{
     build::{
-        CLUSTER_ID_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION, MANAGED_BY_LABEL, MANAGER,
-        NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
-        REPLICATION_FACTOR_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION, VOLUME, peers_name,
-        selector, speaks_tls,
+        CLUSTER_ID_ANNOTATION, ENCRYPTED_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION,
+        MANAGED_BY_LABEL, MANAGER, NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
+        REPLICATION_FACTOR_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION, TLS_ANNOTATION, VOLUME,
+        encrypts, peers_name, selector, speaks_tls,
     },
     certificates,
     identity::{ClusterId, Electorate},
     machines::{self, Unzoned},
     memory::Memory,
     observed::{Claim, Observed, Ordinal, Set},
+    restore::{self, Restore},
     validate::{Founded, FoundedStorage, bytes},
 };
 use crate::{
@@ -59,8 +60,10 @@ pub struct Dereferenced {
     pub addresses: Vec<Address>,
     /// Whose volumes are deleted with the cluster.
     pub owned_claims: Vec<u32>,
-    /// Whose volumes lack the cluster's labels.
-    pub unlabelled_claims: Vec<u32>,
+    /// The volume claims as they are.
+    pub volumes: BTreeMap<Ordinal, PersistentVolumeClaim>,
+    /// What is left of the restore that the cluster starts from.
+    pub restore: Option<Restore>,
     /// Pods that are yet to be told their machines' zones.
     pub unzoned: Vec<Unzoned>,
     /// Which operators keep the cluster, if any do.
@@ -122,17 +125,16 @@ pub async fn dereference(
     let live = live(client, cluster).await?;
     let set = own_set(client, &namespace, &name, &uid).await?;
     let set = set.as_ref();
-    let Belongings {
-        pods,
-        volumes,
-        foreign,
-    } = belongings(client, &namespace, cluster, set).await?;
+    let own = belongings(client, &namespace, cluster, set).await?;
+    let (pods, volumes) = (own.pods, own.volumes);
     let shown = credentials(client, &namespace, &name, &pods).await;
     let shown = shown.map_err(unreadable("the operator's certificate"))?;
     let doors = doors(&pods, &name, shown.as_ref());
     let founded = founded(set, &pods, &volumes);
     let speaks_tls = founded.as_ref().and_then(|founded| founded.speaks_tls);
     let last_spec = set.and_then(last_spec);
+    let restore = restore::observe(client, cluster, last_spec.as_ref(), set, &volumes);
+    let restore = Box::pin(restore).await;
     let pinned = noted_cluster(&live);
     let answers = members::ask(&doors, &name, pinned.as_ref()).await;
     let heard = members::hear(answers, &name, pinned.as_ref(), electorate(cluster, set));
@@ -147,35 +149,33 @@ pub async fn dereference(
     };
     let mut observed_pods = sight.pods(&by_ordinal, &volumes).await;
     let uncreated = sight.uncreated(set, &mut observed_pods).await;
-    let ordinals = |which: &dyn Fn(&PersistentVolumeClaim) -> bool| {
-        let which = volumes.iter().filter(|(_, claim)| which(claim));
-        which.map(|(ordinal, _)| *ordinal).collect()
-    };
+    let owned = volumes.iter().filter(|(_, claim)| is_owned(*claim, &uid));
+    let claims = volumes.iter().map(|(at, one)| (*at, observe_claim(one)));
+    let claims = claims.collect();
     Ok(Dereferenced {
         certificates: secrets::read(client, cluster, last_spec.as_ref(), speaks_tls, memory)
             .await?,
         founded,
         set_uid: set.and_then(|set| set.metadata.uid.clone()),
-        owned_claims: ordinals(&|claim| is_owned(claim, &uid)),
-        unlabelled_claims: ordinals(&|claim| !is_labelled(claim, &name)),
+        owned_claims: owned.map(|(ordinal, _)| *ordinal).collect(),
+        restore: restore.map_err(unreadable("the state of the restore"))?,
         unzoned: machines::unzoned(client, &by_ordinal).await,
         keeper: set.and_then(|set| annotated(set, OPERATOR_ANNOTATION)),
         last_spec,
         observed: Observed {
             set: set.map(observe_set),
+            steady: sight.steady(&observed_pods, &claims),
             pods: observed_pods,
             uncreated,
-            claims: volumes
-                .iter()
-                .map(|(ordinal, claim)| (*ordinal, observe_claim(claim)))
-                .collect(),
-            foreign_claims: foreign,
+            claims,
+            foreign_claims: own.foreign,
             refused_growth: memory.refused_growth(sight.cluster),
             identity: heard.identity,
             strangers: heard.strangers,
             members: heard.members,
         },
         cluster_version: live.metadata.resource_version.unwrap_or_default(),
+        volumes,
         doors,
         addresses: heard.addresses,
     })
@@ -437,21 +437,30 @@ fn founded(
     pods: &[KubePod],
     volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>,
 ) -> Option<Founded> {
+    // Pods may be there without a set, and are what others talk to. What is being deleted may be a predecessor's.
+    let stays = |metadata: &ObjectMeta| metadata.deletion_timestamp.is_none();
+    let running = pods.iter().find(|pod| stays(&pod.metadata));
+    let running = running.and_then(|pod| pod.spec.as_ref());
     let founded = set.map(founded_by).or_else(|| {
-        let mut volumes = volumes.values().map(founded_on);
-        volumes.find(|founded| founded.shards.is_some())
+        let kept = volumes
+            .values()
+            .filter(|claim| running.is_some() || stays(&claim.metadata));
+        kept.map(founded_on)
+            .find(|founded| founded.shards.is_some())
     })?;
-    // Pods may be there without a set, and are what others talk to.
-    let running = pods.iter().find_map(|pod| pod.spec.as_ref());
     Some(Founded {
         speaks_tls: running.map(speaks_tls).or(founded.speaks_tls),
-        runs: running.is_some() || founded.runs,
+        runs: !pods.is_empty() || founded.runs,
         ..founded
     })
 }
 
 fn founded_by(set: &StatefulSet) -> Founded {
     let template = storage_template(set);
+    let pod = set
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.template.spec.as_ref());
     Founded {
         shards: annotated(set, SHARDS_ANNOTATION),
         replication_factor: annotated(set, REPLICATION_FACTOR_ANNOTATION),
@@ -459,11 +468,8 @@ fn founded_by(set: &StatefulSet) -> Founded {
             class: template.and_then(|template| template.spec.as_ref()?.storage_class_name.clone()),
             bytes: template.map_or(0, requested),
         }),
-        speaks_tls: set
-            .spec
-            .as_ref()
-            .and_then(|spec| spec.template.spec.as_ref())
-            .map(speaks_tls),
+        speaks_tls: pod.map(speaks_tls),
+        encrypts: pod.map(encrypts),
         runs: observe_set(set).replicas > 0,
     }
 }
@@ -475,7 +481,8 @@ fn founded_on(volume: &PersistentVolumeClaim) -> Founded {
         shards: annotated(volume, SHARDS_ANNOTATION),
         replication_factor: annotated(volume, REPLICATION_FACTOR_ANNOTATION),
         storage: None,
-        speaks_tls: None,
+        speaks_tls: Some(volume.annotations().contains_key(TLS_ANNOTATION)),
+        encrypts: Some(volume.annotations().contains_key(ENCRYPTED_ANNOTATION)),
         runs: false,
     }
 }

@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    hash::{DefaultHasher, Hash, Hasher as _},
     time::{Duration, Instant},
 };
 
@@ -33,8 +34,8 @@ struct Seen {
     applied: BTreeMap<(&'static str, String), (u64, String)>,
     /// The last step, and how often it has been the same before.
     step: (&'static str, u32),
-    /// The digest of what the cluster's certificates were, and since when.
-    certificates: Option<(u64, Instant)>,
+    /// By aspect: the digest of its state, and since when.
+    settled: BTreeMap<&'static str, (u64, Instant)>,
 }
 
 /// What was seen of clusters.
@@ -172,14 +173,23 @@ impl Memory {
         *count
     }
 
-    /// For how long the cluster's certificates have been these.
-    pub fn count_settled(&self, cluster: &ObjectRef<SyncCluster>, digest: u64) -> Duration {
-        let now = (self.clock)();
+    /// For how long one aspect of the cluster has been in this state.
+    pub fn count_settled(
+        &self,
+        cluster: &ObjectRef<SyncCluster>,
+        aspect: &'static str,
+        state: &impl Hash,
+    ) -> Duration {
+        let mut hasher = DefaultHasher::new();
+        state.hash(&mut hasher);
+        let (digest, now) = (hasher.finish(), (self.clock)());
         let mut seen = self.seen.lock();
-        let before = &mut seen.entry(cluster.clone()).or_default().certificates;
-        let same = before.filter(|(before, _)| *before == digest);
-        let (_, since) = *before.insert(same.unwrap_or((digest, now)));
-        now.saturating_duration_since(since)
+        let settled = &mut seen.entry(cluster.clone()).or_default().settled;
+        let (before, since) = settled.entry(aspect).or_insert((digest, now));
+        if *before != digest {
+            (*before, *since) = (digest, now);
+        }
+        now.saturating_duration_since(*since)
     }
 
     /// For how long other operators' lease has been seen with this renewal.

@@ -29,6 +29,8 @@ pub struct Observed {
     pub foreign_claims: BTreeMap<Ordinal, String>,
     /// That volumes should have been enlarged lately and could not.
     pub refused_growth: Option<RefusedGrowth>,
+    /// For how long this operator has seen the same pods serve, on volumes of the same sizes.
+    pub steady: Duration,
     /// Which cluster it is.
     pub identity: Identity,
     /// Pods whose nodes answer as another cluster: what they say is not believed.
@@ -173,6 +175,8 @@ pub struct Member {
     pub is_reachable: bool,
     /// It is ready, as it says itself.
     pub is_ready: bool,
+    /// Its volume is running out of space.
+    pub is_disk_low: bool,
     /// The version of its program.
     pub version: String,
     /// What it fails together with.
@@ -314,6 +318,12 @@ impl Members {
                     .is_some_and(|member| member.is_reachable)
         };
         shard.replicas.iter().filter(answers).count() > shard.voters() / 2
+    }
+
+    /// True if a shard has a leader that can serve: one that has lost its majority may still call itself leader.
+    #[must_use]
+    pub fn is_led(&self, shard: &Shard) -> bool {
+        shard.leader.is_some() && self.has_majority(shard)
     }
 
     /// True if a shard is led, all its voters are good, and none is on its way in.

@@ -43,6 +43,10 @@ pub struct Desired {
     pub storage_bytes: u64,
     /// After how long a node that is away is replaced; none: never.
     pub replace_after: Option<Duration>,
+    /// How long a restarted pod serves before the next one restarts.
+    pub roll_delay: Duration,
+    /// A roll waits only for majorities.
+    pub skips_checks: bool,
     /// Whether it runs at all.
     pub state: RunState,
 }

@@ -43,6 +43,8 @@ pub enum Outcome<'a> {
         missing: &'a [ApplyError],
         /// What is wrong with the spec, where this was the last one that was valid.
         invalid: Option<&'a str>,
+        /// See `status.trustRevision`; none: as before.
+        trust: Option<&'a str>,
     },
 }
 
@@ -96,7 +98,11 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
             failure,
             missing,
             invalid,
+            trust,
         } => {
+            if let Some(trust) = *trust {
+                trust.clone_into(&mut status.trust_revision);
+            }
             describe(&mut status, valid, observed, plan);
             let mut verdicts = judge(valid, observed, plan, *failure, missing);
             if let Some(why) = invalid {
@@ -240,7 +246,7 @@ fn describe(status: &mut SyncClusterStatus, valid: &Valid, observed: &Observed, 
         leaderless: count(
             shards
                 .clone()
-                .filter(|shard| shard.leader.is_none())
+                .filter(|shard| !members.is_led(shard))
                 .count(),
         ),
         under_replicated: count(
@@ -321,7 +327,7 @@ fn judge(
     missing: &[ApplyError],
 ) -> Vec<Verdict> {
     vec![
-        available(observed),
+        available(valid, observed),
         progressing(plan, failure),
         degraded(observed, plan, failure, missing),
         quorum(observed),
@@ -332,8 +338,16 @@ fn judge(
 
 const SILENT: &str = "no member of the cluster answers the operator";
 
-fn available(observed: &Observed) -> Verdict {
+fn available(valid: &Valid, observed: &Observed) -> Verdict {
     let kind = ConditionKind::Available;
+    if valid.is_restoring {
+        return Verdict {
+            kind,
+            status: Truth::False,
+            reason: "Restoring",
+            message: "clients are kept out until the backup is restored".to_owned(),
+        };
+    }
     let Some(members) = &observed.members else {
         return Verdict {
             kind,
@@ -345,7 +359,7 @@ fn available(observed: &Observed) -> Verdict {
     let leaderless = members
         .shards
         .iter()
-        .filter(|shard| shard.leader.is_none())
+        .filter(|shard| !members.is_led(shard))
         .count();
     let ready = observed
         .pods

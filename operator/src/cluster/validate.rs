@@ -4,6 +4,7 @@
 //! check it. All mistakes are reported at once, each with its field and the remedy.
 
 mod amount;
+mod options;
 pub(crate) mod services;
 
 use std::time::Duration;
@@ -34,8 +35,23 @@ pub struct Valid {
     pub desired: Desired,
     /// How its connections are secured; none: not at all.
     pub tls: Option<Tls>,
+    /// Clients are kept out, because a backup is yet to be restored.
+    pub is_restoring: bool,
     /// The rest.
     pub spec: SyncClusterSpec,
+}
+
+impl Valid {
+    /// Whether callers must prove who they are.
+    #[must_use]
+    pub fn authenticates(&self) -> bool {
+        self.tls.is_some()
+            && self
+                .spec
+                .auth
+                .as_ref()
+                .is_none_or(|auth| auth.enabled != Some(false))
+    }
 }
 
 /// What was decided when the cluster was made, as noted at its StatefulSet, or else at its volumes.
@@ -47,13 +63,16 @@ pub struct Founded {
     pub replication_factor: Option<u32>,
     /// Of the volumes' template, if there is one.
     pub storage: Option<FoundedStorage>,
-    /// Whether its nodes speak TLS, if there is a template of their pods.
+    /// Whether its nodes speak TLS.
     pub speaks_tls: Option<bool>,
+    /// Whether they encrypt their data.
+    pub encrypts: Option<bool>,
     /// There are pods, or are to be.
     pub runs: bool,
 }
 
-/// How connections are to be secured, if at all: where the spec does not say it, as they have been.
+/// How connections are to be secured, if at all: where the spec does not say it, as they have been, and by TLS
+/// for a new cluster.
 #[must_use]
 pub fn tls(spec: &SyncClusterSpec, speaks_tls: Option<bool>) -> Option<Tls> {
     match &spec.tls {
@@ -61,7 +80,7 @@ pub fn tls(spec: &SyncClusterSpec, speaks_tls: Option<bool>) -> Option<Tls> {
             TlsMode::Required => Some(tls.clone()),
             TlsMode::Disabled => None,
         },
-        None => speaks_tls.unwrap_or(false).then(Tls::default),
+        None => speaks_tls.unwrap_or(true).then(Tls::default),
     }
 }
 
@@ -117,6 +136,10 @@ pub fn validate(
     }
     let tls = tls(spec, founded.and_then(|founded| founded.speaks_tls));
     checker.hosts(tls.as_ref());
+    checker.auth(spec, tls.is_some());
+    checker.options(spec, storage_bytes);
+    let rollout = spec.rollout.clone().unwrap_or_default();
+    let roll_delay = checker.roll_delay(&rollout);
     if let Some(founded) = founded {
         checker.unchanged(spec, founded, storage_bytes);
         checker.tls(tls.as_ref(), founded);
@@ -134,12 +157,15 @@ pub fn validate(
             replication_factor: spec.replication_factor,
             storage_bytes,
             replace_after,
+            roll_delay,
+            skips_checks: rollout.skip_checks,
             state: match spec.state {
                 DesiredState::Running => RunState::Running,
                 DesiredState::Paused => RunState::Paused,
                 DesiredState::Stopped => RunState::Stopped,
             },
         },
+        is_restoring: false,
         tls,
         spec: spec.clone(),
     })
@@ -288,6 +314,16 @@ impl Checker {
         {
             self.problem("spec.replicationFactor", format!("is {}, and was {was} when the cluster was created, which is for ever: set it back to {was}", spec.replication_factor));
         }
+        if founded
+            .encrypts
+            .is_some_and(|was| was != spec.encryption.is_some())
+        {
+            self.problem(
+                "spec.encryption",
+                "cannot be added or removed: set it back, or restore a backup into a new cluster"
+                    .to_owned(),
+            );
+        }
         let Some(storage) = &founded.storage else {
             return;
         };
@@ -299,7 +335,7 @@ impl Checker {
             };
             self.problem("spec.storage.storageClassName", format!("is {}, and was {1} when the cluster was created, which is for ever: set it back to {1}", named(&spec.storage.storage_class_name), named(&storage.class)));
         }
-        if storage_bytes != 0 && storage_bytes < storage.bytes {
+        if spec.storage.autogrow.is_none() && storage_bytes != 0 && storage_bytes < storage.bytes {
             self.problem("spec.storage.size", format!("is {}, less than the {} bytes that the volumes have: volumes only grow. Set it back", spec.storage.size, storage.bytes));
         }
     }

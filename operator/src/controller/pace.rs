@@ -17,7 +17,7 @@ pub(super) const DEBOUNCE: Duration = Duration::from_millis(200);
 /// How long a failing cluster waits at first; doubled each time.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 /// How long it waits at most.
-const LAST_RETRY: Duration = Duration::from_secs(30);
+pub(super) const LAST_RETRY: Duration = Duration::from_secs(30);
 
 /// How many objects are reconciled at the same time, and how soon.
 pub(crate) fn config() -> Config {

@@ -13,31 +13,46 @@
     reason = "the derived schemas are of copies of these types within functions"
 )]
 
+mod auth;
+mod backup;
 mod cache;
 mod external;
 mod network;
 mod queue;
 mod services;
 mod status;
+mod store;
 mod tls;
+mod upkeep;
+mod user;
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::{
     api::core::v1::{Affinity, LocalObjectReference, Toleration, TopologySpreadConstraint},
-    apimachinery::pkg::util::intstr::IntOrString,
+    apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
 };
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use cache::{SyncCache, SyncCacheSpec, WritePolicy};
-pub use external::{ClusterRef, DeletionPolicy, ExternalStatus};
+pub use auth::{Auth, Encryption, Oidc, ServiceAccountTokens};
+pub use backup::{
+    BackupPhase, BackupStatus, Retention, ScheduleStatus, SyncBackup, SyncBackupSchedule,
+    SyncBackupScheduleSpec, SyncBackupSpec,
+};
+pub use cache::{Backing, RedisBacking, SyncCache, SyncCacheSpec, WritePolicy};
+pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRef};
 pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};
 pub use services::{CacheDefaults, CacheService, QueueService, Services};
 pub use status::{Condition, ConditionKind, NodeReport, ShardSummary, SyncClusterStatus};
+pub use store::{Bootstrap, Bucket, Recovery, Source, Store, StoreVolume};
 pub use tls::{MAX_HOSTS, Tls, TlsMode};
+pub use upkeep::{Autogrow, Rollout};
+pub use user::{
+    AccountRef, Authentication, Permission, Proof, Service, SyncUser, SyncUserSpec, Verb,
+};
 
 /// Most nodes of a cluster: protects against typing mistakes.
 pub const MAX_NODES: u32 = 99;
@@ -203,19 +218,45 @@ pub struct SyncClusterSpec {
     /// Who may connect.
     #[serde(default)]
     pub network_policy: NetworkPolicySpec,
-    /// Certificates for nodes and clients. Default: as the cluster was created; a new one has none, and speaks
-    /// plain text.
+    /// Certificates for nodes and clients. Default: as the cluster was created; a new one has TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
+    /// How callers prove who they are. Default: with TLS, by a certificate or a token. A change restarts the nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<Auth>,
+    /// Encrypts the values on the nodes' volumes. Cannot be added or removed later. Default: not encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
+    /// Other namespaces whose queues, caches and users may refer to this cluster; `{}` selects all. Each gets only the
+    /// names that begin with its own name and a dot. Default none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allowed_namespaces: Option<LabelSelector>,
+    /// What a new cluster starts from. A cluster that has volumes already ignores it. Default: it starts empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<Bootstrap>,
+    /// The pace of a roll.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Rollout>,
+    /// While `true`, Kubernetes 1.30 and later refuses to delete this object, unless its namespace is deleted. Default
+    /// `false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_protection: Option<bool>,
+    /// Labels for the pods, the volume claims and all objects that the cluster owns. A change restarts the nodes.
+    /// Default none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inherited_labels: BTreeMap<String, String>,
 }
 
 impl SyncClusterSpec {
-    /// What its queues and caches depend on.
+    /// What its queues, caches and users depend on.
     #[must_use]
     pub fn services(&self) -> Services {
         Services {
             queue: self.queue.clone(),
             cache: self.cache.clone(),
+            tls: self.tls.clone(),
+            auth: self.auth.clone(),
+            allowed_namespaces: self.allowed_namespaces.clone(),
         }
     }
 }
@@ -266,6 +307,9 @@ pub struct Storage {
     /// always deleted.
     #[serde(default)]
     pub reclaim_policy: ReclaimPolicy,
+    /// Enlarges all volumes by half when one runs low; `size` is then only the least size. Default: off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autogrow: Option<Autogrow>,
 }
 
 impl Default for Storage {
@@ -274,6 +318,7 @@ impl Default for Storage {
             size: default::size(),
             storage_class_name: None,
             reclaim_policy: ReclaimPolicy::default(),
+            autogrow: None,
         }
     }
 }

@@ -9,13 +9,10 @@ use kube::{
 use serde_json::json;
 
 use super::{
-    External, Member, ReconcileError,
-    dereference::{FINALIZER, Object},
-    kubernetes, manager, name,
-    plan::Step,
+    External, Member, ReconcileError, dereference::Object, kubernetes, manager, name, plan::Step,
     publish,
 };
-use crate::{cluster::build::MANAGER, context::Context};
+use crate::{cluster::build::MANAGER, context::Context, finalizer};
 
 /// Carries a step out, and says so in an event where it changes the resource.
 pub(super) async fn carry_out<K: External>(
@@ -25,7 +22,8 @@ pub(super) async fn carry_out<K: External>(
     member: Option<&Member>,
     step: Step<K::Definition>,
 ) -> Result<(), ReconcileError> {
-    let (name, this) = (name(read), manager(read));
+    let (name, this) = (&*name(read), manager(read));
+    let cluster = &read.cluster().name;
     let (what, reason, done) = match (step, member) {
         (Step::Hold, _) => return hold(context, object, true).await,
         (Step::Release, _) => return hold(context, object, false).await,
@@ -53,9 +51,9 @@ pub(super) async fn carry_out<K: External>(
         what,
         status: Box::new(status),
     })?;
-    tracing::info!(name, manager = this, cluster = read.cluster(), reason);
+    tracing::info!(name, manager = this, cluster, reason);
     context.metrics.action(reason);
-    let note = format!("{name} in cluster {}", read.cluster());
+    let note = format!("{name} in cluster {cluster}");
     publish(context, object, EventType::Normal, reason, &note).await;
     Ok(())
 }
@@ -67,18 +65,7 @@ pub(super) async fn hold<K: External>(
     is_held: bool,
 ) -> Result<(), ReconcileError> {
     let metadata = &object.raw.metadata;
-    let others = metadata.finalizers.iter().flatten();
-    let mut finalizers: Vec<&str> = others
-        .map(String::as_str)
-        .filter(|finalizer| *finalizer != FINALIZER)
-        .collect();
-    if is_held {
-        finalizers.push(FINALIZER);
-    }
-    // The version keeps what others have changed meanwhile.
-    let patch = json!({"metadata": {
-        "uid": metadata.uid, "resourceVersion": metadata.resource_version, "finalizers": finalizers,
-    }});
+    let patch = json!({"metadata": finalizer::metadata(metadata, is_held)});
     let parameters = PatchParams {
         field_manager: Some(MANAGER.to_owned()),
         ..PatchParams::default()

@@ -23,7 +23,7 @@ use kube::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{External, ReconcileError, reconcile};
+use super::{External, ReconcileError, reconcile, tenant};
 use crate::{
     context::Context,
     controller::pace::{self, LONGEST, api, retry_after},
@@ -33,8 +33,8 @@ use crate::{
 
 /// An object, or that it cannot be read.
 type Guarded<K> = DeserializeGuard<K>;
-/// What each cluster last said about its services, by namespace and name.
-type Defaults = HashMap<(Option<String>, String), Option<Services>>;
+/// What each cluster last said about its services and its authorities, by namespace and name.
+type Defaults = HashMap<(Option<String>, String), Option<(Services, String)>>;
 
 /// Reconciles the resources that objects of a namespace describe, or of all, until cancelled.
 pub async fn run<K: External>(
@@ -95,35 +95,41 @@ fn concerned<K: External>(
             // Deletions may have been missed.
             let objects = known.state();
             let read = objects.iter().filter_map(|object| object.0.as_ref().ok());
-            let used: HashSet<_> = read
-                .map(|read| (read.namespace(), read.cluster().to_owned()))
-                .collect();
+            let used: HashSet<_> = read.map(cluster_of).collect();
             defaults.retain(|cluster, _| used.contains(cluster));
             return Vec::new();
         }
         watcher::Event::InitDone => return Vec::new(),
     };
-    let (namespace, name) = (cluster.namespace(), cluster.name_any());
-    let key = (namespace.clone(), name.clone());
+    let key = (cluster.namespace(), cluster.name_any());
     let concerns_all = if is_gone {
         defaults.remove(&key);
         true
     } else {
-        let now = cluster.0.as_ref().ok().map(|read| read.spec.services());
+        let now = cluster.0.as_ref().ok().map(|read| {
+            let status = read.status.as_ref().filter(|_| K::IS_ACCESS);
+            let trust = status.map(|status| status.trust_revision.clone());
+            (read.spec.services(), trust.unwrap_or_default())
+        });
         defaults
-            .insert(key, now.clone())
+            .insert(key.clone(), now.clone())
             .is_some_and(|before| before != now)
     };
     let objects = known.state().into_iter();
     let concerned = objects.filter(|object| {
         let read = object.0.as_ref();
-        object.namespace() == namespace
-            && read
-                .is_ok_and(|read| read.cluster() == name && (concerns_all || !is_as_wanted(read)))
+        read.is_ok_and(|read| cluster_of(read) == key && (concerns_all || !is_as_wanted(read)))
     });
     concerned
         .map(|object| ObjectRef::from_obj(&*object))
         .collect()
+}
+
+fn cluster_of<K: External>(object: &K) -> (Option<String>, String) {
+    (
+        Some(tenant::cluster_namespace(object).to_owned()),
+        object.cluster().name.clone(),
+    )
 }
 
 fn is_as_wanted<K: External>(object: &K) -> bool {

@@ -12,24 +12,24 @@ use k8s_openapi::api::{
 use kube::{
     Api, Resource as _, ResourceExt as _,
     api::{ApiResource, DynamicObject, ListParams},
+    core::Selector,
     runtime::reflector::ObjectRef,
 };
 use tonic::transport::Channel;
 
-use super::{External, ReconcileError, kubernetes, manager, plan::Cluster};
+use super::{External, ReconcileError, kubernetes, manager, plan::Cluster, tenant};
 use crate::{
     cluster::{
         build::{CLUSTER_ID_ANNOTATION, OPERATOR_ANNOTATION, selector},
         dereference::{credentials, doors},
         identity::ClusterId,
+        tenants::{Standing, standing},
     },
     context::Context,
     crd::v1alpha1::{ConditionKind, Services, SyncCluster, SyncClusterStatus},
-    members,
+    finalizer, members,
+    secret::is_name,
 };
-
-/// Has objects wait for the operator when they are deleted, if their resources are to go with them.
-pub(super) const FINALIZER: &str = "lockstep.dev/deletion-policy";
 
 /// An object as it is.
 pub(super) struct Object<K> {
@@ -45,8 +45,7 @@ pub(super) enum Read<K> {
 
 impl<K: External> Object<K> {
     pub(super) fn is_held(&self) -> bool {
-        let mut finalizers = self.raw.finalizers().iter();
-        finalizers.any(|finalizer| finalizer == FINALIZER)
+        finalizer::is_held(&self.raw.metadata)
     }
 
     pub(super) fn reference(&self) -> ObjectReference {
@@ -116,6 +115,9 @@ pub(super) struct Seen<D> {
     pub(super) keeper: Option<String>,
     /// The cluster's defaults and limits.
     pub(super) services: Services,
+    /// The object is a tenant's, whose namespace is being deleted.
+    pub(super) is_namespace_ending: bool,
+    pub(super) has_tls: bool,
 }
 
 impl<D> Seen<D> {
@@ -125,6 +127,8 @@ impl<D> Seen<D> {
             member: None,
             keeper: None,
             services: Services::default(),
+            is_namespace_ending: false,
+            has_tls: false,
         }
     }
 }
@@ -143,24 +147,53 @@ pub(super) async fn cluster<K: External>(
     context: &Context,
     object: &K,
 ) -> Result<Seen<K::Definition>, ReconcileError> {
-    let name = object.cluster();
-    let namespace = object.namespace().unwrap_or_default();
-    let found = loose::<SyncCluster>(context, &namespace)
-        .get_opt(name)
-        .await;
-    let found = found.map_err(kubernetes("read the SyncCluster"))?;
+    let (name, namespace) = (&object.cluster().name, tenant::cluster_namespace(object));
+    let tenant = tenant::of(object);
+    if !is_name(name) || !is_name(namespace) {
+        return Ok(Seen::only(Cluster::Gone));
+    }
+    let found = match loose::<SyncCluster>(context, namespace).get_opt(name).await {
+        // This operator does not watch that namespace.
+        Err(kube::Error::Api(answer)) if answer.code == 403 && tenant.is_some() => None,
+        found => found.map_err(kubernetes("read the SyncCluster"))?,
+    };
     let Some(found) = found.filter(|found| found.metadata.deletion_timestamp.is_none()) else {
         return Ok(Seen::only(Cluster::Gone));
     };
     let spec = found.data.get("spec").cloned().unwrap_or_default();
-    let seen = ask(context, object, &found).await?;
-    Ok(match serde_json::from_value(spec) {
-        Ok(services) => Seen { services, ..seen },
-        Err(error) => Seen {
-            cluster: Cluster::Silent(format!("its spec cannot be read: {error}")),
-            ..seen
-        },
-    })
+    let services = serde_json::from_value::<Services>(spec);
+    let allowed = services
+        .as_ref()
+        .ok()
+        .map(|read| read.allowed_namespaces.clone());
+    let allowed = allowed.filter(|allowed| {
+        allowed
+            .clone()
+            .is_none_or(|named| Selector::try_from(named).is_ok())
+    });
+    // While the spec does not say who is admitted, tenants wait: they are neither served nor let go.
+    let is_unclear = tenant.is_some() && allowed.is_none();
+    let allowed = allowed.unwrap_or_else(|| Some(Selector::default().into()));
+    let standing = match tenant {
+        Some(tenant) => standing(&context.client, tenant, allowed.as_ref()).await,
+        None => Ok(Standing::Admitted),
+    };
+    let standing = standing.map_err(kubernetes("read the namespace"))?;
+    if standing == Standing::Barred {
+        return Ok(Seen::only(Cluster::Gone));
+    }
+    let mut seen = if is_unclear {
+        Seen::only(Cluster::Silent("its spec is invalid".to_owned()))
+    } else {
+        ask(context, object, &found).await?
+    };
+    seen.is_namespace_ending = standing == Standing::Ending;
+    match services {
+        Ok(services) => seen.services = services,
+        Err(_) if is_unclear => {}
+        Err(error) => seen.cluster = Cluster::Silent(format!("its spec cannot be read: {error}")),
+    }
+    Ok(seen)
 }
 
 /// Asks the nodes of the SyncCluster that was `found`.
@@ -169,8 +202,8 @@ async fn ask<K: External>(
     object: &K,
     found: &DynamicObject,
 ) -> Result<Seen<K::Definition>, ReconcileError> {
-    let (client, name) = (context.client.clone(), object.cluster());
-    let namespace = object.namespace().unwrap_or_default();
+    let (client, name) = (context.client.clone(), &object.cluster().name);
+    let namespace = found.namespace().unwrap_or_default();
     let pinned = found.annotations().get(CLUSTER_ID_ANNOTATION);
     let Some(id) = pinned.and_then(|id| ClusterId::parse(id)) else {
         let why = "it has not been founded yet".to_owned();
@@ -209,10 +242,11 @@ async fn ask<K: External>(
             channel,
             cluster: id.clone(),
         };
-        match K::look(&member, super::name(object), &manager(object)).await {
+        match K::look(&member, &super::name(object), &manager(object)).await {
             Ok(resource) => {
                 return Ok(Seen {
                     member: Some(member),
+                    has_tls: shown.is_some(),
                     keeper,
                     ..Seen::only(Cluster::Answers(resource))
                 });

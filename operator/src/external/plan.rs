@@ -141,6 +141,8 @@ pub enum Refusal {
     ClusterSilent(String),
     /// The cluster does not answer, and the resource is to go with its object; why, in words.
     NotDeleted(String),
+    /// A Secret cannot be read or written; why, in words.
+    NoSecret(String),
     /// Another object manages the resource.
     OtherManager(String),
     /// The resource can never become what is wanted; why, in words.
@@ -233,6 +235,7 @@ impl Refusal {
     pub const fn reason(&self) -> &'static str {
         match self {
             Self::NoCluster => "NoCluster",
+            Self::NoSecret(_) => "NoSecret",
             Self::ClusterSilent(_) | Self::NotDeleted(_) => "ClusterSilent",
             Self::OtherManager(_) => "OtherManager",
             Self::Conflict(_) => "Conflict",
@@ -246,7 +249,7 @@ impl fmt::Display for Refusal {
         match self {
             Self::NoCluster => write!(
                 out,
-                "there is no SyncCluster as spec.clusterRef names it: create it, or correct the reference"
+                "there is no SyncCluster as spec.clusterRef names it, or it does not admit this namespace: create it, correct the reference, or see its spec.allowedNamespaces"
             ),
             Self::ClusterSilent(why) => write!(
                 out,
@@ -260,7 +263,7 @@ impl fmt::Display for Refusal {
                 out,
                 "{other} manages it: delete one of the two objects, or name another one in this spec"
             ),
-            Self::Conflict(why) => out.write_str(why),
+            Self::NoSecret(why) | Self::Conflict(why) => out.write_str(why),
             Self::NotEmpty { contents, unit } => write!(
                 out,
                 "it still holds {contents} {unit}, and spec.deletionPolicy is DeleteIfEmpty: empty it, or change the policy"

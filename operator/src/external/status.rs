@@ -3,7 +3,6 @@
 //! Invariant: it is written only when it says something else than before, because each write is an event that leads to
 //! the next reconcile.
 
-use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::{
     api::{Patch, PatchParams},
     runtime::events::EventType,
@@ -18,7 +17,7 @@ use super::{
 use crate::{
     cluster::build::MANAGER,
     context::Context,
-    crd::v1alpha1::{Condition, ConditionKind, ExternalStatus},
+    crd::v1alpha1::{Condition, ConditionKind, ExternalStatus, LocalRef},
 };
 
 /// Whether the resource is as wanted.
@@ -54,12 +53,17 @@ pub(super) async fn write<K: External>(
 ) -> Result<(), ReconcileError> {
     let known = object.raw.data.get("status").cloned().unwrap_or_default();
     let before: ExternalStatus = serde_json::from_value(known).unwrap_or_default();
-    // Noted once there is such a resource, and then for ever.
-    let name = match &object.read {
-        Read::Whole(read) if verdict.is_as_wanted => name(read).to_owned(),
-        Read::Whole(_) | Read::Broken(_) => before.name.clone(),
-    };
-    let now = status(&before, name, object.raw.metadata.generation, verdict);
+    let is_as_wanted = verdict.is_as_wanted;
+    let mut now = status(&before, object.raw.metadata.generation, verdict);
+    if let Read::Whole(read) = &object.read
+        && is_as_wanted
+    {
+        // Noted once there is such a resource, and then for ever.
+        now.name = name(read).into_owned();
+        now.binding = read.binding().map(|name| LocalRef {
+            name: name.to_owned(),
+        });
+    }
     if now == before {
         return Ok(());
     }
@@ -76,7 +80,7 @@ pub(super) async fn write<K: External>(
         Err(kube::Error::Api(answer)) if answer.code == 404 => return Ok(()),
         Err(error) => return Err(kubernetes("write the status")(error)),
     }
-    if let [condition] = now.conditions.as_slice()
+    if let [condition, ..] = now.conditions.as_slice()
         && condition.status == "False"
         && before
             .conditions
@@ -90,31 +94,43 @@ pub(super) async fn write<K: External>(
     Ok(())
 }
 
-fn status(
-    before: &ExternalStatus,
-    name: String,
-    generation: Option<i64>,
-    verdict: Verdict,
-) -> ExternalStatus {
-    let status = if verdict.is_as_wanted {
-        "True"
-    } else {
-        "False"
+fn status(before: &ExternalStatus, generation: Option<i64>, verdict: Verdict) -> ExternalStatus {
+    let Verdict {
+        is_as_wanted,
+        reason,
+        message,
+    } = verdict;
+    let condition = |kind| {
+        Condition::after(
+            &before.conditions,
+            kind,
+            is_as_wanted,
+            reason,
+            &message,
+            generation,
+        )
     };
-    let mut conditions = before.conditions.iter();
-    let same = conditions
-        .find(|was| was.kind == ConditionKind::Available && was.status == status)
-        .map(|was| was.last_transition_time.clone());
     ExternalStatus {
         observed_generation: generation,
-        name,
-        conditions: vec![Condition {
-            kind: ConditionKind::Available,
-            status: status.to_owned(),
-            reason: verdict.reason.to_owned(),
-            message: verdict.message,
-            observed_generation: generation,
-            last_transition_time: same.unwrap_or_else(|| Time(Timestamp::now())),
-        }],
+        conditions: [ConditionKind::Available, ConditionKind::Ready]
+            .map(condition)
+            .into(),
+        ..before.clone()
     }
+}
+
+/// Sets one field of the status.
+pub(super) async fn note<K: External>(
+    context: &Context,
+    object: &Object<K>,
+    field: &str,
+    value: &str,
+) -> Result<(), ReconcileError> {
+    let this = object.raw.metadata.name.as_deref().unwrap_or_default();
+    let patch = Patch::Merge(json!({"status": {field: value}}));
+    let written = object
+        .api(context)
+        .patch_status(this, &PatchParams::default(), &patch)
+        .await;
+    written.map(drop).map_err(kubernetes("write the status"))
 }

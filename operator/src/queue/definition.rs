@@ -60,6 +60,8 @@ pub struct Definition {
     pub drops_oldest: bool,
     /// Nothing is delivered.
     pub is_paused: bool,
+    /// Every node must encrypt its disk.
+    pub requires_encryption: bool,
 }
 
 impl plan::Definition for Definition {
@@ -151,6 +153,7 @@ pub fn define(
             Overflow::DropOldest => true,
         },
         is_paused: spec.paused,
+        requires_encryption: spec.require_encryption.unwrap_or(false),
     })
 }
 
@@ -259,6 +262,7 @@ mod tests {
             max_bytes: None,
             drops_oldest: false,
             is_paused: false,
+            requires_encryption: false,
         };
         assert_eq!(define(&queue), Ok(expected));
     }

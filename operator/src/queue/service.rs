@@ -125,6 +125,7 @@ fn settings(definition: &Definition) -> QueueSettings {
         max_bytes,
         drops_oldest,
         is_paused,
+        requires_encryption,
     } = definition;
     let millis = |time: &Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let overflow = if *drops_oldest {
@@ -139,6 +140,7 @@ fn settings(definition: &Definition) -> QueueSettings {
         dead_letter_queue: dead_letter.clone().unwrap_or_default(),
         single_active_consumer: *is_single_consumer,
         paused: *is_paused,
+        require_encryption: *requires_encryption,
         max_length: max_messages.unwrap_or(0),
         max_bytes: max_bytes.unwrap_or(0),
         overflow: overflow.into(),
@@ -164,5 +166,6 @@ fn definition(settings: QueueSettings) -> Definition {
         max_bytes: Some(settings.max_bytes).filter(|most| *most > 0),
         drops_oldest,
         is_paused: settings.paused,
+        requires_encryption: settings.require_encryption,
     }
 }

@@ -84,6 +84,9 @@ fn handle(
     }
     // .../namespaces/NAMESPACE/PLURAL[/NAME[/PART]]
     let (_, inner) = path.split_once("/namespaces/").unwrap();
+    if !inner.contains('/') {
+        return world.get("namespaces", inner);
+    }
     let parts: Vec<&str> = inner.split('/').skip(1).collect();
     match (method.as_str(), parts.as_slice()) {
         ("GET", [plural, ..]) if world.is_hidden(plural) => Err(Refused::Broken),
@@ -96,7 +99,10 @@ fn handle(
         ("GET", [plural, name]) => world.get(plural, name),
         ("PATCH", [plural, name]) => {
             let is_apply = query.contains("force=true");
-            let is_whole = is_apply && query.contains("fieldManager=lockstep-operator&");
+            let is_whole = is_apply
+                && query
+                    .split('&')
+                    .any(|pair| pair == "fieldManager=lockstep-operator");
             world.patch(plural, name, body, is_apply, is_whole)
         }
         ("PATCH", [plural, name, "status"]) => world.patch_status(plural, name, body),
@@ -105,6 +111,16 @@ fn handle(
             let is_trial = options["dryRun"] == json!(["All"]);
             world.evict(name, options.get("preconditions"), is_trial)?;
             Ok(deleted())
+        }
+        ("POST", [plural]) => {
+            let name = body["metadata"]["name"].as_str().unwrap();
+            if world.get(plural, name).is_ok() {
+                return Err(Refused::Conflict);
+            }
+            let mut made = body.clone();
+            made["metadata"]["namespace"] = json!("default");
+            made["metadata"]["creationTimestamp"] = json!("2026-01-01T00:00:00Z");
+            world.patch(plural, name, &made, true, false)
         }
         ("DELETE", [plural, name]) => {
             world.delete(plural, name, body.get("preconditions"))?;

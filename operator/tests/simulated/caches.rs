@@ -233,3 +233,28 @@ async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
     assert!(world.lock().get("synccaches", "sessions").is_err());
     members.abort();
 }
+
+#[tokio::test]
+async fn each_password_of_a_redis_is_sent_once() {
+    let (world, client, members) = crate::upkeep::cluster(3, json!({})).await;
+    world.lock().plant("synccaches/sessions", json!({
+        "metadata": {"name": "sessions", "namespace": "default", "uid": "cache", "generation": 1},
+        "spec": {"clusterRef": {"name": "demo"}, "nearCache": false, "backing": {"redis": {"secretName": "redis"}}},
+    }));
+    settle_held::<SyncCache>(&world, &client, "sessions").await;
+    assert!(world.lock().namespaces.is_empty());
+    for (revision, password) in [(1, "first"), (2, "second")] {
+        let entry = |text: &str| k8s_openapi::ByteString(text.into());
+        let data = json!({"url": entry("redis://me@cache:6379"), "password": entry(password)});
+        world.lock().plant("secrets/redis", json!({"data": data}));
+        settle_held::<SyncCache>(&world, &client, "sessions").await;
+        let found = world.lock().namespaces["sessions"].clone();
+        let settings = found.settings.unwrap();
+        assert!(settings.no_near_cache);
+        assert_eq!(
+            (found.revision, settings.redis.unwrap().password.as_str()),
+            (revision, password)
+        );
+    }
+    members.abort();
+}

@@ -4,6 +4,7 @@
 #![cfg(test)]
 
 mod api;
+mod backups;
 mod caches;
 mod caution;
 mod foreign;
@@ -14,6 +15,8 @@ mod queues;
 mod random;
 mod states;
 mod tls;
+mod upkeep;
+mod users;
 mod world;
 
 use std::sync::Arc;

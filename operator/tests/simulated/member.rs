@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap, transport::Server};
 
 use super::{
-    caches, queues,
+    caches, queues, users,
     world::{Shared, World},
 };
 
@@ -44,13 +44,15 @@ pub(crate) async fn serve(world: Shared, network: Ipv4Addr) -> JoinHandle<()> {
             .unwrap();
         let queues = queues::service(Arc::clone(&world), ordinal);
         let caches = caches::service(Arc::clone(&world));
+        let users = users::service(Arc::clone(&world));
         let world = Arc::clone(&world);
         let door = ClusterServiceServer::new(Door { world, ordinal });
         let incoming = tonic::transport::server::TcpIncoming::from(listener);
         let server = Server::builder()
             .add_service(door)
             .add_service(queues)
-            .add_service(caches);
+            .add_service(caches)
+            .add_service(users);
         servers.push(server.serve_with_incoming(incoming));
     }
     tokio::spawn(async move {

@@ -33,14 +33,14 @@ use crate::{
 };
 
 /// What answers at the pods' addresses.
-struct Nodes {
+pub(crate) struct Nodes {
     members: JoinHandle<()>,
     doors: JoinSet<()>,
 }
 
 impl Nodes {
     /// Leaves their addresses to others.
-    async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         self.members.abort();
         let _aborted = self.members.await;
         self.doors.shutdown().await;
@@ -48,12 +48,12 @@ impl Nodes {
 }
 
 /// A cluster that nobody has seen yet. Its pods' addresses speak TLS; what answers is behind them.
-async fn secured(last: u8) -> (Shared, Client, Nodes) {
+pub(crate) async fn secured(last: u8) -> (Shared, Client, Nodes) {
     let (network, behind) = (
         Ipv4Addr::new(127, 65, last, 0),
         Ipv4Addr::new(127, 66, last, 0),
     );
-    let spec = json!({"tls": {}});
+    let spec = json!({"tls": null});
     let world: Shared = Arc::new(Mutex::new(World::new(network, spec)));
     let client = Client::new(api::service(Arc::clone(&world)), "default");
     let members = serve(Arc::clone(&world), behind).await;
@@ -202,5 +202,21 @@ async fn an_authority_is_replaced_without_losing_sight_of_a_node() {
     // A tick is a minute: each of two steps waits for the one before.
     assert!(rounds > 10, "only {rounds} minutes");
     assert_eq!(believed(&world.lock()).matches("BEGIN").count(), 1);
+    nodes.stop().await;
+}
+
+#[tokio::test]
+async fn retained_volumes_keep_their_cluster_as_it_was_founded() {
+    let (secure, client, nodes) = secured(4).await;
+    let (plain, plain_client, members) = crate::upkeep::cluster(4, json!({})).await;
+    settle(&secure, &client, "creation").await;
+    for (world, client, has_tls) in [(secure, client, true), (plain, plain_client, false)] {
+        world.lock().delete_cluster(false, &json!({"tls": null}));
+        settle(&world, &client, "a new object on old volumes").await;
+        let world = world.lock();
+        assert_eq!(condition(&world.cluster(), "Ready").unwrap()[0], "True");
+        assert_eq!(!secrets(&world).is_empty(), has_tls);
+    }
+    members.abort();
     nodes.stop().await;
 }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::sync::Notify;
 
-use crate::{caches::Namespaces, member::address, queues::Queues};
+use crate::{caches::Namespaces, member::address, queues::Queues, users::Users};
 
 pub(crate) type Shared = Arc<Mutex<World>>;
 
@@ -111,6 +111,9 @@ pub(crate) struct World {
     /// What the members keep for their clients.
     pub(crate) queues: Queues,
     pub(crate) namespaces: Namespaces,
+    pub(crate) users: Users,
+    /// A node says that its volume is nearly full while that has fewer bytes.
+    pub(crate) needed_bytes: u64,
     /// How many objects were to be applied.
     pub(crate) applications: u32,
     /// How often leads were to be handed over.
@@ -150,13 +153,16 @@ impl World {
             is_eviction_denied: false,
             queues: Queues::default(),
             namespaces: Namespaces::new(),
+            users: Users::new(),
+            needed_bytes: 0,
             applications: 0,
             transfers: 0,
         };
         let mut cluster = json!({
             "apiVersion": "lockstep.dev/v1alpha1", "kind": "SyncCluster",
             "metadata": {"name": "demo", "namespace": "default", "uid": "cluster", "generation": 1},
-            "spec": {"shards": SHARDS - 1, "replaceLostNodesAfter": "30s", "storage": {"reclaimPolicy": "Delete"}},
+            "spec": {"shards": SHARDS - 1, "replaceLostNodesAfter": "30s", "storage": {"reclaimPolicy": "Delete"},
+                "tls": {"mode": "Disabled"}},
         });
         merge(&mut cluster["spec"], &spec);
         world.put("syncclusters/demo", cluster);
@@ -471,6 +477,11 @@ impl World {
                 }
             }
         }
+        // What a manager no longer applies to a volume goes too.
+        if is_apply && let Some(Value::Object(notes)) = object.pointer_mut("/metadata/annotations")
+        {
+            notes.remove("lockstep.dev/restoring");
+        }
         merge(&mut object, patch);
         let size = "/spec/volumeClaimTemplates/0/spec/resources/requests/storage";
         if let Some(size) = object.pointer_mut(size) {
@@ -530,6 +541,10 @@ impl World {
                     self.protect(&path);
                     return Ok(());
                 }
+            }
+            "syncbackups" => {
+                self.uproot(&path);
+                return Ok(());
             }
             _ => {}
         }
@@ -730,7 +745,12 @@ impl World {
                 .shards
                 .iter()
                 .filter(|shard| leader(shard) == Some(*id));
+            let claim = self.objects.get(&claim_path(member.ordinal));
+            let size =
+                claim.and_then(|claim| bytes(claim["status"]["capacity"]["storage"].as_str()?));
+            let is_low = size.is_some_and(|size| size < self.needed_bytes);
             NodeStatus {
+                disk_low: if is_low { "low" } else { "" }.to_owned(),
                 node_id: *id,
                 name: format!("demo-{}", member.ordinal),
                 version: "1".to_owned(),

@@ -1,6 +1,6 @@
 //! The pods' service account.
 //!
-//! Invariant: it has no rights, and its token is not even mounted.
+//! Invariant: the operator gives it no rights. Its token is mounted only where nodes review their callers' tokens.
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 

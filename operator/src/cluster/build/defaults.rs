@@ -1,4 +1,4 @@
-//! What nodes are told of `spec.queue` and `spec.cache`.
+//! What nodes are told of `spec.queue`, `spec.cache` and `spec.auth`.
 //!
 //! Invariant: only what is set is in the template, so that a new field restarts no cluster that does not use it.
 
@@ -21,6 +21,7 @@ pub(super) fn environment(spec: &SyncClusterSpec) -> impl Iterator<Item = EnvVar
         WritePolicy::WriteBackLocal => "back-local",
         WritePolicy::WriteThrough => "through",
     });
+    let oidc = spec.auth.as_ref().and_then(|auth| auth.oidc.as_ref());
     let variables = [
         variable("LOCKSTEP_QUEUE_PARTITIONS", queue.partitions),
         variable("LOCKSTEP_QUEUE_VISIBILITY_MS", visibility_ms),
@@ -28,11 +29,27 @@ pub(super) fn environment(spec: &SyncClusterSpec) -> impl Iterator<Item = EnvVar
         variable("LOCKSTEP_QUEUE_MAX_MESSAGE_BYTES", message_bytes),
         variable("LOCKSTEP_CACHE_CAPACITY_MIB", capacity_mib),
         variable("LOCKSTEP_CACHE_WRITE_POLICY", policy),
+        variable("LOCKSTEP_SERVICE_ACCOUNT_AUDIENCE", audience(spec)),
+        variable("LOCKSTEP_OIDC_ISSUER", oidc.map(|oidc| &oidc.issuer)),
+        variable("LOCKSTEP_OIDC_AUDIENCE", oidc.map(|oidc| &oidc.audience)),
+        variable("LOCKSTEP_OIDC_JWKS", oidc.map(|oidc| &oidc.jwks_url)),
     ];
     variables.into_iter().flatten()
 }
 
-fn variable(name: &str, value: Option<impl ToString>) -> Option<EnvVar> {
+/// The audience of ServiceAccount tokens, if nodes review any.
+pub(super) fn audience(spec: &SyncClusterSpec) -> Option<&str> {
+    Some(
+        &spec
+            .auth
+            .as_ref()?
+            .service_account_tokens
+            .as_ref()?
+            .audience,
+    )
+}
+
+pub(super) fn variable(name: &str, value: Option<impl ToString>) -> Option<EnvVar> {
     Some(EnvVar {
         name: name.to_owned(),
         value: Some(value?.to_string()),

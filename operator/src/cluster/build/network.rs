@@ -1,7 +1,8 @@
 //! Who may connect, and what Prometheus scrapes.
 //!
 //! Invariant: only the cluster's own nodes reach the peer port. The other ports are open to anybody
-//! unless the spec names peers, and always to the operator.
+//! unless the spec names peers, and always to the operator. The client port is always open to backups, and
+//! during a restore to nobody else.
 
 use k8s_openapi::{
     api::networking::v1::{
@@ -14,7 +15,10 @@ use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use serde_json::json;
 
 use super::{Valid, label_selector, metadata, tls};
-use crate::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT};
+use crate::{
+    cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT},
+    job,
+};
 
 fn port(port: u16) -> NetworkPolicyPort {
     NetworkPolicyPort {
@@ -48,8 +52,24 @@ pub(super) fn policy(valid: &Valid, keeper: &str) -> NetworkPolicy {
         ports: Some(vec![port(number)]),
         from: (!named.is_empty()).then(|| [named, &ours].concat()),
     };
-    let clients = rule(CLIENT_PORT, &valid.spec.network_policy.clients);
-    let monitors = rule(HTTP_PORT, &valid.spec.network_policy.monitors);
+    let backups = [NetworkPolicyPeer {
+        pod_selector: Some(LabelSelector {
+            match_labels: Some(job::selector(&valid.name)),
+            match_expressions: None,
+        }),
+        ..NetworkPolicyPeer::default()
+    }];
+    let clients = match valid.spec.network_policy.clients.as_slice() {
+        _ if valid.is_restoring => rule(CLIENT_PORT, &backups),
+        [] => rule(CLIENT_PORT, &[]),
+        named => rule(CLIENT_PORT, &[named, &backups].concat()),
+    };
+    // The gateway serves data on this port too, so it is never more open than the client port by default.
+    let monitors = match valid.spec.network_policy.monitors.as_slice() {
+        _ if valid.is_restoring => rule(HTTP_PORT, &backups),
+        [] => rule(HTTP_PORT, &valid.spec.network_policy.clients),
+        named => rule(HTTP_PORT, named),
+    };
     let peers = NetworkPolicyIngressRule {
         ports: Some(vec![port(PEER_PORT)]),
         from: Some(vec![nodes]),

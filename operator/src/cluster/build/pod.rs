@@ -19,8 +19,8 @@ use k8s_openapi::{
 };
 
 use super::{
-    BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, defaults, label_selector, labels,
-    non_empty, overlay, pod_host, tls,
+    BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, defaults, encryption, external_host,
+    label_selector, labels, non_empty, overlay, pod_host, tls,
 };
 use crate::{
     cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT},
@@ -49,7 +49,7 @@ pub(super) fn template(valid: &Valid, served: Served) -> Result<PodTemplateSpec,
     let user = (!served.assigns_users).then_some(USER);
     let template = PodTemplateSpec {
         metadata: Some(ObjectMeta {
-            labels: Some(labels(&valid.name)),
+            labels: Some(labels(valid)),
             annotations: Some(
                 [(
                     "kubectl.kubernetes.io/default-container".to_owned(),
@@ -67,7 +67,7 @@ pub(super) fn template(valid: &Valid, served: Served) -> Result<PodTemplateSpec,
                     .clone()
                     .unwrap_or_else(|| affinity(&valid.name)),
             ),
-            automount_service_account_token: Some(false),
+            automount_service_account_token: Some(defaults::audience(&valid.spec).is_some()),
             containers: vec![container(valid, served)],
             enable_service_links: Some(false),
             image_pull_secrets: non_empty(&valid.spec.image_pull_secrets),
@@ -98,6 +98,7 @@ pub(super) fn template(valid: &Valid, served: Served) -> Result<PodTemplateSpec,
                 [zone_volume()]
                     .into_iter()
                     .chain(tls::volume(valid))
+                    .chain(encryption::volume(valid))
                     .collect(),
             ),
             ..PodSpec::default()
@@ -186,7 +187,11 @@ fn mounts(valid: &Valid) -> Vec<VolumeMount> {
         read_only: Some(true),
         ..VolumeMount::default()
     };
-    [data, zone].into_iter().chain(tls::mount(valid)).collect()
+    [data, zone]
+        .into_iter()
+        .chain(tls::mount(valid))
+        .chain(encryption::mount(valid))
+        .collect()
 }
 
 fn zone_volume() -> Volume {
@@ -269,6 +274,7 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
         value_from: None,
     };
     let host = pod_host(valid, "$(LOCKSTEP_NAME)");
+    let public = external_host(valid, "$(LOCKSTEP_NAME)").unwrap_or_else(|| host.clone());
     let any = if served.is_ipv6 { "[::]" } else { "0.0.0.0" };
     let spec = &valid.spec;
     let mut environment = vec![
@@ -278,7 +284,10 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
         value("LOCKSTEP_CLIENT_LISTEN", format!("{any}:{CLIENT_PORT}")),
         value("LOCKSTEP_PEER_LISTEN", format!("{any}:{PEER_PORT}")),
         value("LOCKSTEP_HTTP_LISTEN", format!("{any}:{HTTP_PORT}")),
-        value("LOCKSTEP_CLIENT_ADVERTISE", format!("{host}:{CLIENT_PORT}")),
+        value(
+            "LOCKSTEP_CLIENT_ADVERTISE",
+            format!("{public}:{CLIENT_PORT}"),
+        ),
         value("LOCKSTEP_PEER_ADVERTISE", format!("{host}:{PEER_PORT}")),
         value("LOCKSTEP_INITIAL_NODES", founders(valid)),
         value("LOCKSTEP_SHARDS", spec.shards.to_string()),
@@ -301,6 +310,7 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
         value("LOCKSTEP_LOG_FORMAT", spec.log.format.name().to_owned()),
     ];
     environment.extend(tls::environment(valid));
+    environment.extend(encryption::environment(valid));
     environment.extend(defaults::environment(spec));
     environment
 }

@@ -16,8 +16,8 @@ use k8s_openapi::{
 
 use super::{
     BuildError, LEAVING_ANNOTATION, OPERATOR_ANNOTATION, Plan, REPLICAS_ANNOTATION,
-    REPLICATION_FACTOR_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION, VOLUME, Valid,
-    label_selector, metadata, peers_name, pod, selector,
+    REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION,
+    VOLUME, Valid, label_selector, metadata, peers_name, pod, selector,
 };
 use crate::served::Served;
 
@@ -70,6 +70,9 @@ fn annotations(valid: &Valid, plan: &Plan, keeper: &str) -> BTreeMap<String, Str
         && spec.len() <= MAX_NOTED_SPEC
     {
         annotations.insert(SPEC_ANNOTATION.to_owned(), spec);
+    }
+    if valid.is_restoring {
+        annotations.insert(RESTORING_ANNOTATION.to_owned(), true.to_string());
     }
     if let Some(ordinal) = plan.leaving {
         annotations.insert(LEAVING_ANNOTATION.to_owned(), ordinal.to_string());

@@ -96,6 +96,7 @@ fn everything_is_owned_and_labelled() {
         service_account,
         peers,
         clients,
+        node_services: _,
         budget,
         network_policy,
         pod_monitor,
@@ -143,10 +144,10 @@ fn everything_is_owned_and_labelled() {
 /// Templates without TLS stay byte by byte what they were, or an upgrade of the operator would restart everybody.
 #[test]
 fn only_nodes_with_tls_are_told_of_certificates() {
-    let plain = pod(&objects(json!({})).unwrap());
+    let plain = pod(&objects(json!({"tls": {"mode": "Disabled"}})).unwrap());
     assert!(!plain.to_string().contains("tls"), "{plain}");
     assert!(!plain.to_string().contains("scheme"), "{plain}");
-    let made = objects(json!({"tls": {}})).unwrap();
+    let made = objects(json!({})).unwrap();
     for setting in ["LOCKSTEP_TLS_DIR", "LOCKSTEP_AUTH_DIR"] {
         assert_eq!(environment(&made, setting), "/etc/lockstep-tls");
     }
@@ -225,7 +226,12 @@ fn an_overlay_may_mount_the_data_once_more_but_not_elsewhere() {
         .collect();
     assert_eq!(
         places,
-        ["/var/lib/lockstep", "/etc/lockstep-zone", "/backup"]
+        [
+            "/var/lib/lockstep",
+            "/etc/lockstep-zone",
+            "/etc/lockstep-tls",
+            "/backup"
+        ]
     );
 }
 
@@ -369,9 +375,27 @@ fn named_clients_do_not_shut_the_operator_out() {
     });
     let ports = |port: u16| json!([{"port": port, "protocol": "TCP"}]);
     let expected = json!([
-        {"ports": ports(7400), "from": [shop, nodes, operator]},
-        {"ports": ports(7402)},
+        {"ports": ports(7400), "from": [shop, {"podSelector": {"matchLabels": crate::job::selector("demo")}}, nodes, operator]},
+        {"ports": ports(7402), "from": [shop, nodes, operator]},
         {"ports": ports(7401), "from": [nodes]},
     ]);
     assert_eq!(json!(made.network_policy)["spec"]["ingress"], expected);
+}
+
+#[test]
+fn nodes_get_a_token_and_keys_only_if_the_spec_needs_them() {
+    let open = pod(&objects(json!({"auth": {"enabled": false}})).unwrap());
+    assert_eq!(open["spec"]["automountServiceAccountToken"], false);
+    assert!(!open.to_string().contains("LOCKSTEP_AUTH_DIR"));
+    let spec = json!({"auth": {"serviceAccountTokens": {"audience": "demo"}}, "encryption": {"secretName": "keys"}});
+    let made = objects(spec).unwrap();
+    assert_eq!(pod(&made)["spec"]["automountServiceAccountToken"], true);
+    assert_eq!(
+        environment(&made, "LOCKSTEP_SERVICE_ACCOUNT_AUDIENCE"),
+        "demo"
+    );
+    assert_eq!(
+        environment(&made, "LOCKSTEP_ENCRYPTION_KEY_FILE"),
+        "/etc/lockstep-encryption/keys"
+    );
 }

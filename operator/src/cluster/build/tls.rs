@@ -3,17 +3,19 @@
 //! Invariants: the authority's key is mounted nowhere, and clients' keys are in no node's pod. What Secrets hold is in no
 //! template, so new certificates restart nobody.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::fmt::Write as _;
 
-use k8s_openapi::{
-    ByteString,
-    api::core::v1::{EnvVar, PodSpec, Secret, SecretVolumeSource, Volume, VolumeMount},
+use k8s_openapi::api::core::v1::{
+    EnvVar, PodSpec, Secret, SecretVolumeSource, Volume, VolumeMount,
 };
 use lockstep_authority::Pair;
 use serde_json::{Value, json};
 
 use super::{Valid, metadata};
-use crate::cluster::certificates::{CLIENTS, Held, Renewed, service_host};
+use crate::{
+    cluster::certificates::{ADMIN, CLIENTS, Held, Renewed, service_host},
+    hex::hex,
+};
 
 /// A certificate in a Secret, as Kubernetes and cert-manager name it.
 const CERTIFICATE: &str = "tls.crt";
@@ -23,6 +25,10 @@ const KEY: &str = "tls.key";
 pub(crate) const AUTHORITIES: &str = "ca.crt";
 /// Who may do what, beside the nodes' certificates.
 const RIGHTS: &str = "rights";
+/// The hashes of tokens, beside them too.
+const TOKENS: &str = "tokens";
+/// A client's token.
+pub(crate) const TOKEN: &str = "token";
 /// The type of Secrets with one certificate.
 const TYPE: &str = "kubernetes.io/tls";
 /// The volume with the nodes' certificates; its name is not one that a user would take.
@@ -48,6 +54,12 @@ pub fn client_secret(cluster: &str, client: &str) -> String {
     format!("{cluster}-{client}-tls")
 }
 
+/// The Secret with the certificate and the token that may do everything.
+#[must_use]
+pub fn admin_secret(cluster: &str) -> String {
+    client_secret(cluster, ADMIN)
+}
+
 /// Does the node in such a pod speak TLS?
 #[must_use]
 pub fn speaks_tls(pod: &PodSpec) -> bool {
@@ -61,15 +73,20 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
         believed,
         nodes,
         clients,
+        admin_token,
     } = &made.held;
     let authority = made.authority.iter().map(|pair| {
         let name = authority_secret(&valid.name);
         secret(valid, name, TYPE, files(pair, "tls"))
     });
     let nodes = nodes.iter().flat_map(|(name, pair)| files(pair, name));
+    let hashes = admin_token
+        .iter()
+        .map(|token| format!("{ADMIN} {}\n", hex(&token.sha256())));
     let shared = [
+        (TOKENS.to_owned(), hashes.collect()),
         (AUTHORITIES.to_owned(), believed.clone()),
-        (RIGHTS.to_owned(), rights()),
+        (RIGHTS.to_owned(), rights(valid)),
     ];
     let nodes = secret(
         valid,
@@ -79,7 +96,12 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
     );
     let clients = clients.iter().map(|(name, pair)| {
         let believed = (AUTHORITIES.to_owned(), believed.clone());
-        let data = files(pair, "tls").into_iter().chain([believed]);
+        let token = admin_token.as_ref().filter(|_| name == ADMIN);
+        let token = token.map(|token| (TOKEN.to_owned(), token.reveal().to_owned()));
+        let data = files(pair, "tls")
+            .into_iter()
+            .chain([believed])
+            .chain(token);
         secret(valid, client_secret(&valid.name, name), TYPE, data)
     });
     authority.chain([nodes]).chain(clients).collect()
@@ -98,22 +120,19 @@ fn secret(
     kind: &str,
     data: impl IntoIterator<Item = (String, String)>,
 ) -> Secret {
-    let data = data.into_iter();
-    let data: BTreeMap<String, ByteString> = data
-        .map(|(name, text)| (name, ByteString(text.into_bytes())))
-        .collect();
     Secret {
         metadata: metadata(valid, name),
         type_: Some(kind.to_owned()),
-        data: Some(data),
+        data: Some(crate::secret::data(data)),
         ..Secret::default()
     }
 }
 
-/// What the clients may do, as nodes read it.
-fn rights() -> String {
+/// What the clients may do, as nodes read it. Programs may do nothing until a restore has ended.
+fn rights(valid: &Valid) -> String {
     CLIENTS
         .iter()
+        .filter(|(_, verb)| *verb == "admin" || !valid.is_restoring)
         .fold(String::new(), |mut rights, (name, verb)| {
             // A text takes whatever is written to it.
             let _ = writeln!(rights, "{name} * {verb} *");
@@ -144,7 +163,8 @@ pub(super) fn mount(valid: &Valid) -> Option<VolumeMount> {
 /// Where the node finds its certificate, and who may do what.
 pub(super) fn environment(valid: &Valid) -> Vec<EnvVar> {
     let settings: &[&str] = match valid.tls {
-        Some(_) => &["LOCKSTEP_TLS_DIR", "LOCKSTEP_AUTH_DIR"],
+        Some(_) if valid.authenticates() => &["LOCKSTEP_TLS_DIR", "LOCKSTEP_AUTH_DIR"],
+        Some(_) => &["LOCKSTEP_TLS_DIR"],
         None => &[],
     };
     let settings = settings.iter().map(|name| EnvVar {

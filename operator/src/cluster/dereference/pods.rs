@@ -16,7 +16,7 @@ use crate::{
         build::CONTAINER,
         machines,
         memory::Memory,
-        observed::{Ordinal, Pod, PodPhase, Uncreated},
+        observed::{Claim, Ordinal, Pod, PodPhase, Uncreated},
         plan::STUCK_AFTER,
     },
     crd::v1alpha1::SyncCluster,
@@ -45,6 +45,25 @@ pub(super) struct Sight<'a> {
 }
 
 impl Sight<'_> {
+    /// For how long the same pods have served, on volumes of the same sizes.
+    pub(super) fn steady(
+        &self,
+        pods: &BTreeMap<Ordinal, Pod>,
+        claims: &BTreeMap<Ordinal, Claim>,
+    ) -> Duration {
+        let pods: Vec<_> = pods
+            .values()
+            .filter(|pod| pod.phase.serves())
+            .map(|pod| &pod.uid)
+            .collect();
+        let sizes: Vec<_> = claims
+            .values()
+            .map(|claim| (claim.requested_bytes, claim.capacity_bytes))
+            .collect();
+        self.memory
+            .count_settled(self.cluster, "pods", &(pods, sizes))
+    }
+
     /// What the pods do, and for how long their machines have been away.
     pub(super) async fn pods(
         &self,

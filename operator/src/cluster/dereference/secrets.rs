@@ -2,25 +2,24 @@
 //!
 //! Invariant: what is not the cluster's own is not taken for it, but for the authority that its spec names.
 
-use std::{
-    collections::BTreeMap,
-    hash::{DefaultHasher, Hash as _, Hasher as _},
-};
+use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{Pod as KubePod, Secret};
-use kube::{Api, Client, ResourceExt as _, runtime::reflector::ObjectRef};
+use k8s_openapi::api::core::v1::Pod as KubePod;
+use kube::{Client, ResourceExt as _, runtime::reflector::ObjectRef};
 use lockstep_authority::Pair;
 
 use super::{DereferenceError, is_ours, unreadable};
 use crate::{
     cluster::{
-        build::{AUTHORITIES, authority_secret, client_secret, nodes_secret, speaks_tls},
-        certificates::{CLIENTS, Held, OPERATOR, Seen, service_host},
+        build::{AUTHORITIES, TOKEN, authority_secret, client_secret, nodes_secret, speaks_tls},
+        certificates::{ADMIN, CLIENTS, Held, OPERATOR, Seen, service_host},
         memory::Memory,
         validate,
     },
     crd::v1alpha1::{SyncCluster, SyncClusterSpec, Tls},
     members::Credentials,
+    secret::{self, Files, files, get, pair},
+    token::Token,
 };
 
 /// Whose Secrets are read.
@@ -55,9 +54,7 @@ pub(super) async fn read(
     let unreadable = unreadable("the Secrets with certificates");
     let authorities = vault.authorities(wanted).await.map_err(&unreadable)?;
     let held = vault.held().await.map_err(&unreadable)?;
-    let mut hasher = DefaultHasher::new();
-    held.hash(&mut hasher);
-    let settled = memory.count_settled(&ObjectRef::from_obj(cluster), hasher.finish());
+    let settled = memory.count_settled(&ObjectRef::from_obj(cluster), "certificates", &held);
     Ok(Seen {
         authorities,
         held,
@@ -70,7 +67,7 @@ impl Vault<'_> {
         let mut authorities = BTreeMap::new();
         for Tls { ca_secret_name, .. } in wanted {
             let found = match &ca_secret_name {
-                Some(name) => secret(self.client, &self.namespace, name).await?,
+                Some(name) => secret::read(self.client, &self.namespace, name).await?,
                 None => self.own(&authority_secret(&self.cluster)).await?,
             };
             if let Some(pair) = found.and_then(|found| pair(&found, "tls")) {
@@ -84,8 +81,14 @@ impl Vault<'_> {
         let cluster = &self.cluster;
         let nodes = self.own(&nodes_secret(cluster)).await?.unwrap_or_default();
         let mut clients = BTreeMap::new();
+        let mut admin_token = None;
         for (name, _) in CLIENTS {
             let found = self.own(&client_secret(cluster, name)).await?;
+            if name == ADMIN {
+                admin_token = found
+                    .as_ref()
+                    .and_then(|found| Token::parse(ADMIN, found.get(TOKEN)?));
+            }
             if let Some(pair) = found.and_then(|found| pair(&found, "tls")) {
                 clients.insert(name.to_owned(), pair);
             }
@@ -96,6 +99,7 @@ impl Vault<'_> {
             believed: nodes.get(AUTHORITIES).cloned().unwrap_or_default(),
             nodes: pairs.collect(),
             clients,
+            admin_token,
         })
     }
 
@@ -105,31 +109,6 @@ impl Vault<'_> {
         let own = found.filter(|found| is_ours(&found.metadata, &self.cluster, &self.uid));
         Ok(own.map(files))
     }
-}
-
-/// What a Secret holds, as text.
-type Files = BTreeMap<String, String>;
-
-async fn get(client: &Client, namespace: &str, name: &str) -> kube::Result<Option<Secret>> {
-    let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
-    secrets.get_opt(name).await
-}
-
-async fn secret(client: &Client, namespace: &str, name: &str) -> kube::Result<Option<Files>> {
-    Ok(get(client, namespace, name).await?.map(files))
-}
-
-fn files(secret: Secret) -> Files {
-    let data = secret.data.unwrap_or_default().into_iter();
-    data.filter_map(|(name, value)| Some((name, String::from_utf8(value.0).ok()?)))
-        .collect()
-}
-
-fn pair(files: &Files, name: &str) -> Option<Pair> {
-    Some(Pair {
-        certificate: files.get(&format!("{name}.crt"))?.clone(),
-        key: files.get(&format!("{name}.key"))?.clone(),
-    })
 }
 
 /// What the operator shows these pods of a cluster; none if they speak plain text.
@@ -144,7 +123,9 @@ pub(crate) async fn credentials(
         return Ok(None);
     }
     let name = client_secret(cluster, OPERATOR);
-    let found = secret(client, namespace, &name).await?.unwrap_or_default();
+    let found = secret::read(client, namespace, &name)
+        .await?
+        .unwrap_or_default();
     let (Some(own), Some(believed)) = (pair(&found, "tls"), found.get(AUTHORITIES)) else {
         return Ok(None);
     };

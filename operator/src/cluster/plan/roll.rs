@@ -9,7 +9,7 @@
 //! has been uneven for some seconds, as it is after every restart, and could give some to a node
 //! that has just handed its own over and is about to stop. Once it is even, the hand-over starts
 //! those seconds anew. Moves that the nodes cannot finish are no reason to wait, because they do
-//! not spread leadership then.
+//! not spread leadership then. With `skipChecks`, only the majority counts.
 
 use std::cmp::Reverse;
 
@@ -83,11 +83,12 @@ impl Situation<'_> {
         if let Some(refusal) = impaired(self.observed).filter(|_| is_ready) {
             return Some(Step::Refuse(refusal));
         }
+        let is_careful = !self.desired.skips_checks;
         let damaged = self.members.shards.iter().find(|shard| {
             let alone = self.desired.replication_factor == 1 && shard.voters() == 1;
             let survives =
                 alone || !shard.is_voter(node) || self.members.survives_without(shard, node);
-            !self.members.is_whole(shard) || !survives
+            (is_careful && !self.members.is_whole(shard)) || !survives
         });
         if let Some(shard) = damaged {
             return Some(Step::Wait(Waiting::CatchingUp(shard.id)));
@@ -95,11 +96,19 @@ impl Situation<'_> {
         if let Some(refusal) = volumes::lost_with(self.observed, ordinal) {
             return Some(Step::Refuse(refusal));
         }
-        if let Some((from, to)) = self.members.unheard.clone() {
+        if let Some((from, to)) = self.members.unheard.clone().filter(|_| is_careful) {
             return Some(Step::Wait(Waiting::Unheard { from, to }));
         }
-        if !self.members.is_settled && self.members.obstacles.is_empty() {
+        if is_careful && !self.members.is_settled && self.members.obstacles.is_empty() {
             return Some(Step::Wait(Waiting::Balancing(Vec::new())));
+        }
+        let has_begun = self
+            .observed
+            .pods
+            .values()
+            .any(|pod| !is_outdated(self.set, pod));
+        if has_begun && self.observed.steady < self.desired.roll_delay {
+            return Some(Step::Wait(Waiting::RolloutDelay));
         }
         Some(Step::Act(Action::RestartPod {
             ordinal,

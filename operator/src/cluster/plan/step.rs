@@ -182,11 +182,17 @@ pub enum Waiting {
     },
     /// The set's controller has not seen the latest template.
     TemplateUnseen,
+    /// A restarted pod has not served for long enough.
+    RolloutDelay,
+    /// A backup is being restored.
+    Restoring,
 }
 
 /// Why nothing is done although something is not as wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
+    /// The backup that the cluster starts from is not restored; why, in words.
+    NotRestored(String),
     /// The user said so.
     Paused,
     /// Pods are ready, and no member answers.
@@ -289,6 +295,8 @@ impl Waiting {
             Self::Balancing(_) => "Balancing",
             Self::Unheard { .. } => "NodesConnecting",
             Self::TemplateUnseen => "TemplateUnseen",
+            Self::RolloutDelay => "RolloutDelay",
+            Self::Restoring => "Restoring",
         }
     }
 }
@@ -307,6 +315,7 @@ impl Refusal {
     pub const fn reason(&self) -> &'static str {
         match self {
             Self::Paused => "Paused",
+            Self::NotRestored(_) => "NotRestored",
             Self::MembersSilent => "MembersSilent",
             Self::ForeignAnswer { .. } => "ForeignAnswer",
             Self::QuorumLost { .. } => "QuorumLost",
@@ -413,6 +422,8 @@ impl fmt::Display for Waiting {
                 out,
                 "{from} does not reach {to} yet, although others do: no pod is taken away until it does"
             ),
+            Self::RolloutDelay => write!(out, "the next pod waits for spec.rollout.delay"),
+            Self::Restoring => write!(out, "a Job restores the backup"),
             Self::TemplateUnseen => write!(
                 out,
                 "the StatefulSet controller has not seen the new template yet"
@@ -449,7 +460,7 @@ impl fmt::Display for Refusal {
                 left,
             } => write!(
                 out,
-                "shards {} have no majority, because {} do not answer: bring them back. If they are gone for good, you have to decide what to give up: set spec.state to Stopped, and run `lockstepctl recover --data-dir DIR` once, with the directories of all remaining nodes ({}); then set the annotation {CLUSTER_ID_ANNOTATION} of the SyncCluster to the new cluster's id, which it prints; see \"When a majority is lost for good\" in docs/operating.md",
+                "shards {} have no majority, because {} do not answer: bring them back. If they are gone for good, you have to decide what to give up: `kubectl lockstep recover` makes a new cluster of the remaining nodes ({}); see \"Lost quorum\" in docs/kubernetes.md",
                 List(shards),
                 nodes.join(", "),
                 left.join(", ")
@@ -477,6 +488,7 @@ impl fmt::Display for Refusal {
                 out,
                 "pod {ordinal} has a volume of cluster {noted}, and this is {pinned}: it was left out of a recovery, or is another cluster's, and the operator does not delete it. Save what you need from it, then run `kubectl delete pvc {claim} --wait=false`"
             ),
+            Self::NotRestored(why) => write!(out, "the backup is not restored: {why}"),
             Self::VolumeTerminating { ordinal } => write!(
                 out,
                 "somebody has deleted the volume claim of pod {ordinal}: its data goes as soon as that pod stops, so the operator does not stop it. With spec.state Running and every other node ready, delete the pod, and its replicas are made anew. With spec.replicationFactor 1 nobody else has them: save them first (`lockstepctl backup save`), or move them (`lockstepctl node drain`)"

@@ -38,6 +38,7 @@ fn after(cluster: &SyncCluster, step: Step, at: &str) -> SyncClusterStatus {
         missing: &[],
         failure: None,
         invalid: None,
+        trust: None,
     };
     status(cluster, &outcome, at.parse::<Timestamp>().unwrap())
 }

@@ -58,6 +58,7 @@ fn what_is_for_ever_cannot_change() {
             bytes: 10 << 30,
         }),
         speaks_tls: Some(false),
+        encrypts: Some(false),
         runs: true,
     };
     let none: [&str; 0] = [];
@@ -88,6 +89,7 @@ fn nodes_change_to_tls_only_while_there_are_none() {
         replication_factor: None,
         storage: None,
         speaks_tls: Some(speaks_tls),
+        encrypts: Some(false),
         runs,
     };
     let none: [&str; 0] = [];
@@ -177,5 +179,48 @@ fn settings_of_a_service_need_their_type() {
         serde_json::json!({"service": {"loadBalancerSourceRanges": ["10.0.0.0/8"]}}),
     ] {
         assert_eq!(fields(bad, None), ["spec.service.type"]);
+    }
+}
+
+#[test]
+fn options_that_cannot_work_are_refused() {
+    use serde_json::json;
+    let plain = Founded {
+        shards: None,
+        replication_factor: None,
+        storage: None,
+        speaks_tls: Some(false),
+        encrypts: Some(false),
+        runs: true,
+    };
+    for (spec, field) in [
+        (json!({"auth": {}}), "spec.auth"),
+        (
+            json!({"auth": {"enabled": false, "serviceAccountTokens": {"audience": "a"}}}),
+            "spec.auth.enabled",
+        ),
+        (
+            json!({"encryption": {"secretName": "a"}}),
+            "spec.encryption",
+        ),
+        (
+            json!({"storage": {"autogrow": {"limit": "1Gi"}}}),
+            "spec.storage.autogrow.limit",
+        ),
+        (
+            json!({"service": {"nodeDomain": "a b"}}),
+            "spec.service.nodeDomain",
+        ),
+        (
+            json!({"bootstrap": {"recovery": {}}}),
+            "spec.bootstrap.recovery",
+        ),
+        (
+            json!({"inheritedLabels": {"lockstep.dev/closed": "a"}}),
+            "spec.inheritedLabels",
+        ),
+        (json!({"rollout": {"delay": "soon"}}), "spec.rollout.delay"),
+    ] {
+        assert_eq!(fields(spec, Some(&plain)), [field]);
     }
 }

@@ -90,11 +90,38 @@ pub struct SyncCacheSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$"))]
     pub max_size_per_shard: Option<String>,
+    /// Whether clients may keep values in their own memory. With `false`, no client can delay a writer. Default `true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub near_cache: Option<bool>,
+    /// A store behind the cache. Cannot be added or removed later. Default: the cluster keeps all keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backing: Option<Backing>,
+    /// Refused unless the cluster has `spec.encryption`. Not with `backing`. Default `false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require_encryption: Option<bool>,
     /// What becomes of the keys when this object is deleted: `Retain` (default) keeps them, for a new object of the same
     /// name; `Delete` deletes them; `DeleteIfEmpty` waits until there are none, and a key that is written at that very
     /// moment is lost: stop writers first. Where the cluster or its namespace goes, nothing is waited for.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
+}
+
+/// A store behind a cache.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Backing {
+    /// A Redis.
+    pub redis: RedisBacking,
+}
+
+/// A Redis behind a cache.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct RedisBacking {
+    /// A Secret with `url`, such as `redis://HOST:6379/0`, and if needed `password` and `ca.crt`. It is read every hour,
+    /// and whenever this object changes.
+    #[schemars(length(min = 1, max = 253))]
+    pub secret_name: String,
 }
 
 /// Who writes, and when a write is acknowledged.

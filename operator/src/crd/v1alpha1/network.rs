@@ -28,6 +28,12 @@ pub struct ClientService {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "TrafficPolicy")]
     pub external_traffic_policy: Option<TrafficPolicy>,
+    /// Gives each node such a service of its own, named after its pod, and the address `POD.DOMAIN:7400`, so that
+    /// clients outside reach leaders directly. All clients must be able to resolve these names. Not with `NodePort`.
+    /// Default none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 190))]
+    pub node_domain: Option<String>,
 }
 
 /// Where a machine sends connections from outside.
@@ -84,7 +90,8 @@ pub struct NetworkPolicySpec {
     /// Who may reach the client port 7400, besides the nodes and the operator. Default: anybody.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clients: Vec<NetworkPolicyPeer>,
-    /// Who may reach port 7402, with metrics and the console, besides the nodes and the operator. Default: anybody.
+    /// Who may reach port 7402, with metrics, the console and the HTTP gateway, besides the nodes and the operator.
+    /// Default: as `clients`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub monitors: Vec<NetworkPolicyPeer>,
 }

@@ -103,6 +103,9 @@ pub struct SyncQueueSpec {
     /// Messages are taken, and none is delivered. Default `false`.
     #[serde(default)]
     pub paused: bool,
+    /// Refused unless the cluster has `spec.encryption`. Default `false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require_encryption: Option<bool>,
     /// What becomes of the queue when this object is deleted: `Retain` (default) keeps it and its messages, for a new
     /// object of the same name; `Delete` deletes both; `DeleteIfEmpty` waits until it holds no message. Where the
     /// cluster or its namespace goes, nothing is waited for.

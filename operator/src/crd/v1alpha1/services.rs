@@ -2,19 +2,26 @@
 //!
 //! Invariant: the schema fills in nothing here, so that nodes are told only what a user has set.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::WritePolicy;
+use super::{Auth, Tls, WritePolicy};
 
-/// The part of a cluster's spec that its queues and caches depend on.
-#[derive(Deserialize, Clone, Debug, Default, PartialEq, Eq)]
-#[serde(default)]
+/// The part of a cluster's spec that its queues, caches and users depend on.
+#[derive(Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Services {
     /// `spec.queue`.
     pub queue: QueueService,
     /// `spec.cache`.
     pub cache: CacheService,
+    /// `spec.tls`.
+    pub tls: Option<Tls>,
+    /// `spec.auth`.
+    pub auth: Option<Auth>,
+    /// `spec.allowedNamespaces`.
+    pub allowed_namespaces: Option<LabelSelector>,
 }
 
 /// Defaults and limits of a cluster's queues.

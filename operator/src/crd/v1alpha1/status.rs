@@ -3,7 +3,7 @@
 //! Invariant: every condition carries the generation that it describes, and its
 //! `lastTransitionTime` changes only when its status does.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +43,9 @@ pub struct SyncClusterStatus {
     /// The image that most nodes run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub current_image: String,
+    /// Changes with each step of a new certificate authority, so that the Secrets of users follow.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub trust_revision: String,
 }
 
 /// One of the conditions of a cluster.
@@ -63,6 +66,42 @@ pub struct Condition {
     pub observed_generation: Option<i64>,
     /// When the status last changed.
     pub last_transition_time: Time,
+}
+
+impl Condition {
+    /// A condition that keeps its time if its status is as `before`.
+    #[must_use]
+    pub fn after(
+        before: &[Self],
+        kind: ConditionKind,
+        is_true: bool,
+        reason: &str,
+        message: &str,
+        generation: Option<i64>,
+    ) -> Self {
+        let status = if is_true { "True" } else { "False" };
+        let same = before
+            .iter()
+            .find(|was| was.kind == kind && was.status == status);
+        let since = same.map(|was| was.last_transition_time.clone());
+        Self {
+            kind,
+            status: status.to_owned(),
+            reason: reason.to_owned(),
+            message: message.to_owned(),
+            observed_generation: generation,
+            last_transition_time: since.unwrap_or_else(|| Time(Timestamp::now())),
+        }
+    }
+}
+
+impl SyncClusterStatus {
+    /// Whether the condition `Available` is true.
+    #[must_use]
+    pub fn is_available(&self) -> bool {
+        let mut conditions = self.conditions.iter();
+        conditions.any(|found| found.kind == ConditionKind::Available && found.status == "True")
+    }
 }
 
 /// What conditions there are.

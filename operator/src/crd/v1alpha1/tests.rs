@@ -6,10 +6,13 @@ use kube::CustomResourceExt as _;
 use lockstep_tidy::Tag;
 use serde_json::Value;
 
-use super::{Services, SyncCache, SyncCluster, SyncClusterSpec, SyncQueue};
+use super::{
+    Services, SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncClusterSpec, SyncQueue,
+    SyncUser,
+};
 use crate::{
     cluster::validate,
-    crd::{chart_template, manifest},
+    crd::{all, chart_template, manifest},
     external::External as _,
 };
 
@@ -18,34 +21,25 @@ fn root() -> PathBuf {
 }
 
 #[test]
-fn the_manifests_are_generated_from_the_types() {
-    for (made, place) in [
-        (manifest::<SyncCluster>(), "syncclusters"),
-        (manifest::<SyncQueue>(), "syncqueues"),
-        (manifest::<SyncCache>(), "synccaches"),
-    ] {
-        let place = format!("crds/lockstep.dev_{place}.yaml");
-        let kept = fs::read_to_string(root().join(&place)).unwrap_or_default();
-        assert!(kept == made.unwrap(), "{place} differs: make gen-crds");
-    }
-}
-
-#[test]
-fn the_chart_has_the_same_definitions() {
-    for (made, place) in [
-        (chart_template::<SyncCluster>(), "syncclusters"),
-        (chart_template::<SyncQueue>(), "syncqueues"),
-        (chart_template::<SyncCache>(), "synccaches"),
-    ] {
-        let place = format!("charts/lockstep-crds/templates/{place}.yaml");
-        let kept = fs::read_to_string(root().join(&place)).unwrap_or_default();
-        assert!(kept == made.unwrap(), "{place} differs: make gen-crds");
+fn the_manifests_and_the_chart_are_generated_from_the_types() {
+    for crd in all() {
+        let plural = &crd.spec.names.plural;
+        for (made, place) in [
+            (manifest(&crd), format!("crds/lockstep.dev_{plural}.yaml")),
+            (
+                chart_template(&crd),
+                format!("charts/lockstep-crds/templates/{plural}.yaml"),
+            ),
+        ] {
+            let kept = fs::read_to_string(root().join(&place)).unwrap_or_default();
+            assert!(kept == made.unwrap(), "{place} differs: make gen-crds");
+        }
     }
 }
 
 #[test]
 fn every_sample_is_valid() {
-    let folder = fs::read_dir(root().join("crds/samples")).unwrap();
+    let folder = fs::read_dir(root().join("examples/kubernetes")).unwrap();
     let mut found = 0;
     for entry in folder {
         let path = entry.unwrap().path();
@@ -96,6 +90,27 @@ fn assert_valid(place: &str, manifest: &str) {
                     cache.define(&Services::default(), None).err(),
                 )
             }
+            Some("SyncUser") => {
+                let user: SyncUser = serde_json::from_value(given.clone()).unwrap();
+                (
+                    SyncUser::crd(),
+                    user.define(&Services::default(), None).err(),
+                )
+            }
+            Some("SyncBackup") => {
+                let backup: SyncBackup = serde_json::from_value(given.clone()).unwrap();
+                assert_eq!(backup.spec.store.problem(), None, "{place}");
+                (SyncBackup::crd(), None)
+            }
+            Some("SyncBackupSchedule") => {
+                let schedule = serde_json::from_value(given.clone()).unwrap();
+                let plan = crate::schedule::plan::plan(&schedule, &[], jiff::Timestamp::now());
+                (
+                    SyncBackupSchedule::crd(),
+                    plan.err().map(|problem| vec![problem]),
+                )
+            }
+            Some("Namespace" | "PersistentVolumeClaim" | "Pod") => continue,
             other => panic!("{place}: {other:?}"),
         };
         assert_eq!(problems, None, "{place}");
@@ -146,7 +161,7 @@ fn an_empty_spec_is_a_cluster_of_three() {
 /// `kubectl explain` has something to say about every field of ours.
 #[test]
 fn every_field_is_described() {
-    for crd in [SyncCluster::crd(), SyncQueue::crd(), SyncCache::crd()] {
+    for crd in all() {
         let crd = serde_json::to_value(crd).unwrap();
         let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
         let mut bare = Vec::new();

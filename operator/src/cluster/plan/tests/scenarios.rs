@@ -134,6 +134,33 @@ fn a_roll_waits_for_leads_that_are_spread_and_for_nodes_that_reach_each_other() 
     assert!(matches!(deaf, Step::Wait(Waiting::Unheard { .. })));
 }
 
+#[test]
+fn a_roll_without_checks_still_keeps_its_delay_and_every_majority() {
+    let mut world = World::running(3);
+    world.desired.skips_checks = true;
+    world.desired.roll_delay = Duration::from_secs(60);
+    let mut observed = world.observe();
+    observed.pods.get_mut(&2).unwrap().revision = "older".to_owned();
+    observed.members.as_mut().unwrap().is_settled = false;
+    assert_eq!(
+        plan(&world.desired, &observed).step,
+        Step::Wait(Waiting::RolloutDelay)
+    );
+    observed.steady = world.desired.roll_delay;
+    for (lagging, restarts) in [(2, true), (1, false)] {
+        let members = observed.members.as_mut().unwrap();
+        let (node, _) = members.of(lagging).unwrap();
+        for replica in &mut members.shards[0].replicas {
+            replica.lag = if replica.node == node { u64::MAX } else { 0 };
+        }
+        let step = plan(&world.desired, &observed).step;
+        assert_eq!(
+            matches!(step, Step::Act(Action::RestartPod { .. })),
+            restarts
+        );
+    }
+}
+
 /// Its machine goes before it has joined.
 #[test]
 fn a_pod_that_never_joined_gets_another_machine() {
@@ -262,7 +289,7 @@ fn a_shard_without_a_majority_is_left_to_people() {
     assert_eq!((shards.len(), nodes.len()), (3, 2));
     assert_eq!(*left, ["demo-2"]);
     let words = decided.step_text();
-    assert!(words.contains("lockstepctl recover --data-dir"), "{words}");
+    assert!(words.contains("kubectl lockstep recover"), "{words}");
     assert!(words.contains("(demo-2)"), "{words}");
 }
 

@@ -148,6 +148,8 @@ impl World {
     pub(super) fn new(nodes: u32) -> Self {
         Self {
             desired: Desired {
+                roll_delay: Duration::ZERO,
+                skips_checks: false,
                 nodes,
                 replication_factor: REPLICATION_FACTOR,
                 storage_bytes: 1,

@@ -55,6 +55,7 @@ impl World {
             )
         });
         Observed {
+            steady: std::time::Duration::ZERO,
             set: self.set.as_ref().map(|set| Set {
                 replicas: set.replicas,
                 recorded: Some(set.recorded),
@@ -153,6 +154,7 @@ impl World {
             (
                 *id,
                 Member {
+                    is_disk_low: false,
                     name: format!("demo-{}", member.ordinal),
                     ordinal: Some(member.ordinal),
                     lifecycle: member.lifecycle,

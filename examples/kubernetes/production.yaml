@@ -3,16 +3,17 @@ apiVersion: lockstep.dev/v1alpha1
 kind: SyncCluster
 metadata:
   name: locks
-  namespace: production
 spec:
   nodes: 5
   replicationFactor: 3
   shards: 16
-  image: ghcr.io/lockstep-dev/lockstep-node:0.1.0
+  image: registry.example.com/lockstep-node:0.1.0
   storage:
     size: 50Gi
     storageClassName: fast-ssd
     reclaimPolicy: Retain
+    autogrow:
+      limit: 200Gi
   resources:
     requests:
       cpu: "2"
@@ -41,7 +42,9 @@ spec:
           app.kubernetes.io/name: lockstep
           app.kubernetes.io/instance: locks
   replaceLostNodesAfter: 10m
-  tls: {}
+  deletionProtection: true
+  rollout:
+    delay: 1m
   monitoring:
     podMonitor: true
   priorityClassName: high-priority

@@ -1,0 +1,9 @@
+# A new cluster that starts from the backup of backup.yaml.
+apiVersion: lockstep.dev/v1alpha1
+kind: SyncCluster
+metadata:
+  name: restored
+spec:
+  bootstrap:
+    recovery:
+      backupRef: {name: first}

@@ -1,0 +1,66 @@
+# One cluster for two teams. Each gets only the names that begin with its namespace and a dot.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: platform
+---
+apiVersion: lockstep.dev/v1alpha1
+kind: SyncCluster
+metadata:
+  name: shared
+  namespace: platform
+spec:
+  allowedNamespaces:
+    matchLabels: {lockstep: shared}
+---
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: shop
+  labels: {lockstep: shared}
+---
+apiVersion: lockstep.dev/v1alpha1
+kind: SyncQueue
+metadata:
+  name: orders
+  namespace: shop
+spec:
+  clusterRef: {name: shared, namespace: platform}
+  queueName: shop.orders
+---
+apiVersion: lockstep.dev/v1alpha1
+kind: SyncUser
+metadata:
+  name: web
+  namespace: shop
+spec:
+  clusterRef: {name: shared, namespace: platform}
+  permissions:
+    - {service: queue, prefix: shop., verbs: [use]}
+  deletionPolicy: Delete
+---
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: search
+  labels: {lockstep: shared}
+---
+apiVersion: lockstep.dev/v1alpha1
+kind: SyncCache
+metadata:
+  name: results
+  namespace: search
+spec:
+  clusterRef: {name: shared, namespace: platform}
+  cacheName: search.results
+---
+apiVersion: lockstep.dev/v1alpha1
+kind: SyncUser
+metadata:
+  name: web
+  namespace: search
+spec:
+  clusterRef: {name: shared, namespace: platform}
+  permissions:
+    - {service: cache, prefix: search., verbs: [use]}
+  deletionPolicy: Delete

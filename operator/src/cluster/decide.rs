@@ -1,0 +1,87 @@
+//! The steps of a reconcile between reading and writing: validate, plan, build.
+//!
+//! Invariant: nothing here talks to anybody.
+
+use std::time::SystemTime;
+
+use tracing::info_span;
+
+use super::{
+    autogrow, build, caution,
+    certificates::{self, CertificateError, Renewed},
+    dereference,
+    observed::Members,
+    plan::{self, Plan, Step},
+    validate,
+};
+use crate::{context::Context, crd::v1alpha1::SyncCluster};
+
+/// What is to be done, and what there is to be.
+pub(super) struct Decided {
+    pub(super) valid: validate::Valid,
+    pub(super) plan: Plan,
+    pub(super) objects: build::Objects,
+    /// What its Secrets are to hold; none without TLS.
+    pub(super) certificates: Option<Result<Renewed, CertificateError>>,
+}
+
+/// The steps that are functions: validate, plan, build.
+///
+/// # Errors
+/// With what is wrong with the spec, in words.
+pub(super) fn decide(
+    cluster: &SyncCluster,
+    seen: &dereference::Dereferenced,
+    context: &Context,
+    unread: Option<&str>,
+) -> Result<Decided, String> {
+    if let Some(why) = unread {
+        return Err(why.to_owned());
+    }
+    let valid = info_span!("validate")
+        .in_scope(|| validate::validate(cluster, seen.founded.as_ref(), &context.default_image));
+    let mut valid = valid.map_err(|problems| {
+        let why: Vec<String> = problems.iter().map(ToString::to_string).collect();
+        why.join("; ")
+    })?;
+    valid.is_restoring = seen.restore.is_some();
+    autogrow::adjust(&mut valid, &seen.observed);
+    let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
+    // The plan has judged the StatefulSet of the spec before: a roll may be about to begin.
+    let last = seen.last_spec.as_ref();
+    if plan.step == Step::Done && last.is_some_and(|last| *last != valid.spec) {
+        plan.step = Step::Wait(plan::Waiting::TemplateUnseen);
+    }
+    if let (Step::Done, Some(restore)) = (&plan.step, &seen.restore) {
+        plan.step = restore.step();
+    }
+    let served = context.served();
+    let members = seen.observed.members.as_ref();
+    let evictable = members.map_or(1, Members::evictable);
+    let pods = plan.replicas.max(valid.desired.nodes);
+    let certificates = valid.tls.as_ref().map(|tls| {
+        let now = SystemTime::now();
+        certificates::renew(&valid, tls, pods, &seen.certificates, now)
+    });
+    let made = certificates.as_ref().and_then(|made| made.as_ref().ok());
+    let objects = info_span!("build")
+        .in_scope(|| build::build(&valid, &plan, served, evictable, &context.keeper, made));
+    Ok(Decided {
+        objects: objects.map_err(|error| error.to_string())?,
+        valid,
+        plan,
+        certificates,
+    })
+}
+
+/// What the last spec that was valid asks for, if there was one: a cluster whose spec was spoiled is still to
+/// be repaired.
+pub(super) fn decide_by_last(
+    cluster: &SyncCluster,
+    seen: &dereference::Dereferenced,
+    context: &Context,
+) -> Option<Decided> {
+    let mut before = cluster.clone();
+    before.spec = caution::merge(seen.last_spec.clone()?, &cluster.spec);
+    decide(&before, seen, context, None).ok()
+}

@@ -1,0 +1,98 @@
+//! Checks the optional parts of a spec.
+//!
+//! Invariant: a setting that would have no effect is refused, not ignored.
+
+use std::time::Duration;
+
+use super::{Checker, bytes, duration};
+use crate::crd::v1alpha1::{Rollout, ServiceKind, SyncClusterSpec};
+
+impl Checker {
+    fn require(&mut self, field: &'static str, is_good: bool, remedy: &str) {
+        if !is_good {
+            self.problem(field, remedy.to_owned());
+        }
+    }
+
+    pub(super) fn auth(&mut self, spec: &SyncClusterSpec, has_tls: bool) {
+        let Some(auth) = &spec.auth else { return };
+        if auth.enabled == Some(false) {
+            let is_bare = auth.service_account_tokens.is_none() && auth.oidc.is_none();
+            self.require(
+                "spec.auth.enabled",
+                is_bare,
+                "must be true for serviceAccountTokens and oidc",
+            );
+        } else {
+            self.require(
+                "spec.auth",
+                has_tls,
+                "needs TLS: set spec.tls.mode to Required",
+            );
+        }
+    }
+
+    pub(super) fn options(&mut self, spec: &SyncClusterSpec, storage_bytes: u64) {
+        if let Some(autogrow) = &spec.storage.autogrow {
+            let is_good = bytes(&autogrow.limit).is_some_and(|limit| limit >= storage_bytes);
+            self.require(
+                "spec.storage.autogrow.limit",
+                is_good,
+                "must be at least spec.storage.size",
+            );
+        }
+        if let Some(domain) = &spec.service.node_domain {
+            let is_good = lockstep_authority::is_host(&format!("pod.{domain}"))
+                && spec.service.kind != ServiceKind::NodePort;
+            self.require(
+                "spec.service.nodeDomain",
+                is_good,
+                "must be a domain such as locks.example.com, and the type not NodePort",
+            );
+        }
+        if let Some(recovery) = spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery) {
+            let is_one = recovery.backup_ref.is_some() != recovery.source.is_some();
+            self.require(
+                "spec.bootstrap.recovery",
+                is_one,
+                "set either backupRef or source",
+            );
+            if let Some(remedy) = recovery
+                .source
+                .as_ref()
+                .and_then(|source| source.store.problem())
+            {
+                self.problem("spec.bootstrap.recovery.source.store", remedy.to_owned());
+            }
+        }
+        let is_free = spec
+            .inherited_labels
+            .keys()
+            .all(|key| !key.starts_with("lockstep.dev/"));
+        self.require(
+            "spec.inheritedLabels",
+            is_free,
+            "must not begin with lockstep.dev/",
+        );
+        let selector = spec
+            .allowed_namespaces
+            .clone()
+            .map(kube::core::Selector::try_from);
+        if let Some(Err(error)) = selector {
+            self.problem("spec.allowedNamespaces", error.to_string());
+        }
+    }
+
+    pub(super) fn roll_delay(&mut self, rollout: &Rollout) -> Duration {
+        let delay = rollout
+            .delay
+            .as_deref()
+            .map_or(Some(Duration::ZERO), duration);
+        self.require(
+            "spec.rollout.delay",
+            delay.is_some(),
+            "must be a time such as 2m",
+        );
+        delay.unwrap_or_default()
+    }
+}

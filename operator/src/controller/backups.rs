@@ -1,0 +1,95 @@
+//! When backups and their schedules are reconciled.
+//!
+//! Invariant: a watch only says which object has changed; each reconcile reads it anew.
+
+use std::{sync::Arc, time::Instant};
+
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
+use jiff::Timestamp;
+use kube::{
+    ResourceExt as _,
+    api::{ApiResource, DynamicObject},
+    runtime::{
+        Controller,
+        controller::{self, Action as Requeue},
+        reflector::ObjectRef,
+        watcher,
+    },
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    dynamic_api,
+    pace::{self, LAST_RETRY, LONGEST},
+};
+use crate::{
+    backup,
+    context::Context,
+    crd::v1alpha1::{SyncBackup, SyncBackupSchedule},
+    health::Health,
+    schedule::{self, SCHEDULE_LABEL},
+};
+
+/// Reconciles the object of a namespace and a name.
+type Reconcile = for<'a> fn(&'a str, &'a str, &'a Context) -> BoxFuture<'a, kube::Result<Requeue>>;
+
+/// Reconciles those of a namespace, or of all, until cancelled.
+pub(super) async fn run(
+    context: &Arc<Context>,
+    health: &Health,
+    scope: Option<&str>,
+    stop: &CancellationToken,
+) {
+    let api = |kind: &ApiResource| dynamic_api(&context.client, scope, kind);
+    let of = |kind: &ApiResource| {
+        Controller::new_with(api(kind), watcher::Config::default(), kind.clone())
+            .with_config(pace::config())
+            .graceful_shutdown_on(stop.clone().cancelled_owned())
+    };
+    let backup = ApiResource::erase::<SyncBackup>(&());
+    let schedule = ApiResource::erase::<SyncBackupSchedule>(&());
+    let scheduled = watcher::Config::default().labels(SCHEDULE_LABEL);
+    let schedules =
+        of(&schedule).watches_with(api(&backup), backup.clone(), scheduled, move |backup| {
+            let name = backup.labels().get(SCHEDULE_LABEL)?;
+            Some(ObjectRef::new_with(name, schedule.clone()).within(&backup.namespace()?))
+        });
+    let backups = drive(of(&backup), context, health, |namespace, name, context| {
+        backup::reconcile(namespace, name, context).boxed()
+    });
+    let schedules = drive(schedules, context, health, |namespace, name, context| {
+        schedule::reconcile(namespace, name, context, Timestamp::now()).boxed()
+    });
+    futures::future::join(backups, schedules).await;
+}
+
+async fn drive(
+    objects: Controller<DynamicObject>,
+    context: &Arc<Context>,
+    health: &Health,
+    reconcile: Reconcile,
+) {
+    let timed = move |object: Arc<DynamicObject>, context: Arc<Context>| async move {
+        let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+        let began = Instant::now();
+        let result = tokio::time::timeout(LONGEST, reconcile(&namespace, &name, &context)).await;
+        let result = result.unwrap_or_else(|late| Err(kube::Error::Service(late.into())));
+        let outcome = if result.is_ok() { "ok" } else { "kubernetes" };
+        context.metrics.reconciled(outcome, began.elapsed());
+        result.inspect_err(|error| tracing::warn!(namespace, name, %error, "a reconcile failed"))
+    };
+    objects
+        .run(
+            timed,
+            |_, _, _| Requeue::requeue(LAST_RETRY),
+            Arc::clone(context),
+        )
+        .for_each(|result| {
+            if let Err(controller::Error::QueueError(error)) = &result {
+                tracing::warn!(%error, "a watch failed, and is begun anew");
+                health.watch_failed(error.to_string());
+            }
+            async {}
+        })
+        .await;
+}

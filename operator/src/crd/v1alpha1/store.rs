@@ -1,0 +1,108 @@
+//! Where backups are kept, and which one a new cluster starts from.
+//!
+//! Invariant: every Secret, claim and ServiceAccount named here is in the namespace of the object that names it.
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Encryption, LocalRef};
+
+/// Where backups are kept.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[x_kube(validation = Rule::new("has(self.s3) != has(self.volume)").message("set either s3 or volume"))]
+#[serde(rename_all = "camelCase")]
+pub struct Store {
+    /// A bucket of S3, or of a compatible service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3: Option<Bucket>,
+    /// A volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<StoreVolume>,
+    /// Encrypts backups before they leave their pod. Default: not encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
+    /// The ServiceAccount of the pods that use the store, for a cloud's workload identity. Default `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account_name: Option<String>,
+}
+
+impl Store {
+    /// What is wrong with it, in case the API server has not checked.
+    #[must_use]
+    pub fn problem(&self) -> Option<&'static str> {
+        (self.s3.is_some() == self.volume.is_some()).then_some("set either s3 or volume")
+    }
+}
+
+/// A bucket.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Bucket {
+    /// Its name. It must exist.
+    #[schemars(length(min = 1, max = 253))]
+    pub bucket: String,
+    /// A folder in it. Default none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 512))]
+    pub prefix: Option<String>,
+    /// The service, such as `https://s3.example.com`. Default: Amazon's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 2048), regex(pattern = r"^https?://[^@]+$"))]
+    pub endpoint: Option<String>,
+    /// Its region. Default `us-east-1`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub region: Option<String>,
+    /// A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and with `ca.crt` if the endpoint has a private
+    /// authority. Default: the pod's workload identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub secret_name: Option<String>,
+}
+
+/// A volume for backups.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct StoreVolume {
+    /// Its PersistentVolumeClaim. It must exist.
+    #[schemars(length(min = 1, max = 253))]
+    pub claim_name: String,
+}
+
+/// What a new cluster starts from.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Bootstrap {
+    /// A backup. Clients are kept out until it is restored.
+    pub recovery: Recovery,
+}
+
+/// Names a backup.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[x_kube(validation = Rule::new("has(self.backupRef) != has(self.source)").message("set either backupRef or source"))]
+#[serde(rename_all = "camelCase")]
+pub struct Recovery {
+    /// A `SyncBackup` in this namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_ref: Option<LocalRef>,
+    /// A file in a store, such as a backup from another namespace or another Kubernetes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<Source>,
+}
+
+/// A backup in a store.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Source {
+    /// The store.
+    pub store: Store,
+    /// The file in it: `status.file` of its `SyncBackup`.
+    #[schemars(length(min = 1, max = 1024))]
+    pub file: String,
+    /// Its checksum: `status.sha256` of its `SyncBackup`. Default: only the checksums inside the file are verified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^[0-9a-f]{64}$"))]
+    pub sha256: Option<String>,
+}

@@ -1,0 +1,148 @@
+//! `SyncUser`: a caller of a cluster, and what it may do.
+//!
+//! Invariant: a spec cannot choose the user's name, so it cannot pose as somebody else.
+
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{ClusterRef, Disposal, ExternalStatus};
+
+/// A user of a Lockstep cluster, with a Secret that has all it needs to connect.
+#[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[kube(
+    group = "lockstep.dev",
+    version = "v1alpha1",
+    kind = "SyncUser",
+    plural = "syncusers",
+    shortname = "syncu",
+    namespaced,
+    status = "ExternalStatus",
+    derive = "PartialEq",
+    doc = "A user of a Lockstep cluster, with a Secret that has all it needs to connect.",
+    printcolumn(
+        name = "Cluster",
+        type_ = "string",
+        json_path = ".spec.clusterRef.name"
+    ),
+    printcolumn(name = "User", type_ = "string", json_path = ".status.name"),
+    printcolumn(name = "Secret", type_ = "string", json_path = ".status.binding.name"),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status"
+    ),
+    printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
+    ),
+    printcolumn(
+        name = "Age",
+        type_ = "date",
+        json_path = ".metadata.creationTimestamp"
+    )
+)]
+#[serde(rename_all = "camelCase")]
+pub struct SyncUserSpec {
+    /// The cluster that the user calls. Cannot be changed later.
+    #[x_kube(validation = Rule::new("self == oldSelf").message("clusterRef is fixed when the user is created"))]
+    pub cluster_ref: ClusterRef,
+    /// How the user proves who it is. Cannot be changed later.
+    #[serde(default)]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("authentication is fixed when the user is created"))]
+    pub authentication: Authentication,
+    /// The Secret that the operator writes, in this namespace. Default: the name of this object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub secret_name: Option<String>,
+    /// What the user may do: at most 256 entries. Default: nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256))]
+    pub permissions: Vec<Permission>,
+    /// What becomes of the user and its Secret when this object is deleted: with `Retain` (default) both stay and keep
+    /// working; `Delete` deletes both.
+    #[serde(default)]
+    pub deletion_policy: Disposal,
+}
+
+/// How a user proves who it is.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Authentication {
+    /// `token` (default), `tls` for a client certificate, or `serviceAccount`.
+    #[serde(default, rename = "type")]
+    pub kind: Proof,
+    /// With `serviceAccount`: which one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_account: Option<AccountRef>,
+}
+
+/// What a user shows.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub enum Proof {
+    /// A token that the operator makes.
+    #[default]
+    Token,
+    /// A certificate that the operator issues and renews.
+    Tls,
+    /// A token that Kubernetes gives its pod.
+    ServiceAccount,
+}
+
+/// Names a ServiceAccount.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct AccountRef {
+    /// Its name.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// Its namespace. Default: this object's. Only a user in the cluster's namespace may name another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    pub namespace: Option<String>,
+}
+
+/// Allows some verbs on some names.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Permission {
+    /// `lock`, `queue`, `cache` (by namespace of keys) or `cluster`.
+    pub service: Service,
+    /// All names that begin so. Default: all names.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 512))]
+    pub prefix: String,
+    /// Any of `read`, `use` and `admin`. Each includes those before it.
+    #[schemars(length(min = 1, max = 3))]
+    pub verbs: Vec<Verb>,
+}
+
+/// What a permission is about.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum Service {
+    /// Locks, semaphores, elections and barriers.
+    Lock,
+    /// Queues.
+    Queue,
+    /// Namespaces of the cache.
+    Cache,
+    /// Nodes, users and backups.
+    Cluster,
+}
+
+/// What a permission allows.
+#[derive(
+    Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum Verb {
+    /// Look.
+    Read,
+    /// Also take locks, send and take messages, and write keys.
+    Use,
+    /// Also create, change and delete.
+    Admin,
+}

@@ -1,0 +1,120 @@
+//! Jobs that save, restore and delete backups.
+//!
+//! Invariant: a Job's name follows from the unique id of what it works for, so starting it twice starts it once.
+
+mod manifest;
+
+use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
+use kube::{
+    Api, Client, ResourceExt as _,
+    api::{ListParams, ObjectMeta, PostParams},
+};
+
+pub(crate) use manifest::{Order, Target, selector};
+
+/// Characters of the owner's name in a Job's, which has to fit into a label.
+const NAME_CHARS: usize = 40;
+/// Characters of the owner's unique id in it.
+const UID_CHARS: usize = 8;
+
+/// The images that Jobs run.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct Images {
+    /// The image of this program, for backups.
+    #[arg(
+        long,
+        env = "LOCKSTEP_OPERATOR_IMAGE",
+        default_value = "lockstep-operator:dev"
+    )]
+    pub operator_image: String,
+    /// The image of lockstepctl, for backups.
+    #[arg(
+        long,
+        env = "LOCKSTEP_OPERATOR_CLI_IMAGE",
+        default_value = "lockstep-cli:dev"
+    )]
+    pub cli_image: String,
+}
+
+/// What a Job does with a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Task {
+    Save,
+    Restore,
+    Delete,
+}
+
+impl Task {
+    const fn verb(self) -> &'static str {
+        match self {
+            Self::Save => "save",
+            Self::Restore => "restore",
+            Self::Delete => "delete",
+        }
+    }
+
+    /// The name of the Job that does this for an object.
+    pub(crate) fn job(self, object: &ObjectMeta) -> String {
+        let name = object.name.as_deref().unwrap_or_default().replace('.', "-");
+        let uid = object.uid.as_deref().unwrap_or_default();
+        format!("{name:.NAME_CHARS$}-{}-{uid:.UID_CHARS$}", self.verb())
+    }
+}
+
+/// How far a Job has come; at its end, with the last words of its pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Absent,
+    Running,
+    Succeeded(String),
+    Failed(String),
+}
+
+pub(crate) async fn progress(
+    client: &Client,
+    task: Task,
+    object: &ObjectMeta,
+) -> kube::Result<Progress> {
+    let namespace = object.namespace.as_deref().unwrap_or_default();
+    let jobs: Api<Job> = Api::namespaced(client.clone(), namespace);
+    let Some(job) = jobs.get_opt(&task.job(object)).await? else {
+        return Ok(Progress::Absent);
+    };
+    let mut conditions = job
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    let end = conditions.find(|found| {
+        found.status == "True" && ["Complete", "Failed"].contains(&found.type_.as_str())
+    });
+    let Some(end) = end else {
+        return Ok(Progress::Running);
+    };
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let own = format!("controller-uid={}", job.uid().unwrap_or_default());
+    let pods = pods.list(&ListParams::default().labels(&own)).await?;
+    let last = pods.into_iter().max_by_key(Pod::creation_timestamp);
+    let words = last.and_then(last_words).or_else(|| end.message.clone());
+    let words = words.unwrap_or_default().trim().to_owned();
+    Ok(if end.type_ == "Complete" {
+        Progress::Succeeded(words)
+    } else {
+        Progress::Failed(words)
+    })
+}
+
+fn last_words(pod: Pod) -> Option<String> {
+    let mut containers = pod.status?.container_statuses?.into_iter();
+    let own = containers.find(|found| found.name == manifest::CONTAINER)?;
+    own.state?.terminated?.message
+}
+
+/// Creates a Job, unless it exists.
+pub(crate) async fn start(client: &Client, order: &Order<'_>) -> kube::Result<()> {
+    let job: Job = serde_json::from_value(order.manifest()).map_err(kube::Error::SerdeError)?;
+    let jobs: Api<Job> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
+    match jobs.create(&PostParams::default(), &job).await {
+        Err(kube::Error::Api(answer)) if answer.code == 409 => Ok(()),
+        created => created.map(drop),
+    }
+}

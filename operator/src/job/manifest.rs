@@ -1,0 +1,220 @@
+//! The manifest of a Job.
+//!
+//! Invariants: its pod meets the restricted Pod Security Standard, has no token for the API server, and is a client like
+//! any other: it gets neither the volumes nor the keys of nodes.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use serde_json::{Value, json};
+
+use super::{Images, Task};
+use crate::crd::v1alpha1::{Bucket, Source, SyncClusterSpec};
+
+/// The container that does the work.
+pub(super) const CONTAINER: &str = "transfer";
+/// Where the operator's program is copied to: each image has one program, and the Job needs two.
+const PROGRAM: &str = "/work/lockstep-operator";
+/// The unprivileged user of the images.
+const USER: u32 = 65_532;
+/// Attempts after the first: enough to outlast an election or a restart.
+const RETRIES: u32 = 2;
+/// How long a finished Job stays for its logs, in seconds. A restore's stays, or it would start again.
+const KEPT_SECONDS: u32 = 3_600;
+
+/// All that a Job depends on.
+pub(crate) struct Order<'a> {
+    pub(crate) task: Task,
+    /// What it works for.
+    pub(crate) object: &'a ObjectMeta,
+    pub(crate) owner: Option<OwnerReference>,
+    pub(crate) source: &'a Source,
+    /// The cluster's name, and its spec if it still exists.
+    pub(crate) cluster: (&'a str, Option<&'a SyncClusterSpec>),
+    pub(crate) target: Option<Target>,
+    pub(crate) timeout_seconds: Option<u32>,
+    pub(crate) images: &'a Images,
+    /// The platform chooses the user.
+    pub(crate) assigns_users: bool,
+}
+
+/// How a Job reaches its cluster.
+pub(crate) struct Target {
+    pub(crate) endpoint: String,
+    /// The Secret with its certificate; none without TLS.
+    pub(crate) secret: Option<String>,
+}
+
+/// The labels of the Jobs of a cluster, and of their pods.
+pub(crate) fn selector(cluster: &str) -> BTreeMap<String, String> {
+    [
+        ("app.kubernetes.io/name", "lockstep"),
+        ("app.kubernetes.io/component", "backup"),
+        ("lockstep.dev/cluster", cluster),
+    ]
+    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+    .into()
+}
+
+impl Order<'_> {
+    pub(super) fn manifest(&self) -> Value {
+        let (cluster, spec) = self.cluster;
+        let mut labels = spec
+            .map(|spec| spec.inherited_labels.clone())
+            .unwrap_or_default();
+        labels.extend(selector(cluster));
+        json!({
+            "metadata": {
+                "name": self.task.job(self.object), "namespace": self.object.namespace,
+                "labels": labels, "ownerReferences": self.owner.as_slice(),
+            },
+            "spec": {
+                "backoffLimit": RETRIES,
+                "activeDeadlineSeconds": self.timeout_seconds,
+                "ttlSecondsAfterFinished": (self.task != Task::Restore).then_some(KEPT_SECONDS),
+                "template": {"metadata": {"labels": labels}, "spec": self.pod()},
+            },
+        })
+    }
+
+    fn pod(&self) -> Value {
+        let (_, spec) = self.cluster;
+        let user = (!self.assigns_users).then_some(USER);
+        let Inputs {
+            args,
+            env,
+            volumes,
+            mounts,
+        } = self.inputs();
+        let confined = json!({
+            "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]},
+        });
+        let resources =
+            json!({"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}});
+        json!({
+            "restartPolicy": "Never",
+            "automountServiceAccountToken": false,
+            "enableServiceLinks": false,
+            "serviceAccountName": self.source.store.service_account_name,
+            "imagePullSecrets": spec.map(|spec| &spec.image_pull_secrets),
+            "tolerations": spec.map(|spec| &spec.tolerations),
+            "securityContext": {
+                "runAsNonRoot": true, "runAsUser": user, "runAsGroup": user, "fsGroup": user,
+                "fsGroupChangePolicy": "OnRootMismatch", "seccompProfile": {"type": "RuntimeDefault"},
+            },
+            "initContainers": [{
+                "name": "install", "image": self.images.operator_image, "args": ["transfer", "install", PROGRAM],
+                "volumeMounts": [{"name": "work", "mountPath": "/work"}],
+                "securityContext": confined, "resources": resources,
+            }],
+            "containers": [{
+                "name": CONTAINER, "image": self.images.cli_image,
+                "command": [PROGRAM, "transfer", self.task.verb()], "args": args, "env": env, "volumeMounts": mounts,
+                "securityContext": confined, "resources": resources,
+                "terminationMessagePolicy": "FallbackToLogsOnError",
+            }],
+            "volumes": volumes,
+        })
+    }
+
+    fn inputs(&self) -> Inputs {
+        let Source {
+            store,
+            file,
+            sha256,
+        } = self.source;
+        let mut inputs = Inputs::default();
+        inputs.mount("work", "emptyDir", &json!({}));
+        inputs.variable("TMPDIR", "/work");
+        let prefix = store.s3.as_ref().and_then(|s3| s3.prefix.as_deref());
+        inputs.option(
+            "file",
+            &format!("{}/{file}", prefix.unwrap_or_default().trim_matches('/')),
+        );
+        if let Some(sha256) = sha256 {
+            inputs.option("sha256", sha256);
+        }
+        if let Some(bucket) = &store.s3 {
+            inputs.bucket(bucket);
+        }
+        if let Some(volume) = &store.volume {
+            let claim =
+                json!({"claimName": volume.claim_name, "readOnly": self.task == Task::Restore});
+            inputs.mount("store", "persistentVolumeClaim", &claim);
+            inputs.option("directory", "/store");
+        }
+        let Some(target) = &self.target else {
+            return inputs;
+        };
+        inputs.variable("LOCKSTEP_ENDPOINTS", &target.endpoint);
+        // The addresses that nodes advertise may be for clients outside.
+        inputs.variable("LOCKSTEP_ONLY_ENDPOINTS", "true");
+        if let Some(secret) = &target.secret {
+            inputs.mount("tls", "secret", &json!({"secretName": secret}));
+            inputs.variable("LOCKSTEP_CA", "/tls/ca.crt");
+            inputs.variable("LOCKSTEP_CERT", "/tls/tls.crt");
+            inputs.variable("LOCKSTEP_KEY", "/tls/tls.key");
+        }
+        if let Some(encryption) = &store.encryption {
+            inputs.mount(
+                "encryption",
+                "secret",
+                &json!({"secretName": encryption.secret_name}),
+            );
+            inputs.option("encryption-key-file", "/encryption/keys");
+        }
+        inputs
+    }
+}
+
+/// What the container is given.
+#[derive(Default)]
+struct Inputs {
+    args: Vec<String>,
+    env: Vec<Value>,
+    volumes: Vec<Value>,
+    mounts: Vec<Value>,
+}
+
+/// Keeps Kubernetes from expanding `$(NAME)`, which could put a Secret into a file's name.
+fn literal(text: &str) -> String {
+    text.replace('$', "$$")
+}
+
+impl Inputs {
+    fn option(&mut self, name: &str, value: &str) {
+        self.args.push(format!("--{name}={}", literal(value)));
+    }
+
+    fn variable(&mut self, name: &str, value: &str) {
+        self.env
+            .push(json!({"name": name, "value": literal(value)}));
+    }
+
+    fn mount(&mut self, name: &str, kind: &str, source: &Value) {
+        self.volumes.push(json!({"name": name, kind: source}));
+        self.mounts
+            .push(json!({"name": name, "mountPath": format!("/{name}")}));
+    }
+
+    fn bucket(&mut self, bucket: &Bucket) {
+        self.option("bucket", &bucket.bucket);
+        if let Some(endpoint) = &bucket.endpoint {
+            self.variable("AWS_ENDPOINT", endpoint);
+        }
+        if let Some(region) = &bucket.region {
+            self.variable("AWS_REGION", region);
+        }
+        let Some(secret) = &bucket.secret_name else {
+            return;
+        };
+        for (name, key, optional) in [
+            ("AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY_ID", false),
+            ("AWS_SECRET_ACCESS_KEY", "AWS_SECRET_ACCESS_KEY", false),
+            ("STORE_CA", "ca.crt", true),
+        ] {
+            let from = json!({"secretKeyRef": {"name": secret, "key": key, "optional": optional}});
+            self.env.push(json!({"name": name, "valueFrom": from}));
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Moves a backup between `lockstepctl` and a store. This runs in Jobs, so the operator never sees the data.
+//!
+//! Invariants: a file appears in the store only if `lockstepctl` has succeeded. A restore begins only once the whole
+//! file has arrived with the expected checksum.
+
+mod store;
+
+use std::{path::PathBuf, process::Stdio};
+
+use anyhow::{Context as _, ensure};
+use futures::TryStreamExt as _;
+use object_store::{ObjectStore, ObjectStoreExt as _, WriteMultipart, path::Path};
+use ring::digest;
+use serde::{Deserialize, Serialize};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    process,
+};
+
+use crate::hex::hex;
+use store::Location;
+
+/// Bytes of one part of an upload. S3 takes 10,000 parts, so a backup may have 156 GiB.
+const PART_BYTES: usize = 16 << 20;
+/// Parts on their way at a time: this bounds memory.
+const PARTS_IN_FLIGHT: usize = 2;
+/// Bytes read at a time: what a pipe holds.
+const READ_BYTES: usize = 64 << 10;
+/// Kubernetes copies this file into the status of the pod.
+const TERMINATION_LOG: &str = "/dev/termination-log";
+
+/// What a Job does.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Copy this program, so that a container with lockstepctl can run it.
+    Install {
+        /// The new file.
+        to: PathBuf,
+    },
+    /// Stream a backup into a store.
+    Save(Options),
+    /// Restore a backup from a store.
+    Restore(Options),
+    /// Delete a backup from a store.
+    Delete(Options),
+}
+
+/// Which backup.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    #[command(flatten)]
+    location: Location,
+    /// The checksum that a restored file must have.
+    #[arg(long)]
+    sha256: Option<String>,
+    /// Passed on to lockstepctl.
+    #[arg(long)]
+    encryption_key_file: Option<PathBuf>,
+}
+
+/// What was saved.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    pub(crate) bytes: i64,
+    pub(crate) sha256: String,
+}
+
+/// Carries a command out.
+///
+/// # Errors
+/// If the store or `lockstepctl` fails.
+#[tokio::main(flavor = "current_thread")]
+pub async fn run(command: &Command) -> anyhow::Result<()> {
+    match command {
+        Command::Install { to } => {
+            std::fs::copy(std::env::current_exe()?, to)?;
+            Ok(())
+        }
+        Command::Save(options) => {
+            let (store, path) = options.location.open()?;
+            let receipt = save(&*store, &path, options.lockstepctl("save")).await?;
+            Ok(std::fs::write(
+                TERMINATION_LOG,
+                serde_json::to_vec(&receipt)?,
+            )?)
+        }
+        Command::Restore(options) => {
+            let (store, path) = options.location.open()?;
+            restore(
+                &*store,
+                &path,
+                options.sha256.as_deref(),
+                options.lockstepctl("restore"),
+            )
+            .await
+        }
+        Command::Delete(options) => {
+            let (store, path) = options.location.open()?;
+            match store.delete(&path).await {
+                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+                Err(error) => Err(error.into()),
+            }
+        }
+    }
+}
+
+impl Options {
+    /// The command, without its file.
+    fn lockstepctl(&self, verb: &str) -> process::Command {
+        let mut command = process::Command::new("lockstepctl");
+        command.args(["backup", verb]).kill_on_drop(true);
+        if let Some(keys) = &self.encryption_key_file {
+            command.arg("--encryption-key-file").arg(keys);
+        }
+        command
+    }
+}
+
+async fn save(
+    store: &dyn ObjectStore,
+    path: &Path,
+    command: process::Command,
+) -> anyhow::Result<Receipt> {
+    let mut upload =
+        WriteMultipart::new_with_chunk_size(store.put_multipart(path).await?, PART_BYTES);
+    match pump(command, &mut upload).await {
+        Ok(receipt) => {
+            upload.finish().await?;
+            Ok(receipt)
+        }
+        Err(error) => {
+            // The first error is the cause.
+            let _aborted = upload.abort().await;
+            Err(error)
+        }
+    }
+}
+
+/// Uploads all that a command prints.
+async fn pump(
+    mut command: process::Command,
+    upload: &mut WriteMultipart,
+) -> anyhow::Result<Receipt> {
+    let child = command.arg("-").stdout(Stdio::piped()).spawn();
+    let mut child = child.context("cannot start lockstepctl")?;
+    let mut output = child.stdout.take().context("lockstepctl has no output")?;
+    let (mut bytes, mut sum) = (0, digest::Context::new(&digest::SHA256));
+    let mut buffer = Vec::with_capacity(READ_BYTES);
+    while output.read_buf(&mut buffer).await? > 0 {
+        upload.wait_for_capacity(PARTS_IN_FLIGHT).await?;
+        upload.write(&buffer);
+        sum.update(&buffer);
+        bytes += i64::try_from(buffer.len())?;
+        buffer.clear();
+    }
+    let status = child.wait().await?;
+    ensure!(status.success(), "lockstepctl failed ({status})");
+    let sha256 = hex(sum.finish().as_ref());
+    Ok(Receipt { bytes, sha256 })
+}
+
+async fn restore(
+    store: &dyn ObjectStore,
+    path: &Path,
+    sha256: Option<&str>,
+    mut command: process::Command,
+) -> anyhow::Result<()> {
+    let copy = tempfile::NamedTempFile::new()?;
+    let mut file = tokio::fs::File::from_std(copy.reopen()?);
+    let mut sum = digest::Context::new(&digest::SHA256);
+    let mut chunks = store.get(path).await?.into_stream();
+    while let Some(chunk) = chunks.try_next().await? {
+        sum.update(&chunk);
+        file.write_all(&chunk).await?;
+    }
+    file.flush().await?;
+    let found = hex(sum.finish().as_ref());
+    ensure!(
+        sha256.is_none_or(|expected| expected == found),
+        "{path} has another checksum, {found}: nothing was restored"
+    );
+    let status = command
+        .arg(copy.path())
+        .status()
+        .await
+        .context("cannot start lockstepctl")?;
+    ensure!(status.success(), "lockstepctl failed ({status})");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::memory::InMemory;
+
+    use super::*;
+
+    /// Of `abc`, from FIPS 180-2.
+    const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+
+    fn shell(script: &str) -> process::Command {
+        let mut command = process::Command::new("sh");
+        command.args(["-c", script, "sh"]);
+        command
+    }
+
+    #[tokio::test]
+    async fn only_what_was_saved_is_restored() {
+        let (store, path) = (InMemory::new(), Path::from("file"));
+        let receipt = save(&store, &path, shell("printf abc")).await.unwrap();
+        assert_eq!((receipt.bytes, receipt.sha256.as_str()), (3, ABC));
+        restore(&store, &path, Some(ABC), shell("grep -qx abc $1"))
+            .await
+            .unwrap();
+        assert!(restore(&store, &path, None, shell("false")).await.is_err());
+        store.put(&path, "abd".into()).await.unwrap();
+        assert!(
+            restore(&store, &path, Some(ABC), shell("true"))
+                .await
+                .is_err()
+        );
+    }
+
+    #[tokio::test]
+    async fn a_backup_that_breaks_off_leaves_no_file() {
+        let (store, path) = (InMemory::new(), Path::from("file"));
+        let broken = shell("head -c 17000000 /dev/zero; exit 1");
+        assert!(save(&store, &path, broken).await.is_err());
+        assert!(store.head(&path).await.is_err());
+    }
+}

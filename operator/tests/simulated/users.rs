@@ -1,0 +1,356 @@
+//! Users, their Secrets, and tenants. This world keeps all namespaces' objects together.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::Client;
+use lockstep_operator::crd::v1alpha1::{SyncCache, SyncQueue, SyncUser};
+use lockstep_proto::auth::v1::{
+    self as pb,
+    auth_service_server::{AuthService, AuthServiceServer},
+};
+use ring::digest::{SHA256, digest};
+use serde_json::{Value, json};
+use tonic::{Request, Response, Status};
+
+use crate::{objects::condition, queues::settle_held, settle, tls::secured, world::Shared};
+
+/// By name.
+pub(crate) type Users = BTreeMap<String, pb::User>;
+type Answer<T> = Result<Response<T>, Status>;
+
+pub(crate) struct Door(Shared);
+
+pub(crate) fn service(world: Shared) -> AuthServiceServer<Door> {
+    AuthServiceServer::new(Door(world))
+}
+
+fn token(sha256: &[u8]) -> pb::Token {
+    let id = u64::from_be_bytes(sha256[..8].try_into().unwrap());
+    pb::Token {
+        id: format!("{id:016x}"),
+        expires_at_ms: 0,
+    }
+}
+
+impl Door {
+    fn change<T: Default>(
+        &self,
+        name: &str,
+        manager: &str,
+        change: impl FnOnce(&mut pb::User),
+    ) -> Answer<T> {
+        let mut world = self.0.lock();
+        let new = pb::User {
+            name: name.to_owned(),
+            manager: manager.to_owned(),
+            ..pb::User::default()
+        };
+        let user = world.users.entry(name.to_owned()).or_insert(new);
+        if user.manager != manager {
+            return Err(Status::failed_precondition("MANAGED"));
+        }
+        change(user);
+        world.changed();
+        Ok(Response::new(T::default()))
+    }
+}
+
+#[tonic::async_trait]
+impl AuthService for Door {
+    async fn get_user(&self, request: Request<pb::GetUserRequest>) -> Answer<pb::GetUserResponse> {
+        let asked = request.into_inner();
+        let user = self.0.lock().users.get(&asked.name).cloned();
+        let user = Some(user.ok_or_else(|| Status::not_found("no such user"))?);
+        Ok(Response::new(pb::GetUserResponse { user }))
+    }
+
+    async fn put_user(&self, request: Request<pb::PutUserRequest>) -> Answer<pb::PutUserResponse> {
+        let asked = request.into_inner();
+        self.change(&asked.name, &asked.manager, |user| user.rules = asked.rules)
+    }
+
+    async fn add_token(
+        &self,
+        request: Request<pb::AddTokenRequest>,
+    ) -> Answer<pb::AddTokenResponse> {
+        let asked = request.into_inner();
+        self.change(&asked.user, &asked.manager, |user| {
+            user.tokens.push(token(&asked.sha256));
+        })
+    }
+
+    async fn revoke_token(
+        &self,
+        request: Request<pb::RevokeTokenRequest>,
+    ) -> Answer<pb::RevokeTokenResponse> {
+        let asked = request.into_inner();
+        self.change(&asked.user, &asked.manager, |user| {
+            user.tokens.retain(|token| token.id != asked.id);
+        })
+    }
+
+    async fn delete_user(
+        &self,
+        request: Request<pb::DeleteUserRequest>,
+    ) -> Answer<pb::DeleteUserResponse> {
+        let asked = request.into_inner();
+        let answer = self.change(&asked.name, &asked.manager, |_| {})?;
+        self.0.lock().users.remove(&asked.name);
+        Ok(answer)
+    }
+
+    async fn who_am_i(&self, _: Request<pb::WhoAmIRequest>) -> Answer<pb::WhoAmIResponse> {
+        Err(Status::unimplemented("unused"))
+    }
+
+    async fn list_users(&self, _: Request<pb::ListUsersRequest>) -> Answer<pb::ListUsersResponse> {
+        let users = self.0.lock().users.values().cloned().collect();
+        Ok(Response::new(pb::ListUsersResponse { users }))
+    }
+
+    async fn export_tokens(
+        &self,
+        _: Request<pb::ExportTokensRequest>,
+    ) -> Answer<pb::ExportTokensResponse> {
+        Err(Status::unimplemented("unused"))
+    }
+
+    async fn put_role(&self, _: Request<pb::PutRoleRequest>) -> Answer<pb::PutRoleResponse> {
+        Err(Status::unimplemented("unused"))
+    }
+
+    async fn delete_role(
+        &self,
+        _: Request<pb::DeleteRoleRequest>,
+    ) -> Answer<pb::DeleteRoleResponse> {
+        Err(Status::unimplemented("unused"))
+    }
+
+    async fn list_roles(&self, _: Request<pb::ListRolesRequest>) -> Answer<pb::ListRolesResponse> {
+        Err(Status::unimplemented("unused"))
+    }
+}
+
+/// Applies the object `web` of a namespace, and gives its reason once it has settled.
+async fn apply(
+    world: &Shared,
+    client: &Client,
+    plural: &str,
+    namespace: &str,
+    mut spec: Value,
+) -> String {
+    spec["clusterRef"] = json!({"name": "demo", "namespace": "default"});
+    let object = json!({"metadata": {"name": "web", "namespace": namespace}});
+    let before = world.lock().get(plural, "web");
+    let mut planted = before.unwrap_or(object);
+    planted["spec"] = spec;
+    planted["metadata"]["uid"] = json!("web");
+    world.lock().plant(&format!("{plural}/web"), planted);
+    match plural {
+        "syncqueues" => settle_held::<SyncQueue>(world, client, "web").await,
+        "synccaches" => settle_held::<SyncCache>(world, client, "web").await,
+        _ => settle_held::<SyncUser>(world, client, "web").await,
+    }
+    let found = world.lock().get(plural, "web").unwrap();
+    condition(&found, "Ready").unwrap()[1].to_owned()
+}
+
+fn may(service: &str, prefix: &str, verb: &str) -> Value {
+    json!({"permissions": [{"service": service, "prefix": prefix, "verbs": ["read", verb]}], "deletionPolicy": "Delete"})
+}
+
+fn entry(world: &Shared, secret: &str, name: &str) -> Vec<u8> {
+    let secret: Secret =
+        serde_json::from_value(world.lock().get("secrets", secret).unwrap()).unwrap();
+    secret.data.unwrap()[name].0.clone()
+}
+
+/// And so it is if the operator is killed after any of its changes.
+#[tokio::test]
+async fn the_token_in_the_secret_is_the_only_one() {
+    let (world, client, nodes) = secured(10).await;
+    settle(&world, &client, "creation").await;
+    for kill in 1..8 {
+        world.lock().kill_after(Some(kill));
+        for prefix in ["a/", "b/"] {
+            assert_eq!(
+                apply(
+                    &world,
+                    &client,
+                    "syncusers",
+                    "default",
+                    may("lock", prefix, "use")
+                )
+                .await,
+                "AsWanted"
+            );
+            let user = world.lock().users["default.web"].clone();
+            assert_eq!(
+                user.tokens,
+                [token(
+                    digest(&SHA256, &entry(&world, "web", "token")).as_ref()
+                )]
+            );
+            let rule = pb::Rule {
+                service: "lock".into(),
+                verb: "use".into(),
+                names: format!("{prefix}*"),
+            };
+            assert_eq!(user.rules, [rule]);
+            world.lock().uproot("secrets/web");
+        }
+        world.lock().uproot("syncusers/web");
+        settle_held::<SyncUser>(&world, &client, "web").await;
+        assert!(world.lock().users.is_empty());
+    }
+    nodes.stop().await;
+}
+
+#[tokio::test]
+async fn neither_anothers_user_nor_anothers_secret_is_taken() {
+    let (world, client, nodes) = secured(11).await;
+    settle(&world, &client, "creation").await;
+    let before = world.lock().list("secrets");
+    world
+        .lock()
+        .users
+        .insert("default.web".into(), pb::User::default());
+    let mut spec = json!({"authentication": {"type": "tls"}});
+    assert_eq!(
+        apply(&world, &client, "syncusers", "default", spec.clone()).await,
+        "OtherManager"
+    );
+    world.lock().users.clear();
+    spec["secretName"] = json!("demo-ca");
+    assert_eq!(
+        apply(&world, &client, "syncusers", "default", spec).await,
+        "NoSecret"
+    );
+    assert_eq!(world.lock().list("secrets"), before);
+    nodes.stop().await;
+}
+
+/// The user is reconciled only when the cluster's status says so, as by the controller.
+#[tokio::test]
+async fn a_user_and_the_nodes_trust_each_other_through_a_new_authority() {
+    let (world, client, nodes) = secured(13).await;
+    settle(&world, &client, "creation").await;
+    apply(
+        &world,
+        &client,
+        "syncusers",
+        "default",
+        json!({"authentication": {"type": "tls"}}),
+    )
+    .await;
+    let text = |secret, name| String::from_utf8(entry(&world, secret, name)).unwrap();
+    let old = text("web", "ca.crt");
+    world.lock().uproot("secrets/demo-ca");
+    let context = crate::operator(&client, &world);
+    for minute in 0..16 {
+        // What the nodes have: a Secret takes a while to reach them.
+        let trusted = text("demo-nodes-tls", "ca.crt");
+        world.lock().tick();
+        let before = world.lock().cluster();
+        let cluster = std::sync::Arc::new(serde_json::from_value(before.clone()).unwrap());
+        Box::pin(lockstep_operator::cluster::reconcile(
+            cluster,
+            context.clone(),
+        ))
+        .await
+        .unwrap();
+        if world.lock().cluster()["status"]["trustRevision"] != before["status"]["trustRevision"] {
+            settle_held::<SyncUser>(&world, &client, "web").await;
+        }
+        for (shown, trusted) in [
+            (text("web", "tls.crt"), trusted),
+            (text("demo-nodes-tls", "demo-0.crt"), text("web", "ca.crt")),
+        ] {
+            let shown = lockstep_authority::Certificate::read(&shown).unwrap();
+            assert!(
+                shown.is_believed(&trusted, std::time::SystemTime::now()),
+                "minute {minute}"
+            );
+        }
+    }
+    assert!(!text("web", "ca.crt").contains(&old));
+    nodes.stop().await;
+}
+
+#[tokio::test]
+async fn a_tenant_gets_its_own_names_while_it_is_admitted() {
+    let (world, client, nodes) = secured(12).await;
+    settle(&world, &client, "creation").await;
+    let label = |value: &str| {
+        world.lock().plant(
+            "namespaces/shop",
+            json!({"metadata": {"labels": {"tenant": value}}}),
+        );
+    };
+    let own = || {
+        apply(
+            &world,
+            &client,
+            "syncusers",
+            "shop",
+            may("lock", "shop.", "use"),
+        )
+    };
+    label("yes");
+    assert_eq!(own().await, "NoCluster");
+    world
+        .lock()
+        .patch_spec(&json!({"allowedNamespaces": {"matchLabels": {"tenant": "yes"}}}));
+    let account =
+        json!({"type": "serviceAccount", "serviceAccount": {"name": "a", "namespace": "bank"}});
+    for (plural, spec) in [
+        ("syncusers", may("lock", "shop", "use")),
+        ("syncusers", may("queue", "shop.", "admin")),
+        ("syncusers", may("cluster", "shop.", "read")),
+        ("syncusers", json!({"authentication": account})),
+        ("syncqueues", json!({})),
+        (
+            "syncqueues",
+            json!({"queueName": "shop.a", "deadLetter": {"queueName": "bank.a"}}),
+        ),
+        ("synccaches", json!({})),
+        (
+            "synccaches",
+            json!({"cacheName": "shop.a", "backing": {"redis": {"secretName": "a"}}}),
+        ),
+    ] {
+        assert_eq!(
+            apply(&world, &client, plural, "shop", spec.clone()).await,
+            "InvalidSpec",
+            "{spec}"
+        );
+    }
+    assert!(world.lock().users.is_empty());
+    assert_eq!(own().await, "AsWanted");
+    let select = |expressions: Value| {
+        world
+            .lock()
+            .patch_spec(&json!({"allowedNamespaces": {"matchExpressions": expressions}}));
+    };
+    select(json!([{"key": "tenant", "operator": "Typo"}]));
+    assert_eq!(own().await, "ClusterSilent");
+    select(Value::Null);
+    // Its user outlives its object, but not its admission.
+    apply(
+        &world,
+        &client,
+        "syncusers",
+        "shop",
+        json!({"deletionPolicy": "Retain"}),
+    )
+    .await;
+    world.lock().uproot("syncusers/web");
+    settle(&world, &client, "a tenant that is admitted").await;
+    assert_eq!(world.lock().users.len(), 1);
+    label("no");
+    settle(&world, &client, "a tenant that is barred").await;
+    assert!(world.lock().users.is_empty());
+    assert_eq!(own().await, "NoCluster");
+    nodes.stop().await;
+}
