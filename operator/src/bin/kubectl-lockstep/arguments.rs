@@ -9,8 +9,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use lockstep_operator::cluster::ports::HTTP_PORT;
 
 /// The end of the help.
-const OWN: &str =
-    "The plugin's own commands: hibernate on|off, restart, logs, console. Each has --help.";
+const OWN: &str = "The plugin's own commands: hibernate on|off, restart, logs, console, report, recover. Each has --help.";
 
 /// Runs lockstepctl on a cluster, found by its SyncCluster, through the Kubernetes API server.
 ///
@@ -82,6 +81,24 @@ pub(crate) enum Own {
         /// The local port; 0 takes a free one
         #[arg(long, default_value_t = HTTP_PORT)]
         port: u16,
+    },
+    /// Write objects, events and logs into an archive for support, without any Secret
+    Report {
+        /// The new archive
+        #[arg(default_value = "lockstep-report.tar.gz")]
+        file: PathBuf,
+    },
+    /// Make a new cluster of the nodes that are left after a majority was lost for good
+    Recover {
+        /// The pods whose volumes are left; without any, shows what there is
+        #[arg(value_name = "POD")]
+        survivors: Vec<String>,
+        /// The pods whose volumes are to be deleted: all others that still have a claim
+        #[arg(long, value_name = "POD", value_delimiter = ',')]
+        lost: Vec<String>,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
     },
 }
 

@@ -10,6 +10,8 @@ mod find;
 mod logs;
 mod pass;
 mod program;
+mod recover;
+mod report;
 mod tunnel;
 
 use std::{io::Write as _, process::ExitCode};
@@ -25,7 +27,7 @@ use tokio::net::TcpListener;
 
 use arguments::{Arguments, Own};
 use lockstep_operator::cluster::{
-    build::speaks_tls,
+    build::{admin_secret, speaks_tls},
     ports::{CLIENT_PORT, HTTP_PORT},
 };
 use pass::Pass;
@@ -67,7 +69,25 @@ async fn run(arguments: Arguments) -> anyhow::Result<u8> {
         Some(Own::Hibernate { switch }) => change::hibernate(&clusters, &cluster, switch).await?,
         Some(Own::Restart) => change::restart(&clusters, &cluster).await?,
         Some(Own::Logs { follow, tail }) => logs::print(&pods, &cluster, follow, tail).await?,
-        Some(Own::Console { port }) => console(Tunnel::new(pods, cluster, HTTP_PORT), port).await?,
+        Some(Own::Console { port }) => {
+            console(
+                Tunnel::new(pods, cluster.clone(), HTTP_PORT),
+                &cluster,
+                port,
+            )
+            .await?;
+        }
+        Some(Own::Report { file }) => report::write(&client, &namespace, &cluster, &file).await?,
+        Some(Own::Recover {
+            survivors,
+            lost,
+            yes,
+        }) => {
+            Box::pin(recover::run(
+                &client, &namespace, &cluster, &survivors, &lost, yes,
+            ))
+            .await?;
+        }
         None => {
             let tunnel = Tunnel::new(pods, cluster.clone(), CLIENT_PORT);
             let secrets = Api::namespaced(client, &namespace);
@@ -78,13 +98,19 @@ async fn run(arguments: Arguments) -> anyhow::Result<u8> {
 }
 
 /// Prints the console's address, and serves it until the program is ended.
-async fn console(tunnel: Tunnel, port: u16) -> anyhow::Result<()> {
+async fn console(tunnel: Tunnel, cluster: &str, port: u16) -> anyhow::Result<()> {
     let has_tls = tunnel.pod().await?.spec.as_ref().is_some_and(speaks_tls);
     let scheme = if has_tls { "https" } else { "http" };
     let listener = TcpListener::bind(("127.0.0.1", port))
         .await
         .with_context(|| format!("cannot listen at port {port}: name another with --port"))?;
     writeln!(std::io::stdout(), "{scheme}://{}/", listener.local_addr()?)?;
+    if has_tls {
+        say(&format!(
+            "log in with the entry `token` of the Secret {}",
+            admin_secret(cluster)
+        ));
+    }
     tunnel.serve(listener).await;
     Ok(())
 }

@@ -7,11 +7,9 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
-use lockstep_operator::cluster::build::client_secret;
+use lockstep_operator::cluster::build::admin_secret;
 use tempfile::TempDir;
 
-/// The client whose certificate people use.
-const ADMIN: &str = "admin";
 /// What the Secret has, and where lockstepctl is told of it.
 const FILES: [(&str, &str); 3] = [
     ("ca.crt", "LOCKSTEP_CA"),
@@ -29,7 +27,7 @@ impl Pass {
     /// # Errors
     /// If it may not be read, or is not there.
     pub(crate) async fn of(secrets: &Api<Secret>, cluster: &str) -> anyhow::Result<Self> {
-        let name = client_secret(cluster, ADMIN);
+        let name = admin_secret(cluster);
         let found = secrets.get(&name).await;
         let found = found.with_context(|| {
             format!(
