@@ -1,9 +1,10 @@
-# shellcheck shell=bash disable=SC2034 # what is set here is used there
+# shellcheck shell=bash disable=SC2034,SC2154 # what is set here is used there
 # To be sourced by e2e/kube/run: waiting, measuring and judging.
 #
 # Needs KUBECONFIG, kubectl, helm, jq. Scenarios run in one namespace, in order, on clusters that they make.
 
 readonly namespace=lockstep-e2e release=lockstep operator_namespace=lockstep-system
+readonly tenant=$namespace-tenant elsewhere=$namespace-elsewhere
 readonly logs=data/e2e-kube
 failures=0 skipped=0 short=0
 
@@ -23,7 +24,19 @@ judge() {
 }
 at_most() { awk -v value="$1" -v goal="$2" 'BEGIN { exit !(value + 0 == value && value <= goal) }'; }
 quietly() { "$@" >/dev/null 2>&1; }
-k() { kubectl --namespace "$namespace" "$@"; }
+k() { kubectl --namespace "${here:-$namespace}" "$@"; }
+# within NAMESPACE COMMAND...
+within() { here=$1 "${@:2}"; }
+# refuses WORDS COMMAND...: it fails, and says so.
+refuses() {
+    local said
+    if said=$("${@:2}" 2>&1) || [[ $said != *"$1"* ]]; then
+        echo "$said"
+        return 1
+    fi
+}
+# at_least MINOR: of this Kubernetes.
+at_least() { (($(kubectl get --raw /version | jq --raw-output .gitVersion | cut -d . -f 2) >= $1)); }
 
 # check WHAT COMMAND...: counts a failure, and goes on.
 check() {
@@ -78,11 +91,20 @@ unsettled() { # CLUSTER NODES
             and (.status.nodes | length) == $2 then empty else \"\(.status.phase): \(.status.readyNodes) ready\" end"
 }
 
-# A spec of a cluster: cluster NAME JSON-OF-SPEC.
-apply_cluster() {
-    printf '{"apiVersion":"lockstep.dev/v1alpha1","kind":"SyncCluster","metadata":{"name":"%s"},"spec":%s}' "$1" "$2" |
-        k apply -f - >/dev/null
+# apply KIND NAME JSON-OF-SPEC
+apply() {
+    printf '{"apiVersion":"lockstep.dev/v1alpha1","kind":"%s","metadata":{"name":"%s"},"spec":%s}' "$@" | k apply -f - >/dev/null
 }
+apply_cluster() { apply SyncCluster "$@"; }
+# becomes KIND/NAME REASON: waits until `Ready` has this reason for the newest spec.
+becomes() { await "$change_limit" "$1 says $2" other_reason "$@"; }
+other_reason() {
+    k get "$1" --output json | jq --raw-output --arg reason "$2" '.metadata.generation as $now
+        | [.status.conditions[]? | select(.type == "Ready" and .observedGeneration == $now)][0]
+        | select(.reason != $reason) | "\(.reason): \(.message)"'
+}
+# apply_single NAME [JSON-OF-FIELDS]: a cluster of one node.
+apply_single() { apply_cluster "$1" "{\"replicationFactor\":1,\"nodes\":1,\"shards\":1,$small${2:+,$2}}"; }
 patch_cluster() { k patch synccluster "$1" --type merge --patch "{\"spec\":$2}" >/dev/null; }
 
 # --- what there is ---
@@ -128,12 +150,40 @@ has_kube() { command -v kube >/dev/null; }
 machine_of() { k get pod "$1" --output 'jsonpath={.spec.nodeName}'; }
 api_silent() { [[ $(kubectl get --raw /readyz) == ok ]] || echo 'not ready'; }
 
-# cli CLUSTER ARGUMENTS...: lockstepctl in a pod of its own.
-cli() {
-    local cluster=$1 pod=cli-$RANDOM
-    shift
-    quietly k run "$pod" --image "$CLI_IMAGE" --image-pull-policy IfNotPresent --restart Never \
-        --labels lockstep-e2e=cli -- --endpoints "$cluster:7400" "$@"
+# Servers on this machine, which the pods of `kube` reach at this address.
+host_address() { ip -4 -json address show cni0 | jq --raw-output '.[0].addr_info[0].local'; }
+servers=()
+# start_server PORT COMMAND...
+start_server() {
+    "${@:2}" >"$logs/server-$1.log" 2>&1 &
+    servers+=($!)
+    await 60 "$2 listens" bash -c ": </dev/tcp/$(host_address)/$1"
+}
+stop_servers() {
+    ((${#servers[@]} == 0)) || kill "${servers[@]}" || true
+    servers=()
+}
+
+# Which variables name which files of a client's Secret.
+readonly shown='{"LOCKSTEP_CA":"ca.crt","LOCKSTEP_CERT":"tls.crt","LOCKSTEP_KEY":"tls.key"}'
+readonly bearer='{"LOCKSTEP_CA":"ca.crt","LOCKSTEP_TOKEN_FILE":"token"}'
+# client_pod NAME IMAGE ENDPOINT SECRET FILES ARGUMENTS...: its manifest.
+client_pod() {
+    jq --null-input --compact-output --arg pod "$1" --arg image "$2" --arg endpoint "$3" --arg secret "$4" --argjson files "$5" '{
+        apiVersion: "v1", kind: "Pod", metadata: {name: $pod}, spec: {restartPolicy: "Never", containers: [{name: $pod,
+        image: $image, imagePullPolicy: "IfNotPresent", args: $ARGS.positional, resources: {requests: {cpu: "100m"}},
+        env: [{name: "LOCKSTEP_ENDPOINTS", value: $endpoint}, ($files | to_entries[] | {name: .key, value: "/tls/\(.value)"})],
+        volumeMounts: [{name: "tls", mountPath: "/tls"}]}],
+        volumes: [{name: "tls", projected: {sources: [{secret: {name: $secret}}]}}]}}' --args -- "${@:6}"
+}
+# cli CLUSTER ARGUMENTS...: lockstepctl in a pod of its own, with all rights.
+cli() { client "$1:7400" "$1-admin-tls" "$shown" "${@:2}"; }
+# client ENDPOINT SECRET FILES ARGUMENTS...
+client() { client_pod "cli-$RANDOM" "$CLI_IMAGE" "$@" | run_pod; }
+# Runs the pod whose manifest it reads, and prints its log.
+run_pod() {
+    local pod
+    pod=$(k create --filename - --output 'jsonpath={.metadata.name}')
     await 60 "$pod has ended" running "$pod" || { k describe pod "$pod"; return 1; }
     k logs "$pod"
     local code
@@ -142,11 +192,7 @@ cli() {
     [[ $code == 0 ]]
 }
 # cli_refuses WORDS ARGUMENTS...: lockstepctl fails on the cluster demo, and says so.
-cli_refuses() {
-    local words=$1 said
-    shift
-    ! said=$(cli demo "$@" 2>&1) && [[ $said == *"$words"* ]] || { echo "$said" && return 1; }
-}
+cli_refuses() { refuses "$1" cli demo "${@:2}"; }
 running() {
     local phase
     phase=$(k get pod "$1" --output 'jsonpath={.status.phase}')
@@ -154,17 +200,15 @@ running() {
 }
 
 # start_load CLUSTER [ARGUMENTS...]: clients that lock and unlock from within the cluster's network.
-start_load() { start_load_in load "$@" --seconds 600 --clients 16; }
+start_load() { start_load_in load "$@" --seconds 600 --clients "${LOAD_CLIENTS:-16}"; }
 # start_load_in POD CLUSTER ARGUMENTS...
 start_load_in() {
     local pod=$1 cluster=$2
     shift 2
     quietly k delete pod "$pod" --ignore-not-found --grace-period 0 --force
     # With a share of the processors like a node's, or its own waiting would count as a gap.
-    jq --null-input --compact-output --arg pod "$pod" --arg image "$LOAD_IMAGE" '{apiVersion: "v1", kind: "Pod",
-        metadata: {name: $pod}, spec: {restartPolicy: "Never", containers: [{name: "load", image: $image,
-        imagePullPolicy: "IfNotPresent", args: $ARGS.positional, resources: {requests: {cpu: "250m"}}}]}}' \
-        --args -- load --endpoints "$cluster:7400" "$@" | quietly k create --filename -
+    client_pod "$pod" "$LOAD_IMAGE" "$cluster:7400" "$cluster-admin-tls" "$shown" load --endpoints "$cluster:7400" "$@" |
+        jq '.spec.containers[0].resources.requests.cpu = "250m"' | quietly k create --filename -
     await 60 "$pod is served" load_begins "$pod"
 }
 load_begins() { [[ $(k logs "$1") == *'every shard grants'* ]] || echo 'not yet'; }

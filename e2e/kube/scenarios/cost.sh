@@ -21,11 +21,21 @@ scenario_idle() {
     figure create_19_single_nodes "$(since "$start")" s
     idle 20
     figure reconcile_p99_at_most "$(reconcile_p99)" s
+    if [[ ${MANY:-} == 1 ]]; then
+        for ((index = 21; index <= 100; index++)); do
+            apply_tiny "$index"
+        done
+        await $((3 * change_limit)) 'all are as wanted' unsettled_all 100
+        idle 100
+    else
+        skip 'idle: 100 clusters need a large machine; MANY=1 asks for them'
+    fi
     k delete syncclusters --all --timeout 120s >/dev/null
 }
 # One node each, and one shard: what 20 of them cost their machines is not measured here.
 apply_tiny() {
     apply_cluster "tiny-$1" '{"nodes":1,"replicationFactor":1,"shards":1,"networkPolicy":{"enabled":false},
+        "podTemplate":{"spec":{"containers":[{"name":"lockstep","env":[{"name":"LOCKSTEP_LOG_BUDGET_MIB","value":"16"}]}]}},
         "storage":{"size":"1Gi","reclaimPolicy":"Delete"},"resources":{"requests":{"cpu":"10m","memory":"32Mi"}}}'
 }
 unsettled_all() {

@@ -229,14 +229,7 @@ scenario_full_disk() {
     local start machine volume
     apply_cluster full "{\"replicationFactor\":1,\"nodes\":1,\"shards\":1,$small}"
     await "$create_limit" 'full is as wanted' unsettled full 1
-    machine=$(machine_of full-0) volume=$(k get pvc data-full-0 --output 'jsonpath={.spec.volumeName}')
-    volume=$(kubectl get pv "$volume" --output 'jsonpath={.spec.local.path}')
-    patch_cluster full '{"state":"Stopped"}'
-    await 120 'full has stopped' pods_of full
-    on_machine "$machine" "cp -a '$volume' '$volume.was' && mount -t tmpfs -o size=512m,mode=0777 full '$volume' &&
-        cp -a '$volume.was/.' '$volume' && rm -r '$volume.was'"
-    patch_cluster full '{"state":"Running"}'
-    await "$change_limit" 'full is as wanted on its own file system' unsettled full 1
+    own_file_system full
 
     on_machine "$machine" "cat /dev/zero >'$volume/filler' 2>/dev/null || true"
     k delete pod full-0 --grace-period 0 --force >/dev/null 2>&1
@@ -251,6 +244,17 @@ scenario_full_disk() {
     # The file system goes with the volume's directory.
     k delete synccluster full --timeout 60s >/dev/null
     await 60 'its pods are gone' pods_of full
+}
+# own_file_system CLUSTER: moves its only volume to one of 512 MiB; sets `machine` and `volume`.
+own_file_system() {
+    machine=$(machine_of "$1-0") volume=$(k get pvc "data-$1-0" --output 'jsonpath={.spec.volumeName}')
+    volume=$(kubectl get pv "$volume" --output 'jsonpath={.spec.local.path}')
+    patch_cluster "$1" '{"state":"Stopped"}'
+    await 120 'it has stopped' pods_of "$1"
+    on_machine "$machine" "cp -a '$volume' '$volume.was' && mount -t tmpfs -o size=512m,mode=0777 e2e '$volume' &&
+        cp -a '$volume.was/.' '$volume' && rm -r '$volume.was'"
+    patch_cluster "$1" '{"state":"Running"}'
+    await "$change_limit" 'it is as wanted on its own file system' unsettled "$1" 1
 }
 # on_machine MACHINE COMMAND: in a shell that sees the machine's file systems.
 on_machine() { nsenter --target "$(<"$(dirname "$KUBECONFIG")/run/$1.pid")" --mount sh -c "$2"; }

@@ -52,7 +52,7 @@ plugin_console() {
     exec 3< <(exec timeout 60 "$PLUGIN" --namespace "$namespace" --cluster demo console --port 0)
     server=$!
     read -r address <&3
-    page=$(curl --silent --fail --compressed --noproxy '*' "$address")
+    page=$(curl --cacert <(entry demo-admin-tls ca.crt) --silent --fail --compressed --noproxy '*' "$address")
     kill "$server"
     exec 3<&-
     [[ $page == *Lockstep* ]]

@@ -1,10 +1,10 @@
 # shellcheck shell=bash disable=SC2154 # what is not set here is set in e2e/kube/run or lib.sh
-# A cluster with TLS: used with a certificate, refused without, and with new certificates under load.
+# TLS by default: used with a certificate, refused without, and with new certificates under load.
 
 scenario_tls() {
     local start
     start=$(now)
-    apply_cluster secure "{\"tls\":{},$small}"
+    apply_cluster secure "{$small}"
     await "$create_limit" 'secure is available' unlike secure Available 'True *'
     figure tls_create_to_available "$(since "$start")" s
     await "$create_limit" 'secure is as wanted' unsettled secure 3
@@ -19,8 +19,6 @@ scenario_tls() {
     k delete synccluster secure --timeout 60s >/dev/null
     await 120 'its pods are gone' pods_of secure
 }
-# What lockstepctl is told of the Secret, for all that a client may do.
-readonly shown='{"LOCKSTEP_CA":"ca.crt","LOCKSTEP_CERT":"tls.crt","LOCKSTEP_KEY":"tls.key"}'
 
 # All nodes get new certificates while messages go through a queue, and their consumer holds a lock.
 new_certificates() {
@@ -57,32 +55,13 @@ certificates_old() {
 # certified_pod NAME FILES ARGUMENTS...: a pod with lockstepctl and the Secret of the cluster's clients. FILES says which
 # variables name which files of it.
 certified_pod() {
-    local pod=$1 files=$2
-    shift 2
-    jq --null-input --compact-output --arg pod "$pod" --arg image "$CLI_IMAGE" --argjson files "$files" '{apiVersion: "v1",
-        kind: "Pod", metadata: {name: $pod}, spec: {restartPolicy: "Never", containers: [{name: $pod, image: $image,
-        imagePullPolicy: "IfNotPresent", args: $ARGS.positional, stdin: ($pod == "publisher"), stdinOnce: ($pod == "publisher"),
-        env: [{name: "LOCKSTEP_ENDPOINTS", value: "secure:7400"}, ($files | to_entries[] | {name: .key, value: "/tls/\(.value)"})],
-        volumeMounts: [{name: "tls", mountPath: "/tls"}]}],
-        volumes: [{name: "tls", secret: {secretName: "secure-client-tls"}}]}}' --args -- "$@"
+    client_pod "$1" "$CLI_IMAGE" secure:7400 secure-client-tls "${@:2}" |
+        jq --compact-output '.spec.containers[0] |= (.stdin = (.name == "publisher") | .stdinOnce = .stdin)'
 }
 # certified FILES ARGUMENTS...: lockstepctl to its end, in such a pod.
-certified() {
-    local files=$1 pod=certified-$RANDOM phase
-    shift
-    certified_pod "$pod" "$files" "$@" | quietly k create --filename -
-    await 60 "$pod has ended" running "$pod" || { k describe pod "$pod"; return 1; }
-    k logs "$pod"
-    phase=$(k get pod "$pod" --output 'jsonpath={.status.phase}')
-    quietly k delete pod "$pod" --wait=false
-    [[ $phase == Succeeded ]]
-}
+certified() { client secure:7400 secure-client-tls "$@"; }
 # turned_away WORDS FILES ARGUMENTS...: it fails, and says so.
-turned_away() {
-    local words=$1 said
-    shift
-    ! said=$(certified "$@") && [[ $said == *"$words"* ]] || { echo "$said" && return 1; }
-}
+turned_away() { refuses "$1" certified "${@:2}"; }
 
 # A line every few milliseconds, until `end_publishing`, which fails unless all were stored.
 lines() {
