@@ -40,6 +40,7 @@ const UNUSED: &str = "the operator has no business with keys";
 impl CacheService for Door {
     type BorrowStream = Empty<Result<pb::BorrowResponse, Status>>;
     type ExecuteStreamStream = Empty<Result<pb::ExecuteStreamResponse, Status>>;
+    type WatchStream = Empty<Result<pb::WatchResponse, Status>>;
 
     async fn create_namespace(
         &self,
@@ -169,6 +170,13 @@ impl CacheService for Door {
         &self,
         _: Request<pb::InspectRequest>,
     ) -> Result<Response<pb::InspectResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
+    async fn watch(
+        &self,
+        _: Request<pb::WatchRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
         Err(Status::unimplemented(UNUSED))
     }
 
