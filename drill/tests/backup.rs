@@ -61,3 +61,33 @@ async fn queues_and_the_cache_come_back_once() -> anyhow::Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_restore_of_one_backup_gives_greater_tokens() -> anyhow::Result<()> {
+    const TAKE: &str = "lockstepctl backup restore all.backup >/dev/null
+        lockstepctl lock run one -- printenv LOCKSTEP_TOKEN";
+    with_cluster(
+        ClusterOptions::new("backup-twice"),
+        LIMIT,
+        async |cluster| {
+            let files = tempfile::tempdir()?;
+            cluster
+                .script("lockstepctl backup save all.backup", files.path())
+                .await?;
+            let mut last = 0;
+            for _ in 0..2 {
+                cluster.kill_all().await?;
+                for node in 0..cluster.size() {
+                    cluster.wipe(node)?;
+                }
+                cluster.spawn_all()?;
+                cluster.wait_all_ready().await?;
+                let token: u64 = cluster.script(TAKE, files.path()).await?.trim().parse()?;
+                ensure!(token > last, "{token} came after {last}");
+                last = token;
+            }
+            Ok(())
+        },
+    )
+    .await
+}

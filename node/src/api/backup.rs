@@ -145,6 +145,12 @@ fn translate(shard: u32, message: raft_pb::ReadShardResponse) -> Result<Part, St
     }
 }
 
+/// How much further tokens jump for each millisecond of a backup's age: more than a shard can grant. A second restore of
+/// one backup thus starts above the first one's tokens. Only the clock can tell the two apart.
+const TOKENS_PER_MS: u64 = 1_000;
+/// Ten years: a wrong clock must not use up the tokens.
+const MAX_AGE_MS: u64 = 10 * 365 * 86_400_000;
+
 /// The parts of a backup, on their way in.
 pub type Incoming = Pin<Box<dyn Stream<Item = Result<pb::RestoreRequest, Status>> + Send>>;
 
@@ -154,19 +160,23 @@ pub type Incoming = Pin<Box<dyn Stream<Item = Result<pb::RestoreRequest, Status>
 /// # Errors
 /// If the backup is incomplete, or a shard is in use or has no leader.
 pub async fn restore(router: &Router, parts: Incoming) -> Result<pb::RestoreResponse, Status> {
-    let above = tokens_above(parts).await?;
+    let (above, taken_at_ms) = tokens_above(parts).await?;
+    let age_ms = clock::now().0.saturating_sub(taken_at_ms).min(MAX_AGE_MS);
+    let start = FencingToken(above.0.saturating_add(age_ms * TOKENS_PER_MS));
+    let mut to_raise = Vec::new();
     let shards = router.directory().settings.shards;
     for shard in (1..=shards).map(ShardId) {
-        let takes = match read_present(router, shard).await? {
-            Machine::Data(present) => present.may_begin_above(above),
-            Machine::Meta(_) => false,
-        };
-        if !takes {
-            return Err(Fault::from(Refusal::Lock(LockRefusal::NotEmpty { shard })).into());
+        match read_present(router, shard).await? {
+            Machine::Data(present) if present.may_begin_above(start) => to_raise.push(shard),
+            // An earlier attempt has raised it.
+            Machine::Data(present) if present.may_begin_above(above) => {}
+            Machine::Data(_) | Machine::Meta(_) => {
+                return Err(Fault::from(Refusal::Lock(LockRefusal::NotEmpty { shard })).into());
+            }
         }
     }
-    for shard in (1..=shards).map(ShardId) {
-        let raise = Command::Lock(LockCommand::RaiseTokens { above });
+    for shard in to_raise {
+        let raise = Command::Lock(LockCommand::RaiseTokens { above: start });
         match router.command(shard, raise).await.map_err(Fault::from)? {
             Reply::Done => {}
             Reply::Refused(refusal) => return Err(Fault::from(refusal).into()),
@@ -196,8 +206,8 @@ pub async fn restore(router: &Router, parts: Incoming) -> Result<pb::RestoreResp
 }
 
 /// The greatest token in the backup: the restored cluster has to start above it. One number for all
-/// shards, so that the number of shards may differ.
-async fn tokens_above(parts: Incoming) -> Result<FencingToken, Status> {
+/// shards, so that the number of shards may differ. Also when the backup was taken, in Unix milliseconds.
+async fn tokens_above(parts: Incoming) -> Result<(FencingToken, u64), Status> {
     let mut parts = parts.map_ok(|request| request.part.and_then(|part| part.part));
     let Some(Part::Head(head)) = next(&mut parts).await? else {
         return Err(bad("a backup begins with its head".to_owned()));
@@ -229,7 +239,7 @@ async fn tokens_above(parts: Incoming) -> Result<FencingToken, Status> {
     if head.shards == 0 || next(&mut parts).await? != Some(Part::End(whole)) {
         return Err(bad("the backup has no end: it was cut short".to_owned()));
     }
-    Ok(above)
+    Ok((above, head.taken_at_ms))
 }
 
 fn bad(what: String) -> Status {
@@ -338,7 +348,9 @@ mod tests {
             Ok(pb::RestoreRequest { part })
         });
         let above = tokens_above(Box::pin(futures::stream::iter(parts))).await;
-        above.map_err(|status| status.code())
+        above
+            .map(|(above, _)| above)
+            .map_err(|status| status.code())
     }
 
     #[tokio::test]
