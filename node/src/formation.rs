@@ -202,6 +202,8 @@ impl Lobby {
                 .is_some_and(|identity| identity.state == Founding::Active),
             removed: false,
             security: Some(self.security()),
+            disk_free_bytes: self.storage.space().free(),
+            disk_total_bytes: self.storage.space().total(),
             disk_low: self.storage.space().problem().unwrap_or_default(),
             shards: self.config.shards,
             replication_factor: self.config.replication_factor,

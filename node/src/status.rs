@@ -142,11 +142,28 @@ struct NodeAnswer {
     ready: Result<(), NotReady>,
     /// That its disk is nearly full, in words; else empty.
     disk_low: String,
+    disk_free_bytes: u64,
+    disk_total_bytes: u64,
     security: Option<pb::NodeSecurity>,
     /// None if it did not answer.
     replicas: Option<Vec<raft_pb::Replica>>,
     /// From the meta shard's leader.
     placement: Option<raft_pb::PlacementProgress>,
+}
+
+impl NodeAnswer {
+    const fn silent(record: NodeRecord) -> Self {
+        Self {
+            record,
+            ready: Err(NotReady::new()),
+            disk_low: String::new(),
+            disk_free_bytes: 0,
+            disk_total_bytes: 0,
+            security: None,
+            replicas: None,
+            placement: None,
+        }
+    }
 }
 
 /// Describes the cluster, with what the peers say.
@@ -182,6 +199,8 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
             ready: node.ready.is_ok(),
             not_ready: node.ready.err().unwrap_or_default(),
             disk_low: node.disk_low,
+            disk_free_bytes: node.disk_free_bytes,
+            disk_total_bytes: node.disk_total_bytes,
             security: node.security,
             shards_led: led.get(&node.record.node.0).copied().unwrap_or(0),
             shards_held: node.replicas.map_or(0, |replicas| count(replicas.len())),
@@ -208,20 +227,15 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
             record,
             ready: own.ready.clone(),
             security: Some(own.security.clone()),
+            disk_free_bytes: router.storage.space().free(),
+            disk_total_bytes: router.storage.space().total(),
             disk_low: router.storage.space().problem().unwrap_or_default(),
             replicas: Some(local(router)),
             placement: router.placement.present(),
         };
     }
     let Ok(peer) = router.peers().get(record.node, &record.peer_address) else {
-        return NodeAnswer {
-            record,
-            ready: Err(NotReady::new()),
-            disk_low: String::new(),
-            security: None,
-            replicas: None,
-            placement: None,
-        };
+        return NodeAnswer::silent(record);
     };
     let (mut for_replicas, mut for_probe) = (peer.client(), peer.client());
     let asked = async {
@@ -236,6 +250,8 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
             NodeAnswer {
                 record,
                 disk_low: probe.disk_low,
+                disk_free_bytes: probe.disk_free_bytes,
+                disk_total_bytes: probe.disk_total_bytes,
                 security: probe.security,
                 ready: match probe.not_ready {
                     why if why.is_empty() => Ok(()),
@@ -245,14 +261,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
                 placement: answer.placement,
             }
         }
-        Ok(Ok(_) | Err(_)) | Err(_) => NodeAnswer {
-            record,
-            ready: Err(NotReady::new()),
-            disk_low: String::new(),
-            security: None,
-            replicas: None,
-            placement: None,
-        },
+        Ok(Ok(_) | Err(_)) | Err(_) => NodeAnswer::silent(record),
     }
 }
 

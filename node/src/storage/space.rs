@@ -67,6 +67,7 @@ pub struct Space {
     budget: Budget,
     ballast: Ballast,
     free: AtomicU64,
+    total: AtomicU64,
     low: AtomicBool,
     /// Those that wait for space, as bits.
     waiting: AtomicU8,
@@ -89,6 +90,7 @@ impl Space {
             budget,
             ballast: Ballast::new(dir, budget.ballast),
             free: AtomicU64::new(free),
+            total: AtomicU64::new(volume),
             low: AtomicBool::new(free < budget.low),
             waiting: AtomicU8::new(0),
             closing: Mutex::new(false),
@@ -110,6 +112,12 @@ impl Space {
     #[must_use]
     pub fn free(&self) -> u64 {
         self.free.load(Ordering::Relaxed)
+    }
+
+    /// The volume's size in bytes at the last look.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.total.load(Ordering::Relaxed)
     }
 
     /// How much space there is.
@@ -146,14 +154,15 @@ impl Space {
     /// Checks the marks again. The writer does so at every new segment: a fast disk takes more than lies below them
     /// between two regular looks.
     pub(crate) fn check_marks(&self) {
-        let free = match measure(&self.dir) {
-            Ok((_, free)) => free,
+        let (total, free) = match measure(&self.dir) {
+            Ok(found) => found,
             Err(error) => {
                 tracing::warn!(%error, dir = %self.dir.display(), "cannot determine free disk space");
                 return;
             }
         };
         self.free.store(free, Ordering::Relaxed);
+        self.total.store(total, Ordering::Relaxed);
         let was_low = self.low.load(Ordering::Relaxed);
         let is_low = free < self.budget.low || (was_low && free < self.budget.ample);
         self.low.store(is_low, Ordering::Relaxed);

@@ -66,6 +66,11 @@ pub struct NodeStatus {
     /// Absent if it did not answer.
     #[prost(message, optional, tag = "15")]
     pub security: ::core::option::Option<NodeSecurity>,
+    /// Free space on its volume, and the volume's size; 0 if it did not answer.
+    #[prost(uint64, tag = "16")]
+    pub disk_free_bytes: u64,
+    #[prost(uint64, tag = "17")]
+    pub disk_total_bytes: u64,
 }
 /// How a node is protected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

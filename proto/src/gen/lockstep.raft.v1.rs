@@ -674,6 +674,11 @@ pub struct ProbeResponse {
     pub replication_factor: u32,
     #[prost(message, optional, tag = "15")]
     pub security: ::core::option::Option<super::super::cluster::v1::NodeSecurity>,
+    /// Free space on the callee's volume, and the volume's size.
+    #[prost(uint64, tag = "16")]
+    pub disk_free_bytes: u64,
+    #[prost(uint64, tag = "17")]
+    pub disk_total_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RefreshAccountsRequest {}

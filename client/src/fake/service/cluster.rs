@@ -40,6 +40,8 @@ impl ClusterService for Node {
             ready: true,
             not_ready: String::new(),
             disk_low: String::new(),
+            disk_free_bytes: 0,
+            disk_total_bytes: 0,
             security: None,
             shards_led: u32::try_from(led(node.node_id)).unwrap_or(u32::MAX),
             shards_held: u32::try_from(placement.shards.len()).unwrap_or(u32::MAX),
