@@ -52,16 +52,16 @@ async def test_a_block_that_fails_has_its_message_tried_again(client: aio.Client
 async def test_a_lease_lasts_as_long_as_the_work_and_no_longer(client: aio.Client, name: str) -> None:
     queue = client.queue(name)
     await queue.create(visibility=1)
-    async with queue.producer() as producer, queue.consumer() as consumer, queue.consumer() as other:
+    # One consumer with room for two, because the queue may give a returned message to any consumer.
+    async with queue.producer() as producer, queue.consumer(2) as consumer:
         await producer.publish("x")
-        taken = asyncio.ensure_future(anext(consumer)), asyncio.ensure_future(anext(other))
-        (first,), (waiting,) = await asyncio.wait(taken, return_when=asyncio.FIRST_COMPLETED)
+        first = await anext(consumer)
         # Three times as long as the queue leases it.
-        assert not (await asyncio.wait([waiting], timeout=3))[0]
-        assert first.result().is_leased
-        del first, taken
+        assert await consumer.receive(timeout=3) is None
+        assert first.is_leased
+        del first
         gc.collect()
-        again = await asyncio.wait_for(waiting, 10)
+        again = await asyncio.wait_for(anext(consumer), 10)
         assert again.attempts == 0
         await again.ack()
 
