@@ -149,9 +149,14 @@ impl Consumers {
     /// Consumers that got nothing are offered for again: what kept them may be over.
     pub fn retry(&self) {
         let mut state = self.state.lock();
+        let State {
+            served, available, ..
+        } = &mut *state;
         let mut any = false;
-        for served in state.served.values_mut() {
-            any |= std::mem::take(&mut served.stalled);
+        for ((partition, _), served) in served {
+            if std::mem::take(&mut served.stalled) && available.contains(partition) {
+                any |= served.wake();
+            }
         }
         drop(state);
         if any {
@@ -259,11 +264,7 @@ impl Consumers {
         state.available.insert(partition);
         let mut wanted = false;
         for (_, served) in state.served.range_mut(all_of(partition)) {
-            if served.credit > 0 {
-                wanted |= !served.stalled;
-            } else if !std::mem::replace(&mut served.told, true) {
-                let _ = served.events.send(ConsumerEvent::Ready);
-            }
+            wanted |= served.wake();
         }
         drop(state);
         if wanted {
@@ -308,6 +309,14 @@ impl State {
 }
 
 impl Served {
+    /// There are messages. True if its credit is worth an offer; a consumer without credit is asked for some.
+    fn wake(&mut self) -> bool {
+        if self.credit == 0 && !std::mem::replace(&mut self.told, true) {
+            let _ = self.events.send(ConsumerEvent::Ready);
+        }
+        self.credit > 0 && !self.stalled
+    }
+
     /// What was not used waits here, or goes back to the consumer.
     fn take_back(&mut self, unused: u32) {
         self.credit += unused;
@@ -460,6 +469,19 @@ mod tests {
         let second = consumers.offers(&[]);
         let number = |offers: &[Offers]| offers[0].offers[0].number.0;
         assert!(number(&second) > number(&first) + NUMBERS_OF_TERM);
+    }
+
+    /// A consumer that takes one message at a time leaves no credit here, so there is nothing to offer again.
+    #[test]
+    fn a_consumer_whose_offer_failed_is_asked_for_credit_again() {
+        let consumers = Consumers::default();
+        consumers.available(partition(1));
+        let (place, mut events) = consumers.register(partition(1), CONSUMER, 0);
+        place.add_credit(1);
+        consumers.answered(&consumers.offers(&[])[0], None);
+        assert_eq!(events.try_recv(), Ok(ConsumerEvent::Returned(1)));
+        consumers.retry();
+        assert_eq!(events.try_recv(), Ok(ConsumerEvent::Ready));
     }
 
     #[test]
