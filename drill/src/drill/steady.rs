@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use lockstep_client::{
     Cache, Client, Consumer, NamespaceSettings, Producer, QueueSettings, Session, SessionOptions,
-    SessionState, SettleError,
+    SessionState,
 };
 use lockstep_harness::{
     cluster::Cluster,
@@ -34,8 +34,7 @@ pub(super) struct Steady {
     consumer: Consumer,
     cache: Cache,
     rounds: u64,
-    /// Acknowledgements whose answer was lost with their connection.
-    unconfirmed: u32,
+
     verdict: Verdict,
 }
 
@@ -54,7 +53,7 @@ impl Steady {
             consumer: queues.consumer(NAME, 1),
             cache: client.cache(NAME),
             rounds: 0,
-            unconfirmed: 0,
+
             verdict: Verdict::default(),
         };
         steady.round().await?;
@@ -107,10 +106,7 @@ impl Steady {
             delivery.message.data == text,
             "an acknowledged message came again"
         );
-        match delivery.ack().await {
-            Err(SettleError::UnknownOutcome) => self.unconfirmed += 1,
-            told => told?,
-        }
+        delivery.ack().await?;
         guard.release().await?;
         Ok(())
     }
@@ -124,12 +120,7 @@ impl Steady {
             "count",
             Goal::exactly(0.0),
         );
-        figures.judge(
-            "unconfirmed_acks",
-            self.unconfirmed.into(),
-            "count",
-            Goal::exactly(0.0),
-        );
+
         figures.judge("lost_sessions", is_lost.into(), "count", Goal::exactly(0.0));
         Outcome {
             figures,

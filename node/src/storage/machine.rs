@@ -7,6 +7,7 @@
 //! under the machine's write lock; who holds its read lock sees all three of one moment.
 
 mod checkpoint;
+mod recent_acks;
 
 use std::{
     io,
@@ -28,6 +29,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::checkpoint::SnapshotBuilder;
 use self::checkpoint::Written;
+use self::recent_acks::{RecentAcks, acks_in};
 use super::{
     OpenShardError, Storage,
     body_store::has_received_entries,
@@ -144,7 +146,11 @@ struct Core {
 }
 
 impl Core {
-    fn apply(&self, entry: Entry) -> Result<(ModelApplied, ShardTime), io::Error> {
+    fn apply(
+        &self,
+        entry: Entry,
+        recent: &mut RecentAcks,
+    ) -> Result<(ModelApplied, ShardTime), io::Error> {
         let log_id = entry.log_id;
         let invalid = io::ErrorKind::InvalidData;
         self.follows(log_id.index)
@@ -161,7 +167,12 @@ impl Core {
         crash::part("the application of a log");
         let mut machine = self.machine.write();
         let index = LogIndex(log_id.index);
-        let applied = batch.map(|batch| machine.apply(index, batch));
+        let applied = batch.map(|batch| {
+            let acks = acks_in(&batch.commands);
+            let mut applied = machine.apply(index, batch);
+            recent.confirm(&acks, &mut applied.outcomes);
+            applied
+        });
         let applied = applied.unwrap_or_default();
         {
             let mut progress = self.applied.lock();
@@ -216,6 +227,7 @@ impl Core {
 pub struct MachineStore {
     core: Arc<Core>,
     sink: Arc<dyn EffectSink>,
+    recent_acks: RecentAcks,
     /// Raft drops the store when it stops, and when applying an entry panics.
     ended: DropGuard,
 }
@@ -274,6 +286,7 @@ impl MachineStore {
         Ok(Self {
             core: Arc::new(core),
             sink,
+            recent_acks: RecentAcks::default(),
             ended: CancellationToken::new().drop_guard(),
         })
     }
@@ -328,7 +341,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         Strm: Stream<Item = Result<EntryResponder, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let (applied, now) = self.core.apply(entry)?;
+            let (applied, now) = self.core.apply(entry, &mut self.recent_acks)?;
             let ModelApplied {
                 outcomes,
                 effects,
