@@ -26,7 +26,7 @@ use tonic_types::StatusExt as _;
 
 use super::{
     service::LockServer,
-    stream::{serve, undecodable},
+    stream::{serve, stopping, undecodable},
 };
 use crate::{access::Access, api::error::Fault, router::Router, transport::origin::Budget};
 
@@ -42,7 +42,8 @@ const MESSAGE_BYTES: usize = 32 << 10;
 const READS_PER_TURN: usize = 16;
 
 struct Lane {
-    requests: mpsc::UnboundedSender<(pb::SessionRequest, OwnedSemaphorePermit)>,
+    /// Boxed, because a channel allocates room for 32 at a time, and most lanes hold one.
+    requests: mpsc::UnboundedSender<(Box<pb::SessionRequest>, OwnedSemaphorePermit)>,
     unread: Arc<Semaphore>,
     abort: AbortHandle,
 }
@@ -94,7 +95,7 @@ impl Lanes {
         let room = [&open.unread, &self.budget.unread]
             .into_iter()
             .find_map(|unread| Arc::clone(unread).try_acquire_many_owned(bytes).ok());
-        if room.is_none_or(|room| open.requests.send((request, room)).is_err()) {
+        if room.is_none_or(|room| open.requests.send((Box::new(request), room)).is_err()) {
             // It ends, or has ended; its client then repeats what is unanswered.
             open.abort.abort();
             self.open.remove(&lane);
@@ -130,7 +131,7 @@ impl Lanes {
             abort,
         };
         self.open.insert(lane, open);
-        let requests = UnboundedReceiverStream::new(requests).map(|(request, _room)| Ok(request));
+        let requests = UnboundedReceiverStream::new(requests).map(|(request, _room)| Ok(*request));
         let requests = requests.chain(once(async {
             Err(Status::cancelled("the lane was dropped"))
         }));
@@ -184,8 +185,7 @@ impl Stream for Lanes {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.stopped.as_mut().poll(cx).is_ready() {
-            let fault = Fault::unavailable("SHUTTING_DOWN", "this node is stopping: use another");
-            return Poll::Ready(Some(Err(fault.into())));
+            return Poll::Ready(Some(Err(stopping())));
         }
         for reads in 1..=READS_PER_TURN {
             match self.requests.poll_next_unpin(cx) {

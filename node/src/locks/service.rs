@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     access::Access,
-    api::{error::Fault, everywhere::everywhere, served::Served},
+    api::{error::Fault, everywhere::everywhere},
     entry::Entry,
     router::{RouteError, Router},
     session_ends::SessionEnds,
@@ -81,7 +81,7 @@ fn request_id(
 
 #[tonic::async_trait]
 impl LockService for LockServer {
-    type SessionStream = Served<pb::SessionResponse>;
+    type SessionStream = stream::Answers;
     type SessionsStream = Lanes;
     type WatchStream = ReceiverStream<Result<pb::WatchResponse, Status>>;
 

@@ -6,13 +6,14 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    pin::{Pin, pin},
+    pin::Pin,
     sync::Arc,
+    task::{Context, Poll, ready},
 };
 
 use futures::{
-    Future, StreamExt as _, TryStreamExt as _,
-    stream::{BoxStream, FuturesUnordered},
+    Future, Stream, StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream, FuturesUnordered},
 };
 use lockstep_model::{
     Command, LockName, Reply, Serial, SessionCommand, SessionId, SessionReply, ShardId,
@@ -23,14 +24,13 @@ use opentelemetry::{
     KeyValue,
     trace::{SpanBuilder, SpanKind},
 };
-use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::{operation, owner::Owners};
 use crate::{
     access::{Access, Verb},
-    api::{error::Fault, served::Served},
+    api::error::Fault,
     router::{RouteError, Router, unexpected},
     session_ends::SessionEnds,
     traces::Span,
@@ -38,15 +38,18 @@ use crate::{
 
 /// Unanswered operations allowed on one stream: as many as the state machine keeps answers for.
 const MAX_PENDING: usize = 4_096;
-/// Answers that wait for the connection.
-const ANSWERS_AHEAD: usize = 256;
-
 type Pending = Pin<Box<dyn Future<Output = Event> + Send>>;
+
+type Requests = BoxStream<'static, Result<pb::SessionRequest, Status>>;
+
+/// The answers of a stream. Whoever reads them does the work, so a client that reads none is served no further.
+pub type Answers = BoxStream<'static, Result<pb::SessionResponse, Status>>;
 
 /// Something that a future of this stream has finished with.
 enum Event {
     Answer(pb::session_response::Response),
     Ended(Fault),
+    Stopping,
     Nothing,
 }
 
@@ -55,129 +58,179 @@ enum Event {
 pub fn serve(
     router: Arc<Router>,
     access: Access,
-    requests: BoxStream<'static, Result<pb::SessionRequest, Status>>,
+    mut requests: Requests,
     ends: SessionEnds,
     owners: Owners,
     stop: CancellationToken,
-) -> Served<pb::SessionResponse> {
-    Served::new(ANSWERS_AHEAD, |answers| async move {
-        let mut stream = SessionStream {
+) -> Answers {
+    let opening = async move {
+        let attaching = attach(&router, &access, &owners, &mut requests);
+        let attached = stop.run_until_cancelled(attaching).await;
+        let Some((session, attached)) = attached.ok_or_else(stopping)?? else {
+            return Ok::<Answers, Status>(stream::empty().boxed());
+        };
+        let end: Pending = Box::pin(end_of(session, ends, Arc::clone(&router), stop));
+        let stream = SessionStream {
             router,
             access,
+            session,
             requests,
-            owners,
-            answers: answers.clone(),
-            pending: FuturesUnordered::new(),
+            pending: FuturesUnordered::from_iter([end]),
             blocked_in: HashMap::new(),
-            open: true,
+            phase: Phase::Open,
         };
-        let served = tokio::select! {
-            served = stream.run(&ends, &stop) => served,
-            () = stop.cancelled() => {
-                Err(Fault::unavailable("SHUTTING_DOWN", "this node is stopping: use another").into())
-            }
-        };
-        if let Err(status) = served {
-            let _ = answers.send(Err(status)).await;
+        let first = answer(pb::session_response::Response::Attached(attached));
+        Ok(stream::iter([Ok(first)]).chain(stream).boxed())
+    };
+    stream::once(Box::pin(opening)).try_flatten().boxed()
+}
+
+/// The first message names the session.
+async fn attach(
+    router: &Router,
+    access: &Access,
+    owners: &Owners,
+    requests: &mut Requests,
+) -> Result<Option<(SessionId, pb::StreamAttached)>, Status> {
+    let first = requests.try_next().await;
+    let first = first.map_err(|status| undecodable(&status).unwrap_or(status))?;
+    let Some(message) = first else {
+        return Ok(None);
+    };
+    let Some(pb::session_request::Request::Attach(attach)) = message.request else {
+        return Err(Fault::invalid("request", "the first message must be attach").into());
+    };
+    let session = session_id(attach.session_id)?;
+    owners.check(router, access, session).await?;
+    let attached = if attach.resume {
+        resume(router, session).await?
+    } else {
+        let ttl = router.keep_alive(session).await.map_err(Fault::from)?;
+        pb::StreamAttached {
+            ttl_ms: ttl.0,
+            epoch: 0,
         }
-    })
+    };
+    Ok(Some((session, attached)))
+}
+
+async fn end_of(
+    session: SessionId,
+    ends: SessionEnds,
+    router: Arc<Router>,
+    stop: CancellationToken,
+) -> Event {
+    let ended = stop.run_until_cancelled(ends.of(session, &router, &stop));
+    ended
+        .await
+        .map_or(Event::Stopping, |refusal| Event::Ended(refusal.into()))
+}
+
+pub(super) fn stopping() -> Status {
+    Fault::unavailable("SHUTTING_DOWN", "this node is stopping: use another").into()
+}
+
+const fn answer(response: pb::session_response::Response) -> pb::SessionResponse {
+    pb::SessionResponse {
+        response: Some(response),
+    }
 }
 
 struct SessionStream {
     router: Arc<Router>,
     access: Access,
-    requests: BoxStream<'static, Result<pb::SessionRequest, Status>>,
-    owners: Owners,
-    answers: mpsc::Sender<Result<pb::SessionResponse, Status>>,
+    session: SessionId,
+    requests: Requests,
+    /// The unanswered requests, and the wait for the session's end, which is polled only when it wakes.
     pending: FuturesUnordered<Pending>,
     /// The shards in which an operation may be waiting, so that a cancellation need not ask all of
     /// them.
     blocked_in: HashMap<Serial, BTreeSet<ShardId>>,
-    open: bool,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Open,
+    /// The client sends no more; what is pending is still answered.
+    HalfClosed,
+    Over,
+}
+
+impl Stream for SessionStream {
+    type Item = Result<pb::SessionResponse, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        while self.phase != Phase::Over {
+            if let Poll::Ready(Some(event)) = self.pending.poll_next_unpin(cx) {
+                if let Some(told) = self.tell(event) {
+                    return Poll::Ready(Some(told));
+                }
+            } else if self.phase == Phase::Open {
+                if let Err(status) = ready!(self.poll_request(cx)) {
+                    self.phase = Phase::Over;
+                    return Poll::Ready(status.map(Err));
+                }
+            } else if self.unanswered() > 0 {
+                return Poll::Pending;
+            } else {
+                self.phase = Phase::Over;
+            }
+        }
+        Poll::Ready(None)
+    }
 }
 
 impl SessionStream {
-    async fn run(&mut self, ends: &SessionEnds, stop: &CancellationToken) -> Result<(), Status> {
-        let Some(session) = self.attach().await? else {
-            return Ok(());
-        };
-        let router = Arc::clone(&self.router);
-        let mut ended = pin!(ends.of(session, &router, stop));
-        loop {
-            let live = self.open || !self.pending.is_empty();
-            tokio::select! {
-                message = self.requests.try_next(), if self.open => match message {
-                    Ok(Some(message)) => self.take(session, message)?,
-                    // Half-closed: what is pending is still answered.
-                    Ok(None) => self.open = false,
-                    Err(status) => return undecodable(&status).map_or(Ok(()), Err),
-                },
-                Some(event) = self.pending.next() => match event {
-                    Event::Answer(response) => if !self.answer(response).await { return Ok(()) },
-                    Event::Ended(fault) => return self.say_ended(fault).await,
-                    Event::Nothing => {}
-                },
-                refusal = &mut ended, if live => return self.say_ended(refusal.into()).await,
-                else => return Ok(()),
+    fn unanswered(&self) -> usize {
+        self.pending.len().saturating_sub(1)
+    }
+
+    /// Takes the next request. An error ends the stream, with a status if the client can still hear it.
+    fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Option<Status>>> {
+        self.requests.poll_next_unpin(cx).map(|next| match next {
+            Some(Ok(message)) => self.take(message).map_err(Some),
+            Some(Err(status)) => Err(undecodable(&status)),
+            None => {
+                self.phase = Phase::HalfClosed;
+                Ok(())
             }
+        })
+    }
+
+    /// What the client hears of an event.
+    fn tell(&mut self, event: Event) -> Option<Result<pb::SessionResponse, Status>> {
+        use pb::session_response::Response;
+        match event {
+            Event::Answer(response) => {
+                if let Response::Result(result) = &response {
+                    self.blocked_in.remove(&Serial(result.serial));
+                }
+                Some(Ok(answer(response)))
+            }
+            Event::Ended(fault) => {
+                self.phase = Phase::Over;
+                Some(Ok(answer(Response::Ended(pb::SessionEnded {
+                    reason: fault.reason.to_owned(),
+                    message: fault.message,
+                }))))
+            }
+            Event::Stopping => {
+                self.phase = Phase::Over;
+                Some(Err(stopping()))
+            }
+            Event::Nothing => None,
         }
     }
 
-    async fn say_ended(&mut self, fault: Fault) -> Result<(), Status> {
-        let ended = pb::SessionEnded {
-            reason: fault.reason.to_owned(),
-            message: fault.message,
-        };
-        self.answer(pb::session_response::Response::Ended(ended))
-            .await;
-        Ok(())
-    }
-
-    async fn answer(&mut self, response: pb::session_response::Response) -> bool {
-        self.answers
-            .send(Ok(pb::SessionResponse {
-                response: Some(response),
-            }))
-            .await
-            .is_ok()
-    }
-
-    /// The first message names the session.
-    async fn attach(&mut self) -> Result<Option<SessionId>, Status> {
+    fn take(&mut self, message: pb::SessionRequest) -> Result<(), Status> {
         use pb::session_request::Request;
-        let first = self.requests.try_next().await;
-        let first = first.map_err(|status| undecodable(&status).unwrap_or(status))?;
-        let Some(message) = first else {
-            return Ok(None);
-        };
-        let Some(Request::Attach(attach)) = message.request else {
-            return Err(Fault::invalid("request", "the first message must be attach").into());
-        };
-        let session = session_id(attach.session_id)?;
-        let (router, access) = (&self.router, &self.access);
-        self.owners.check(router, access, session).await?;
-        let attached = if attach.resume {
-            resume(&self.router, session).await?
-        } else {
-            let ttl = self.router.keep_alive(session).await.map_err(Fault::from)?;
-            pb::StreamAttached {
-                ttl_ms: ttl.0,
-                epoch: 0,
-            }
-        };
-        self.answer(pb::session_response::Response::Attached(attached))
-            .await;
-        Ok(Some(session))
-    }
-
-    fn take(&mut self, session: SessionId, message: pb::SessionRequest) -> Result<(), Status> {
-        use pb::session_request::Request;
-        if self.pending.len() >= MAX_PENDING {
+        if self.unanswered() >= MAX_PENDING {
             return Err(Fault::too_many_in_flight(MAX_PENDING).into());
         }
-        let router = Arc::clone(&self.router);
+        let (router, session) = (Arc::clone(&self.router), self.session);
         match message.request {
-            Some(Request::Operation(operation)) => self.operate(session, operation)?,
+            Some(Request::Operation(operation)) => self.operate(router, operation)?,
             Some(Request::KeepAlive(keep_alive)) => {
                 self.pending
                     .push(Box::pin(keep(router, session, keep_alive.nonce)));
@@ -218,23 +271,20 @@ impl SessionStream {
         Ok(())
     }
 
-    fn operate(&mut self, session: SessionId, operation: pb::Operation) -> Result<(), Status> {
+    fn operate(&mut self, router: Arc<Router>, operation: pb::Operation) -> Result<(), Status> {
         let serial = serial(operation.serial)?;
         let acked_below = acked_below(operation.acked_below, serial)?;
         let request = RequestId {
-            session,
+            session: self.session,
             serial,
             acked_below,
             acked: acked(&operation.acked, acked_below, serial)?,
         };
-        if self.blocked_in.len() >= MAX_PENDING {
-            self.blocked_in.clear();
-        }
+
         let shards = shards_of(&self.router, &operation);
         if !shards.is_empty() {
             self.blocked_in.insert(serial, shards);
         }
-        let router = Arc::clone(&self.router);
         let allowed = self.access.may(Verb::Use, names_of(&operation));
         let allowed = allowed.and_then(|()| match &operation.operation {
             Some(pb::operation::Operation::Release(_) | pb::operation::Operation::Renew(_)) => {
