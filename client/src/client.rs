@@ -90,7 +90,7 @@ impl Client {
     }
 
     /// Ends a session by its id, whoever opened it. Returns how much longer it may keep its locks,
-    /// at most; zero with [`Release::Now`].
+    /// at most; zero with [`Release::Now`]. Needs the right `lock admin *`.
     ///
     /// # Errors
     /// If there is no such session, or the cluster does not answer.
@@ -99,12 +99,22 @@ impl Client {
         id: SessionId,
         release: Release,
     ) -> Result<Duration, RequestError> {
-        let request = CloseSessionRequest {
-            session_id: id.0,
-            at_once: release == Release::Now,
-        };
+        self.end_session(id, &[], release).await
+    }
+
+    pub(crate) async fn end_session(
+        &self,
+        id: SessionId,
+        secret: &[u8],
+        release: Release,
+    ) -> Result<Duration, RequestError> {
         let closed = self
             .sessions(&Key::Session(id), |mut service| async move {
+                let request = CloseSessionRequest {
+                    session_id: id.0,
+                    session_secret: secret.to_vec(),
+                    at_once: release == Release::Now,
+                };
                 service.close_session(request).await
             })
             .await?;

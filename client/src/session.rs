@@ -13,6 +13,7 @@ mod link;
 mod links;
 mod pending;
 mod reply;
+mod secret;
 mod shared;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
@@ -26,7 +27,7 @@ pub(crate) use self::{
     shared::Handle,
 };
 use crate::{
-    client::{Client, Release},
+    client::Client,
     error::{CloseError, Loss, Reason, RequestError},
     labels::with_origin,
     lease_time::LeaseTime,
@@ -109,7 +110,13 @@ impl Client {
         let id = SessionId(opened.session_id);
         let ttl = Duration::from_millis(opened.ttl_ms);
         Ok(Session {
-            handle: Handle::start(self.clone(), id, ttl, sent),
+            handle: Handle::start(
+                self.clone(),
+                id,
+                secret::Secret(opened.session_secret),
+                ttl,
+                sent,
+            ),
         })
     }
 }
@@ -148,8 +155,7 @@ impl Session {
         if let Some(loss) = self.handle.end(Loss::Closed) {
             return Err(CloseError::SessionLost(loss));
         }
-        let (client, id) = (self.handle.client().clone(), self.id());
-        let closing = async move { client.close_session(id, Release::Now).await };
+        let closing = self.handle.close();
         let Some(closed) = self.handle.in_background(closing).await else {
             return Err(CloseError::SessionLost(Loss::Closed));
         };

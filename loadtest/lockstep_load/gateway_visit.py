@@ -45,14 +45,15 @@ class GatewayVisit:
         self._call = gateway.call
         self._id = str(secrets.randbits(63) + 1)
         self._writes = itertools.count(1)
-        self._session, self._serial, self._opened = "", 0, float("-inf")
+        self._session, self._serial, self._opened = {}, 0, float("-inf")
 
     def lock(self, due: float) -> None:
         """Take an exclusive lock."""
         name = some_name(self._run)
         with timed("gateway.acquire", due):
             if (now := time.monotonic()) > self._opened + _SESSION_USE:
-                self._session = self._call("session", "OpenSession", ttlMs=_SESSION_TTL * 1000)["sessionId"]
+                opened = self._call("session", "OpenSession", ttlMs=_SESSION_TTL * 1000)
+                self._session = {key: opened[key] for key in ("sessionId", "sessionSecret")}
                 self._serial, self._opened = 0, now
             locks = [{"name": name, "mode": "LOCK_MODE_EXCLUSIVE"}]
             token = self._operate("Acquire", locks=locks, wait={"timeoutMs": WAIT * 1000})["grants"][0]["token"]
@@ -104,7 +105,7 @@ class GatewayVisit:
 
     def _operate(self, method: str, **operation: Any) -> dict[str, Any]:
         self._serial += 1
-        numbers = {"sessionId": self._session, "serial": self._serial, "ackedBelow": self._serial}
+        numbers = {**self._session, "serial": self._serial, "ackedBelow": self._serial}
         return self._call("lock", method, **numbers, operation=operation)
 
 

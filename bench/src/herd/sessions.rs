@@ -139,6 +139,7 @@ impl Sessions {
         let attach = AttachStream {
             session_id: id,
             resume: false,
+            session_secret: Vec::new(),
         };
         let acquire = AcquireOperation {
             locks: vec![LockSpec {

@@ -208,7 +208,7 @@ impl Node {
     /// Registers a stream, and answers its attach.
     fn attach(
         &self,
-        attach: lock::AttachStream,
+        attach: &lock::AttachStream,
     ) -> Result<(u64, mpsc::Receiver<Result<SessionResponse, Status>>), Status> {
         let mut state = self.shared.state.lock();
         state
@@ -334,7 +334,7 @@ impl LockService for Node {
         let Some(Request::Attach(attach)) = first else {
             return Err(Status::invalid_argument("a stream begins with an attach"));
         };
-        let (id, outbound) = self.attach(attach)?;
+        let (id, outbound) = self.attach(&attach)?;
         let reader = tokio::spawn(self.clone().read(id, attach.session_id, inbound)).abort_handle();
         if let Some(stream) = self.shared.state.lock().streams.get_mut(&id) {
             stream.reader = Some(reader);
@@ -473,6 +473,7 @@ impl SessionService for Node {
             session_id,
             ttl_ms: request.ttl_ms,
             epoch: 1,
+            session_secret: Vec::new(),
         }))
     }
 

@@ -23,6 +23,7 @@ use super::{
     lease::Lease,
     links::{LinkId, Links, Opening},
     pending::{Hold, Outcome, Pending, Place, Sink, Work},
+    secret::Secret,
 };
 use crate::{
     address::Address,
@@ -69,6 +70,7 @@ pub(super) struct Core {
 impl Core {
     pub(super) fn new(
         id: SessionId,
+        secret: Secret,
         ttl: Duration,
         opened: LeaseTime,
         placement: Arc<Placement>,
@@ -78,7 +80,7 @@ impl Core {
             lease: Lease::new(ttl, opened),
             loss: watch::Sender::new(None),
             placement,
-            links: Links::new(id),
+            links: Links::new(id, secret),
             next_serial: 1,
             acks: Acks::default(),
             pending: BTreeMap::new(),

@@ -13,7 +13,7 @@ use lockstep_proto::lock::v1::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use super::lease::Lease;
+use super::{lease::Lease, secret::Secret};
 use crate::{
     address::Address,
     backoff,
@@ -61,6 +61,7 @@ struct Avoided {
 #[derive(Debug)]
 pub(super) struct Links {
     session: SessionId,
+    secret: Secret,
     open: Vec<Link>,
     /// By address; at most one entry for each node of the placement.
     avoided: BTreeMap<Address, Avoided>,
@@ -73,9 +74,10 @@ pub(super) struct Links {
 }
 
 impl Links {
-    pub(super) const fn new(session: SessionId) -> Self {
+    pub(super) const fn new(session: SessionId, secret: Secret) -> Self {
         Self {
             session,
+            secret,
             open: Vec::new(),
             avoided: BTreeMap::new(),
             lost_one: false,
@@ -293,6 +295,7 @@ impl Links {
         });
         let attach = AttachStream {
             session_id: self.session.0,
+            session_secret: self.secret.0.clone(),
             resume: std::mem::take(&mut self.lost_one),
         };
         self.send(id, Request::Attach(attach));

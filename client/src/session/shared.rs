@@ -19,10 +19,11 @@ use super::{
     keeper, link,
     pending::{Hold, Sink, Work},
     reply::Reply,
+    secret::Secret,
 };
 use crate::{
     client::{Client, Release},
-    error::{Failure, Loss},
+    error::{Failure, Loss, RequestError},
     lease_time::LeaseTime,
     placement::Key,
     trace::traceparent,
@@ -32,6 +33,7 @@ use crate::{
 pub(crate) struct Shared {
     id: SessionId,
     client: Client,
+    secret: Secret,
     core: Mutex<Core>,
     /// Wakes the keeper before its time.
     early: Notify,
@@ -100,13 +102,15 @@ impl Handle {
     pub(super) fn start(
         client: Client,
         id: SessionId,
+        secret: Secret,
         ttl: Duration,
         opened: LeaseTime,
     ) -> Arc<Self> {
-        let core = Core::new(id, ttl, opened, client.placement());
+        let core = Core::new(id, secret.clone(), ttl, opened, client.placement());
         let shared = Arc::new(Shared {
             id,
             client,
+            secret,
             early: Notify::new(),
             permits: core.permits(),
             loss: core.watch_loss(),
@@ -145,6 +149,17 @@ impl Handle {
             core.lose(loss);
             before
         })
+    }
+
+    /// Ends the session in the cluster.
+    pub(super) fn close(&self) -> impl Future<Output = Result<Duration, RequestError>> + use<> {
+        let shared = Arc::clone(&self.shared);
+        async move {
+            let Shared {
+                client, id, secret, ..
+            } = &*shared;
+            client.end_session(*id, &secret.0, Release::Now).await
+        }
     }
 
     /// Runs a task of the session that goes on whatever becomes of whoever waits for it; none if the
@@ -220,11 +235,10 @@ impl Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         if self.end(Loss::Closed).is_none() {
-            let client = self.shared.client.clone();
-            let id = self.shared.id;
+            let (id, closing) = (self.id(), self.close());
             self.shared.runtime.spawn(async move {
                 // Best effort: what is not heard here comes by the TTL.
-                if let Err(error) = client.close_session(id, Release::Now).await {
+                if let Err(error) = closing.await {
                     tracing::debug!(session = %id, %error, "close after drop failed");
                 }
             });

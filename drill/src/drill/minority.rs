@@ -30,9 +30,14 @@ impl MinorityRequest {
             ttl_ms: SESSION_TTL_MS,
             ..OpenSessionRequest::default()
         };
-        let opened = cluster.sessions(0)?.open_session(request).await?;
+        let opened = cluster
+            .sessions(0)?
+            .open_session(request)
+            .await?
+            .into_inner();
         Ok(Self(AcquireRequest {
-            session_id: opened.into_inner().session_id,
+            session_id: opened.session_id,
+            session_secret: opened.session_secret,
             serial: 0,
             acked_below: 0,
             acked: Vec::new(),

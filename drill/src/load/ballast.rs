@@ -33,14 +33,15 @@ pub async fn place(
         ttl_ms: TTL_MS,
         ..OpenSessionRequest::default()
     };
-    let session_id = opener.open_session(open).await?.into_inner().session_id;
+    let opened = opener.open_session(open).await?.into_inner();
     let value: Vec<u8> = (0..VALUE_BYTES).map(|at| (at % 251) as u8).collect();
     let locks = stream::iter(0..bytes / VALUE_BYTES).map(Ok::<_, anyhow::Error>);
     locks
         .try_for_each_concurrent(AT_ONCE, |number| {
             let mut door = door.clone();
             let request = AcquireRequest {
-                session_id,
+                session_id: opened.session_id,
+                session_secret: opened.session_secret.clone(),
                 operation: Some(AcquireOperation {
                     locks: vec![LockSpec {
                         name: format!("{PREFIX}{number}"),

@@ -178,12 +178,16 @@ async fn sessions(
         findings.check(&what, client.open_session(request).await, INVALID);
     }
     for (session_id, expected) in [(0, INVALID), (UNKNOWN_SESSION, NO_SESSION)] {
-        let request = KeepAliveRequest { session_id };
+        let request = KeepAliveRequest {
+            session_id,
+            session_secret: Vec::new(),
+        };
         let what = format!("KeepAlive of session {session_id}");
         findings.check(&what, client.keep_alive(request).await, expected);
         let request = CloseSessionRequest {
             session_id,
             at_once: true,
+            session_secret: Vec::new(),
         };
         let what = format!("CloseSession of session {session_id}");
         findings.check(&what, client.close_session(request).await, expected);
@@ -256,6 +260,7 @@ async fn acquisitions(
     }
     for (what, operation) in cases {
         let request = AcquireRequest {
+            session_secret: Vec::new(),
             acked_below: 0,
             acked: Vec::new(),
             session_id,
@@ -274,6 +279,7 @@ async fn acquisitions(
         (session_id, 1 << 63, INVALID),
     ] {
         let request = AcquireRequest {
+            session_secret: Vec::new(),
             acked_below: 0,
             acked: Vec::new(),
             session_id,
@@ -317,6 +323,7 @@ async fn holds(
             .clone()
             .map(|(name, token)| ReleaseOperation { name, token });
         let request = ReleaseRequest {
+            session_secret: Vec::new(),
             acked_below: 0,
             acked: Vec::new(),
             session_id,
@@ -334,6 +341,7 @@ async fn holds(
         let request = RenewRequest {
             session_id,
             operation,
+            session_secret: Vec::new(),
         };
         findings.check(
             &format!("Renew with {what}"),
@@ -346,6 +354,7 @@ async fn holds(
             wait: None,
         });
         let request = UpgradeRequest {
+            session_secret: Vec::new(),
             acked_below: 0,
             acked: Vec::new(),
             session_id,
@@ -359,6 +368,7 @@ async fn holds(
         );
         let operation = hold.map(|(name, token)| DowngradeOperation { name, token });
         let request = DowngradeRequest {
+            session_secret: Vec::new(),
             acked_below: 0,
             acked: Vec::new(),
             session_id,
@@ -423,6 +433,7 @@ async fn streams(
         Some(Say::Attach(AttachStream {
             session_id,
             resume: false,
+            session_secret: Vec::new(),
         }))
     };
     let operate = |serial, operation| {
@@ -560,6 +571,7 @@ async fn still_well(cluster: &mut Cluster, session_id: u64) -> anyhow::Result<()
     ensure!(cluster.is_running(0), "the node has ended");
     cluster.wait_ready(0).await?;
     let request = AcquireRequest {
+        session_secret: Vec::new(),
         acked_below: 0,
         acked: Vec::new(),
         session_id,

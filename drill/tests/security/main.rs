@@ -359,7 +359,11 @@ impl Interceptor for Token {
 }
 
 /// How every call for a session ends that somebody else has opened.
-async fn take_over((client, sessions): &mut Known, session_id: u64) -> [Option<Status>; 10] {
+async fn take_over(
+    (client, sessions): &mut Known,
+    session_id: u64,
+    secret: &[u8],
+) -> [Option<Status>; 10] {
     let locks = vec![LockSpec {
         name: "theirs".to_owned(),
         mode: LockMode::Exclusive.into(),
@@ -367,6 +371,7 @@ async fn take_over((client, sessions): &mut Known, session_id: u64) -> [Option<S
     }];
     let acquire = AcquireRequest {
         session_id,
+        session_secret: secret.to_vec(),
         operation: Some(AcquireOperation {
             locks,
             ..AcquireOperation::default()
@@ -376,6 +381,7 @@ async fn take_over((client, sessions): &mut Known, session_id: u64) -> [Option<S
     let attach = SessionRequest {
         request: Some(Say::Attach(AttachStream {
             session_id,
+            session_secret: secret.to_vec(),
             resume: true,
         })),
     };
@@ -387,45 +393,39 @@ async fn take_over((client, sessions): &mut Known, session_id: u64) -> [Option<S
     let names = vec!["theirs".to_owned()];
     let close = CloseSessionRequest {
         session_id,
+        session_secret: secret.to_vec(),
         at_once: true,
     };
     let abandon = AbandonRequest {
         session_id,
+        session_secret: secret.to_vec(),
         serial: 1,
         names,
     };
-    let release = ReleaseRequest {
+    macro_rules! bare {
+        ($request:ident) => {
+            $request {
+                session_id,
+                session_secret: secret.to_vec(),
+                ..$request::default()
+            }
+        };
+    }
+    let keep_alive = KeepAliveRequest {
         session_id,
-        ..ReleaseRequest::default()
+        session_secret: secret.to_vec(),
     };
-    let renew = RenewRequest {
-        session_id,
-        ..RenewRequest::default()
-    };
-    let upgrade = UpgradeRequest {
-        session_id,
-        ..UpgradeRequest::default()
-    };
-    let downgrade = DowngradeRequest {
-        session_id,
-        ..DowngradeRequest::default()
-    };
-    let proclaim = ProclaimRequest {
-        session_id,
-        ..ProclaimRequest::default()
-    };
-    let keep_alive = KeepAliveRequest { session_id };
     [
         attached,
         client.acquire(acquire).await.err(),
         sessions.keep_alive(keep_alive).await.err(),
         sessions.close_session(close).await.err(),
         client.abandon(abandon).await.err(),
-        client.release(release).await.err(),
-        client.renew(renew).await.err(),
-        client.upgrade(upgrade).await.err(),
-        client.downgrade(downgrade).await.err(),
-        client.proclaim(proclaim).await.err(),
+        client.release(bare!(ReleaseRequest)).await.err(),
+        client.renew(bare!(RenewRequest)).await.err(),
+        client.upgrade(bare!(UpgradeRequest)).await.err(),
+        client.downgrade(bare!(DowngradeRequest)).await.err(),
+        client.proclaim(bare!(ProclaimRequest)).await.err(),
     ]
 }
 
@@ -452,7 +452,7 @@ async fn a_session_is_its_owners_alone() -> anyhow::Result<()> {
                 SessionServiceClient::with_interceptor(channel.clone(), token),
             ));
         }
-        let [(_, a), b, (_, ops)] = clients.as_mut_slice() else {
+        let [a, b, (_, ops)] = clients.as_mut_slice() else {
             bail!("there are three clients");
         };
         until("the tokens are known", STEP, || async {
@@ -461,16 +461,25 @@ async fn a_session_is_its_owners_alone() -> anyhow::Result<()> {
             listed.map_err(|status| status.to_string())
         })
         .await?;
-        let opened = a.open_session(OpenSessionRequest::default()).await?;
-        let session_id = opened.into_inner().session_id;
-        for (at, ended) in take_over(b, session_id).await.iter().enumerate() {
+        let opened =
+            a.1.open_session(OpenSessionRequest::default())
+                .await?
+                .into_inner();
+        let (session_id, session_secret) = (opened.session_id, opened.session_secret);
+        let attempts = [
+            take_over(b, session_id, &session_secret).await,
+            take_over(a, session_id, &[]).await,
+            take_over(a, session_id, &[7; 16]).await,
+        ];
+        for (at, ended) in attempts.iter().flatten().enumerate() {
             let code = ended.as_ref().map(Status::code);
-            ensure!(
-                code == Some(Code::PermissionDenied),
-                "call {at} of another client: {ended:?}"
-            );
+            ensure!(code == Some(Code::PermissionDenied), "call {at}: {ended:?}");
         }
-        a.keep_alive(KeepAliveRequest { session_id }).await?;
+        a.1.keep_alive(KeepAliveRequest {
+            session_id,
+            session_secret,
+        })
+        .await?;
         let listed = ops.list_sessions(ListSessionsRequest::default()).await?;
         let sessions = listed.into_inner().sessions;
         let owners = sessions
@@ -480,6 +489,7 @@ async fn a_session_is_its_owners_alone() -> anyhow::Result<()> {
         let close = CloseSessionRequest {
             session_id,
             at_once: true,
+            session_secret: Vec::new(),
         };
         ops.close_session(close).await?;
 

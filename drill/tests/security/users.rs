@@ -97,13 +97,13 @@ async fn the_gateway_and_the_console_go_by_the_same_rights_and_limits() -> anyho
         fails NOT_OFFERED call admin $locks/Watch {}
         fails INVALID_ARGUMENT call admin $locks/ListLocks '{"prefx": 1}'
 
-        session=$(call admin $sessions/OpenSession '{"ttlMs": 60000}' | jq .sessionId)
+        session=$(call admin $sessions/OpenSession '{"ttlMs": 60000}' | jq -c '{sessionId, sessionSecret}' | tr -d '{}')
         fails limit_sessions call admin $sessions/OpenSession {}
         fails retry-after call admin $sessions/OpenSession {} --include
-        lock='{"sessionId": '$session', "operation": {"locks": [{"name": "a", "mode": "LOCK_MODE_EXCLUSIVE"}]}}'
+        lock='{'$session', "operation": {"locks": [{"name": "a", "mode": "LOCK_MODE_EXCLUSIVE"}]}}'
         call admin $locks/Acquire "$lock"
         fails NO_ANSWER call admin $locks/Acquire "$lock" -H 'Connect-Timeout-Ms: 50'
-        call admin $sessions/CloseSession '{"sessionId": '$session', "atOnce": true}'
+        call admin $sessions/CloseSession '{'$session', "atOnce": true}'
         eventually call admin $sessions/OpenSession {}
 
         fails UNAUTHENTICATED ask api/login -d '{"token": "admin.0"}'

@@ -142,7 +142,10 @@ fn whoever_acts_for_a_session_must_show_that_it_is_his() {
             .iter()
             .find(|path| path.ends_with(&format!("/{method}")))
             .expect(method);
-        let message = lockstep_proto::session::v1::KeepAliveRequest { session_id: 7 };
+        let message = lockstep_proto::session::v1::KeepAliveRequest {
+            session_id: 7,
+            session_secret: Vec::new(),
+        };
         let rpc = rpcs.get(path).unwrap();
         let (request, admitted) = admit(Caller::Anybody, rpc, call(&message)).unwrap();
         assert!(admitted.was_checked().is_err(), "{path}");

@@ -1,7 +1,7 @@
 //! Whose a session is: that of the client who opened it.
 //!
-//! Invariant: where callers are known, only its owner uses a session, whoever else has seen its id. The owner stands in
-//! the session's labels from the beginning, and never changes.
+//! Invariant: where callers are known, using a session takes both its owner's identity and its secret. The owner stands
+//! in the session's labels and never changes. The id is a hash of the secret, so no node stores the secret.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -10,12 +10,16 @@ use std::{
 
 use lockstep_model::{SessionId, session::MAX_LABELS};
 use parking_lot::Mutex;
+use ring::digest::{SHA256, digest};
 
 use super::look;
 use crate::{access::Access, api::error::Fault, router::Router};
 
 /// The label that names it. Clients cannot choose it.
 pub const OWNER: &str = "lockstep.dev/owner";
+/// Twice an id, so that guessing the secret is no easier than finding another with the same hash.
+const SECRET_BYTES: usize = 16;
+
 /// Most sessions whose owners a node remembers, some 100 bytes each; beyond, it forgets all and asks anew.
 const MAX_REMEMBERED: usize = 100_000;
 
@@ -36,13 +40,14 @@ impl Owners {
         router: &Router,
         access: &Access,
         session: SessionId,
+        secret: &[u8],
     ) -> Result<(), Fault> {
-        let Some(owner) = self.other(router, access, session).await? else {
+        let Some(owner) = self.other(router, access, session, secret).await? else {
             return Ok(());
         };
         access.record_foreign_session(false, &owner);
         Err(Fault::permission_denied(
-            "the session is another client's: open one of your own",
+            "the session is another client's, or session_secret is not what OpenSession gave",
         ))
     }
 
@@ -55,20 +60,22 @@ impl Owners {
         router: &Router,
         access: &Access,
         session: SessionId,
+        secret: &[u8],
     ) -> Result<(), Fault> {
-        if let Some(owner) = self.other(router, access, session).await? {
+        if let Some(owner) = self.other(router, access, session, secret).await? {
             access.may_administer()?;
             access.record_foreign_session(true, &owner);
         }
         Ok(())
     }
 
-    /// The owner of a session, if that is not the caller.
+    /// The owner of a session, unless the caller proves that the session is its own.
     async fn other(
         &self,
         router: &Router,
         access: &Access,
         session: SessionId,
+        secret: &[u8],
     ) -> Result<Owner, Fault> {
         let Some(caller) = access.name() else {
             return Ok(None);
@@ -76,7 +83,7 @@ impl Owners {
         Ok(self
             .of(router, session)
             .await?
-            .filter(|owner| owner != caller))
+            .filter(|owner| owner != caller || id_of(secret) != session))
     }
 
     async fn of(&self, router: &Router, session: SessionId) -> Result<Owner, Fault> {
@@ -94,6 +101,19 @@ impl Owners {
         known.insert(session, owner.clone());
         Ok(owner)
     }
+}
+
+/// The id and the secret of a new session.
+#[must_use]
+pub fn generate() -> (SessionId, Vec<u8>) {
+    let secret = rand::random::<[u8; SECRET_BYTES]>();
+    (id_of(&secret), secret.to_vec())
+}
+
+fn id_of(secret: &[u8]) -> SessionId {
+    let hash = digest(&SHA256, secret);
+    let first = hash.as_ref().first_chunk().copied().unwrap_or_default();
+    SessionId(u64::from_be_bytes(first).max(1))
 }
 
 /// Adds the owner to the labels of a new session.

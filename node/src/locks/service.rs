@@ -55,11 +55,12 @@ impl LockServer {
     pub(super) async fn check_owner<T>(
         &self,
         request: &Request<T>,
-        session: u64,
+        id_and_secret: fn(&T) -> (u64, &[u8]),
     ) -> Result<(), Fault> {
         let access = Access::of(request)?;
+        let (session, secret) = id_and_secret(request.get_ref());
         let (router, session) = (self.router()?, SessionId(session));
-        self.owners.check(&router, &access, session).await
+        self.owners.check(&router, &access, session, secret).await
     }
 }
 
@@ -126,7 +127,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::AcquireRequest>,
     ) -> Result<Response<pb::AcquireResponse>, Status> {
-        self.check_owner(&request, request.get_ref().session_id)
+        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let request = request.into_inner();
         let id = request_id(
@@ -146,7 +147,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::AbandonRequest>,
     ) -> Result<Response<pb::AbandonResponse>, Status> {
-        self.check_owner(&request, request.get_ref().session_id)
+        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let request = request.into_inner();
         let session = session_id(request.session_id)?;
@@ -160,7 +161,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::ReleaseRequest>,
     ) -> Result<Response<pb::ReleaseResponse>, Status> {
-        self.check_owner(&request, request.get_ref().session_id)
+        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let request = request.into_inner();
         let id = request_id(
@@ -178,7 +179,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::RenewRequest>,
     ) -> Result<Response<pb::RenewResponse>, Status> {
-        self.check_owner(&request, request.get_ref().session_id)
+        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let request = request.into_inner();
         let session = session_id(request.session_id)?;
@@ -191,7 +192,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::UpgradeRequest>,
     ) -> Result<Response<pb::UpgradeResponse>, Status> {
-        self.check_owner(&request, request.get_ref().session_id)
+        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let request = request.into_inner();
         let id = request_id(
@@ -211,7 +212,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::DowngradeRequest>,
     ) -> Result<Response<pb::DowngradeResponse>, Status> {
-        self.check_owner(&request, request.get_ref().session_id)
+        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let request = request.into_inner();
         let id = request_id(
@@ -229,7 +230,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::ProclaimRequest>,
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
-        self.check_owner(&request, request.get_ref().session_id)
+        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let request = request.into_inner();
         let id = request_id(

@@ -28,7 +28,7 @@ impl SessionService for LockServer {
         let router = self.router()?;
         let ttl = convert::ttl(request.ttl_ms)?;
         owner::label(&mut request.labels, &access)?;
-        let session = SessionId(rand::random::<u64>().max(1));
+        let (session, session_secret) = owner::generate();
         let command = Command::Session(SessionCommand::Open {
             session,
             ttl,
@@ -47,6 +47,7 @@ impl SessionService for LockServer {
         };
         Ok(Response::new(pb::OpenSessionResponse {
             session_id: session.0,
+            session_secret,
             ttl_ms: ttl.0,
             epoch,
         }))
@@ -56,7 +57,7 @@ impl SessionService for LockServer {
         &self,
         request: Request<pb::KeepAliveRequest>,
     ) -> Result<Response<pb::KeepAliveResponse>, Status> {
-        self.check_owner(&request, request.get_ref().session_id)
+        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let session = session_id(request.into_inner().session_id)?;
         let ttl = self
@@ -75,7 +76,9 @@ impl SessionService for LockServer {
         let request = request.into_inner();
         let session = session_id(request.session_id)?;
         let router = self.router()?;
-        self.owners.check_end(&router, &access, session).await?;
+        self.owners
+            .check_end(&router, &access, session, &request.session_secret)
+            .await?;
         let home = router.directory().home_of(session);
         let command = if request.at_once {
             let reason = EndReason::Closed;

@@ -101,7 +101,9 @@ async fn attach(
         return Err(Fault::invalid("request", "the first message must be attach").into());
     };
     let session = session_id(attach.session_id)?;
-    owners.check(router, access, session).await?;
+    owners
+        .check(router, access, session, &attach.session_secret)
+        .await?;
     let attached = if attach.resume {
         resume(router, session).await?
     } else {

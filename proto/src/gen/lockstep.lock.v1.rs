@@ -43,13 +43,16 @@ pub mod session_request {
         Abandon(super::AbandonOperation),
     }
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttachStream {
     #[prost(uint64, tag = "1")]
     pub session_id: u64,
     /// True when this stream replaces a lost one: raises the session's epoch.
     #[prost(bool, tag = "2")]
     pub resume: bool,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "3")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamKeepAlive {
@@ -395,6 +398,9 @@ pub struct AcquireRequest {
     /// See `Operation.acked`.
     #[prost(message, repeated, tag = "5")]
     pub acked: ::prost::alloc::vec::Vec<SerialRange>,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "6")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcquireResponse {
@@ -410,6 +416,9 @@ pub struct AbandonRequest {
     /// All locks of the acquisition.
     #[prost(string, repeated, tag = "3")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "4")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbandonResponse {}
@@ -427,6 +436,9 @@ pub struct ReleaseRequest {
     /// See `Operation.acked`.
     #[prost(message, repeated, tag = "5")]
     pub acked: ::prost::alloc::vec::Vec<SerialRange>,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "6")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseResponse {
@@ -439,6 +451,9 @@ pub struct RenewRequest {
     pub session_id: u64,
     #[prost(message, optional, tag = "2")]
     pub operation: ::core::option::Option<RenewOperation>,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "3")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewResponse {
@@ -459,6 +474,9 @@ pub struct UpgradeRequest {
     /// See `Operation.acked`.
     #[prost(message, repeated, tag = "5")]
     pub acked: ::prost::alloc::vec::Vec<SerialRange>,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "6")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpgradeResponse {
@@ -479,6 +497,9 @@ pub struct DowngradeRequest {
     /// See `Operation.acked`.
     #[prost(message, repeated, tag = "5")]
     pub acked: ::prost::alloc::vec::Vec<SerialRange>,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "6")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DowngradeResponse {
@@ -499,6 +520,9 @@ pub struct ProclaimRequest {
     /// See `Operation.acked`.
     #[prost(message, repeated, tag = "5")]
     pub acked: ::prost::alloc::vec::Vec<SerialRange>,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "6")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProclaimResponse {}

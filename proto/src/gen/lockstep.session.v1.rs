@@ -14,7 +14,7 @@ pub struct OpenSessionRequest {
     #[prost(int32, tag = "3")]
     pub priority: i32,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenSessionResponse {
     /// The session's id. Never 0.
     #[prost(uint64, tag = "1")]
@@ -25,11 +25,17 @@ pub struct OpenSessionResponse {
     /// Counts how often the session was resumed; 1 when new.
     #[prost(uint64, tag = "3")]
     pub epoch: u64,
+    /// Proves the right to use the session, and is told only here. Required where callers authenticate.
+    #[prost(bytes = "vec", tag = "4")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepAliveRequest {
     #[prost(uint64, tag = "1")]
     pub session_id: u64,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "2")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepAliveResponse {
@@ -37,7 +43,7 @@ pub struct KeepAliveResponse {
     #[prost(uint64, tag = "1")]
     pub ttl_ms: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseSessionRequest {
     #[prost(uint64, tag = "1")]
     pub session_id: u64,
@@ -46,6 +52,9 @@ pub struct CloseSessionRequest {
     /// client is told, the session gets no more time, and ends when its lease is over.
     #[prost(bool, tag = "2")]
     pub at_once: bool,
+    /// From OpenSession. Without it the caller needs `lock admin *`.
+    #[prost(bytes = "vec", tag = "3")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseSessionResponse {

@@ -33,7 +33,7 @@ impl Rig {
         let now = LeaseTime::now();
         let placement = Arc::new(Placement::unknown(&endpoints));
         Self {
-            core: Core::new(SessionId(7), TTL, now, placement),
+            core: Core::new(SessionId(7), Secret::default(), TTL, now, placement),
             now,
             opened: Vec::new(),
         }
@@ -223,7 +223,7 @@ fn a_silent_cluster_loses_the_session_a_twentieth_before_its_ttl_after_the_last_
     let mut rig = Rig::new(3);
     rig.tick();
     let first = rig.sent();
-    assert!(matches!(first[0], Request::Attach(attach) if !attach.resume));
+    assert!(matches!(&first[0], Request::Attach(attach) if !attach.resume));
     assert!(
         matches!(first[1], Request::KeepAlive(_)),
         "a keep-alive at once"
@@ -270,7 +270,7 @@ fn a_silent_node_is_left_for_another_before_the_session_is_lost() {
     assert_eq!(asked.len(), 3, "every node was tried: {asked:?}");
     let sent = rig.sent();
     assert!(
-        matches!(sent[0], Request::Attach(attach) if attach.resume),
+        matches!(&sent[0], Request::Attach(attach) if attach.resume),
         "a stream that replaces a lost one resumes"
     );
     assert!(

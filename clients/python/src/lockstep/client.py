@@ -165,6 +165,7 @@ class Client:
         """End somebody else's session, and return for how many seconds it may still hold its locks.
 
         `at_once` does not wait for its lease: a lock then has two holders until the first has heard of it.
+        Needs the right `lock admin *`.
         """
         request = sessions.CloseSessionRequest(session_id=int(session, 16), at_once=at_once)
         return float((await self._nodes.call(SESSIONS.CloseSession, request)).lease_ms / 1000)
@@ -207,7 +208,7 @@ class Client:
 
         # A repeated request may open a second session; the first then expires unused.
         opened = await self._nodes.call(SESSIONS.OpenSession, request, on_try=on_try)
-        core = SessionCore(self._nodes, opened.session_id, opened.ttl_ms / 1000, tried_at)
+        core = SessionCore(self._nodes, opened.session_id, opened.session_secret, opened.ttl_ms / 1000, tried_at)
         self._users.add(core)
         return Session(core)
 

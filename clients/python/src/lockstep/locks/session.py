@@ -32,9 +32,10 @@ _FAILURES_BEFORE_DETOUR = 3
 class SessionCore:
     """A session without its public face."""
 
-    def __init__(self, nodes: Nodes, session_id: int, ttl: float, opened: float) -> None:
+    def __init__(self, nodes: Nodes, session_id: int, secret: bytes, ttl: float, opened: float) -> None:
         """Keep a session alive that was just opened."""
         self.id = session_id
+        self._secret = secret
         self.nodes = nodes
         self._lease = Lease(ttl, opened)
         self._operations = Operations()
@@ -97,7 +98,7 @@ class SessionCore:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         if was_lost:
             return
-        request = sessions.CloseSessionRequest(session_id=self.id, at_once=True)
+        request = sessions.CloseSessionRequest(session_id=self.id, session_secret=self._secret, at_once=True)
         try:
             await self.nodes.call(SESSIONS.CloseSession, request)
         except RefusedError as error:
@@ -203,7 +204,8 @@ class SessionCore:
 
     async def _serve(self, link: Link) -> bool:
         """Serve the session over one node until that fails. True if the session is over."""
-        link.send(lock.SessionRequest(attach=lock.AttachStream(session_id=self.id, resume=self._was_attached)))
+        attach = lock.AttachStream(session_id=self.id, session_secret=self._secret, resume=self._was_attached)
+        link.send(lock.SessionRequest(attach=attach))
         self._was_attached = True
         keeper = asyncio.create_task(self._keep_alive(link))
         self._link = link
