@@ -98,11 +98,14 @@ async fn drain(client: &mut Client, queue: &str) -> anyhow::Result<BTreeMap<Stri
             queue: queue.to_owned(),
             settlements,
         };
-        let settled = client.settle(request).await?.into_inner().results;
-        ensure!(
-            settled.iter().all(|one| one.failure.is_none()),
-            "{settled:?}"
-        );
+        // Twice, as a client does that has lost the answer.
+        for request in [request.clone(), request] {
+            let settled = client.settle(request).await?.into_inner().results;
+            ensure!(
+                settled.iter().all(|one| one.failure.is_none()),
+                "{settled:?}"
+            );
+        }
     }
 }
 

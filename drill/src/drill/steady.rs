@@ -34,7 +34,6 @@ pub(super) struct Steady {
     consumer: Consumer,
     cache: Cache,
     rounds: u64,
-
     verdict: Verdict,
 }
 
@@ -53,7 +52,6 @@ impl Steady {
             consumer: queues.consumer(NAME, 1),
             cache: client.cache(NAME),
             rounds: 0,
-
             verdict: Verdict::default(),
         };
         steady.round().await?;
@@ -120,7 +118,6 @@ impl Steady {
             "count",
             Goal::exactly(0.0),
         );
-
         figures.judge("lost_sessions", is_lost.into(), "count", Goal::exactly(0.0));
         Outcome {
             figures,

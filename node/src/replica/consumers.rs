@@ -154,7 +154,8 @@ impl Consumers {
         } = &mut *state;
         let mut any = false;
         for ((partition, _), served) in served {
-            if std::mem::take(&mut served.stalled) && available.contains(partition) {
+            served.stalled = false;
+            if available.contains(partition) {
                 any |= served.wake();
             }
         }
@@ -478,10 +479,16 @@ mod tests {
         consumers.available(partition(1));
         let (place, mut events) = consumers.register(partition(1), CONSUMER, 0);
         place.add_credit(1);
-        consumers.answered(&consumers.offers(&[])[0], None);
-        assert_eq!(events.try_recv(), Ok(ConsumerEvent::Returned(1)));
+        let offers = consumers.offers(&[]);
+        // This one finds nothing while the offer is under way.
+        let (late, mut others) = consumers.register(partition(1), ConsumerEpoch(2), 0);
+        late.add_credit(1);
+        consumers.answered(&offers[0], None);
         consumers.retry();
-        assert_eq!(events.try_recv(), Ok(ConsumerEvent::Ready));
+        for events in [&mut events, &mut others] {
+            assert_eq!(events.try_recv(), Ok(ConsumerEvent::Returned(1)));
+            assert_eq!(events.try_recv(), Ok(ConsumerEvent::Ready));
+        }
     }
 
     #[test]

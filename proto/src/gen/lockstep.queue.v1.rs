@@ -500,6 +500,7 @@ pub struct DeliveriesSettled {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettleResult {
     /// LEASE_LOST: the lease ran out, or was settled before. The message may be delivered again.
+    /// An acknowledgement that is soon repeated succeeds again.
     #[prost(message, optional, tag = "1")]
     pub failure: ::core::option::Option<Failure>,
 }

@@ -8,8 +8,9 @@
 use std::{collections::BTreeMap, mem};
 
 use lockstep_model::{
-    Command, Outcome, QueueCommand, QueueReply, Reply,
+    Command, Outcome, QueueCommand, QueueReply, Refusal, Reply,
     queue::{
+        QueueRefusal,
         command::Settlement,
         id::{ConsumerEpoch, DeliveryNumber, PartitionId},
     },
@@ -32,6 +33,8 @@ pub(super) struct RecentAcks {
 pub(super) struct Ack {
     command: usize,
     verdict: usize,
+    /// How many its command has.
+    verdicts: usize,
     partition: PartitionId,
     consumer: ConsumerEpoch,
     number: DeliveryNumber,
@@ -54,6 +57,7 @@ pub(super) fn acks_in(commands: &[Command]) -> Vec<Ack> {
                 acks.push(Ack {
                     command,
                     verdict,
+                    verdicts: verdicts.len(),
                     partition: *partition,
                     consumer: *consumer,
                     number: said.from,
@@ -68,16 +72,27 @@ impl RecentAcks {
     /// Remembers those that the batch's outcomes confirm, and confirms those that are remembered.
     pub(super) fn confirm(&mut self, acks: &[Ack], outcomes: &mut [Outcome]) {
         for ack in acks {
-            if let Some(Outcome::Done(Reply::Queue(QueueReply::Settled(counts)))) =
-                outcomes.get_mut(ack.command)
+            let Some(Outcome::Done(reply)) = outcomes.get_mut(ack.command) else {
+                continue;
+            };
+            let word = (ack.partition, ack.consumer, ack.number.0 / 64);
+            let bit = 1 << (ack.number.0 % 64);
+            let is_in = |words: &Words| words.get(&word).is_some_and(|bits| bits & bit != 0);
+            let is_known = || is_in(&self.newer) || is_in(&self.older);
+            // A consumer whose stream ends after its last acknowledgement is forgotten at once.
+            if matches!(
+                reply,
+                Reply::Refused(Refusal::Queue(QueueRefusal::NoConsumer { .. }))
+            ) && is_known()
+            {
+                *reply = Reply::Queue(QueueReply::Settled(vec![0; ack.verdicts]));
+            }
+            if let Reply::Queue(QueueReply::Settled(counts)) = reply
                 && let Some(count) = counts.get_mut(ack.verdict)
             {
-                let word = (ack.partition, ack.consumer, ack.number.0 / 64);
-                let bit = 1 << (ack.number.0 % 64);
-                let is_in = |words: &Words| words.get(&word).is_some_and(|bits| bits & bit != 0);
                 if *count > 0 {
                     *self.newer.entry(word).or_default() |= bit;
-                } else if is_in(&self.newer) || is_in(&self.older) {
+                } else if is_known() {
                     *count = 1;
                 }
             }
@@ -132,6 +147,30 @@ mod tests {
         for other in [(1, 6), (1, 7), (1, 5 + 64), (2, 5)] {
             assert!(!settle(recent, other, Settlement::Ack, false), "{other:?}");
         }
+    }
+
+    #[test]
+    fn it_works_again_for_a_consumer_that_was_forgotten() {
+        let (recent, consumer) = (&mut RecentAcks::default(), ConsumerEpoch(1));
+        settle(recent, (1, 5), Settlement::Ack, true);
+        let verdicts = [4, 5].map(DeliveryNumber).map(|from| Verdict {
+            from,
+            to: from,
+            settlement: Settlement::Ack,
+        });
+        let command = QueueCommand::Settle {
+            partition: PartitionId::default(),
+            consumer,
+            verdicts: verdicts.into(),
+        };
+        let mut outcomes = [Outcome::Done(Reply::Refused(Refusal::Queue(
+            QueueRefusal::NoConsumer { consumer },
+        )))];
+        recent.confirm(&acks_in(&[command.into()]), &mut outcomes);
+        assert_eq!(
+            outcomes,
+            [Outcome::Done(Reply::Queue(QueueReply::Settled(vec![0, 1])))]
+        );
     }
 
     #[test]
