@@ -234,6 +234,18 @@ impl Cluster {
         Ok(self.node(at)?.addresses())
     }
 
+    /// A file about a node's process under `/proc`, such as `status`.
+    ///
+    /// # Errors
+    /// If the node does not run.
+    pub fn process_file(&self, at: usize, name: &str) -> anyhow::Result<String> {
+        let id = self
+            .node(at)?
+            .process_id()
+            .context("the node does not run")?;
+        Ok(std::fs::read_to_string(format!("/proc/{id}/{name}"))?)
+    }
+
     /// What lies between the nodes.
     ///
     /// # Errors

@@ -45,14 +45,20 @@ pub async fn overload(options: DrillOptions, cluster: ClusterOptions) -> anyhow:
         "count",
         Goal::exactly(0.0),
     );
-    let memory = cluster.metrics(0).await?.sum("lockstep_memory_used_bytes");
-    figures.judge(
-        "memory",
-        memory / f64::from(1 << 20),
-        "MiB",
-        Goal::at_most(1_024.0),
-    );
+    figures.judge("memory", peak_mib(&cluster)?, "MiB", Goal::at_most(1_024.0));
     Ok(steady.finish(figures))
+}
+
+/// The most memory that any node has had resident.
+fn peak_mib(cluster: &Cluster) -> anyhow::Result<f64> {
+    (0..cluster.size()).try_fold(0.0_f64, |most, at| {
+        let status = cluster.process_file(at, "status")?;
+        let mut words = status
+            .split_whitespace()
+            .skip_while(|word| *word != "VmHWM:");
+        let kib: f64 = words.nth(1).context("no peak of memory")?.parse()?;
+        Ok(most.max(kib / 1_024.0))
+    })
 }
 
 async fn terms(cluster: &Cluster) -> anyhow::Result<u64> {

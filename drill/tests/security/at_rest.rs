@@ -22,11 +22,14 @@ const PLANT: &str = r#"
     eventually sh -c "lockstepctl encryption status | grep $new"
     sed -i 2d pki/keys
     lockstepctl cache put c later planted
+    curl -sSf --cacert "$LOCKSTEP_CA" -H "Authorization: Bearer $(cat pki/admin/token)" --json {} \
+        $HTTP/lockstep.session.v1.SessionService/OpenSession | jq -er .sessionSecret >session
+    grep -E 'core file size +0 +0' limits
     curl -sSf --cacert "$LOCKSTEP_CA" -H "Authorization: Bearer $(cat app)" $HTTP/metrics >metrics"#;
 const READ: &str = "
     lockstepctl --token-file app cache get c 1 | grep planted
     lockstepctl --token-file app queue peek q | grep -c planted
-    fails '' grep -rlF -e planted -f app -f old -f pki/keys -f pki/admin/token node-1 node-1.log metrics backup";
+    fails '' grep -rlF -e planted -f app -f session -f old -f pki/keys -f pki/admin/token node-1 node-1.log metrics backup cmdline";
 const RESTORE: &str = "
     fails 'is encrypted' lockstepctl backup restore backup
     fails 'key file lacks' lockstepctl backup restore backup --encryption-key-file pki/keys
@@ -38,6 +41,9 @@ async fn planted_secrets_survive_rotation_recovery_and_restore_and_are_found_now
     let options =
         alone("test-at-rest", Protection::Encrypted).with_env("LOCKSTEP_SNAPSHOT_ENTRIES", 10);
     with_cluster(options, READY_LIMIT * 3, async |cluster| {
+        for name in ["cmdline", "limits"] {
+            std::fs::write(cluster.dir().join(name), cluster.process_file(0, name)?)?;
+        }
         shell(cluster, PLANT).await?;
         cluster.kill(0).await?;
         let old = cluster.dir().join("old").display().to_string();

@@ -172,8 +172,12 @@ impl Node {
         self.signal(Signal::TERM)
     }
 
+    pub(super) fn process_id(&self) -> Option<u32> {
+        self.child.as_ref().and_then(Child::id)
+    }
+
     fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        let number = self.child.as_ref().and_then(Child::id);
+        let number = self.process_id();
         let pid = number.and_then(|number| Pid::from_raw(number.try_into().ok()?));
         let pid = pid.with_context(|| format!("{} does not run", self.name))?;
         kill_process(pid, signal)?;
