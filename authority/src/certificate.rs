@@ -9,36 +9,60 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject as 
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use yasna::ASN1Result;
 
-/// A certificate.
+use crate::{PrivateKey, PublicKey};
+
+/// A certificate, with the intermediate authorities that its holder shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Certificate(CertificateDer<'static>);
+pub struct Certificate {
+    leaf: CertificateDer<'static>,
+    intermediates: Vec<CertificateDer<'static>>,
+}
 
 impl From<CertificateDer<'static>> for Certificate {
-    fn from(certificate: CertificateDer<'static>) -> Self {
-        Self(certificate)
+    fn from(leaf: CertificateDer<'static>) -> Self {
+        Self {
+            leaf,
+            intermediates: Vec::new(),
+        }
     }
 }
 
 impl Certificate {
-    /// The first one of a text in PEM.
+    /// The first one of a text in PEM. The others are its intermediates.
     #[must_use]
     pub fn read(pem: &str) -> Option<Self> {
-        CertificateDer::from_pem_slice(pem.as_bytes())
-            .ok()
-            .map(Self)
+        let mut chain = CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok);
+        Some(Self {
+            leaf: chain.next()?,
+            intermediates: chain.collect(),
+        })
+    }
+
+    /// The key that it certifies.
+    #[must_use]
+    pub fn public_key(&self) -> Option<PublicKey> {
+        let read = EndEntityCert::try_from(&self.leaf).ok()?;
+        Some(PublicKey(read.subject_public_key_info().to_vec()))
+    }
+
+    /// Its own key, if that is among these in PEM.
+    #[must_use]
+    pub fn key_among(&self, keys: &[u8]) -> Option<PrivateKey> {
+        let own = self.public_key()?;
+        PrivateKey::read_all(keys).find(|key| key.public() == own)
     }
 
     /// When it ends.
     #[must_use]
     pub fn expires(&self) -> Option<SystemTime> {
-        let ends = expiry(&self.0).ok()?;
+        let ends = expiry(&self.leaf).ok()?;
         Some(UNIX_EPOCH + Duration::from_secs(u64::try_from(ends).ok()?))
     }
 
     /// Does it speak for this one, and, of a node, at all of these hosts?
     #[must_use]
     pub fn is_of(&self, subject: &Subject, hosts: &[String]) -> bool {
-        let Ok(read) = EndEntityCert::try_from(&self.0) else {
+        let Ok(read) = EndEntityCert::try_from(&self.leaf) else {
             return false;
         };
         let is_at = |host: &String| {
@@ -51,7 +75,7 @@ impl Certificate {
     /// Is it believed at this time by who believes these authorities, in PEM?
     #[must_use]
     pub fn is_believed(&self, authorities: &str, at: SystemTime) -> bool {
-        let Ok(read) = EndEntityCert::try_from(&self.0) else {
+        let Ok(read) = EndEntityCert::try_from(&self.leaf) else {
             return false;
         };
         let authorities: Vec<_> = CertificateDer::pem_slice_iter(authorities.as_bytes())
@@ -65,7 +89,7 @@ impl Certificate {
         let verified = read.verify_for_usage(
             ALL_VERIFICATION_ALGS,
             &anchors,
-            &[],
+            &self.intermediates,
             UnixTime::since_unix_epoch(at),
             KeyUsage::client_auth(),
             None,

@@ -1,9 +1,10 @@
 //! The authority of a cluster, and the certificates that it issues to nodes and clients.
 //!
-//! Invariant: whom a certificate speaks for stands in its one URI, and what it may be used for follows from that. Keys
-//! are made here, and given to who asked for the certificate and nobody else.
+//! Invariant: whom a certificate speaks for stands in its one URI, and what it may be used for follows from that. A key
+//! that is made here goes to whoever asked for it, and to nobody else.
 
 mod certificate;
+mod key;
 mod revocation;
 
 use std::{
@@ -18,6 +19,7 @@ use rcgen::{
 };
 
 pub use certificate::{Certificate, is_host};
+pub use key::{PrivateKey, PublicKey};
 
 /// Certificates are valid from this long ago: clocks differ.
 const HEAD_START: Duration = Duration::from_secs(3_600);
@@ -118,6 +120,32 @@ impl Authority {
             certificate: params.signed_by(&key, &self.0)?.pem(),
             key: key.serialize_pem(),
         })
+    }
+
+    /// Like [`Self::issue`], for a key that its holder has made. Gives the certificate in PEM.
+    ///
+    /// # Errors
+    /// If a host or the key is none.
+    #[cfg(feature = "foreign")]
+    pub fn sign(
+        &self,
+        subject: &Subject,
+        hosts: &[String],
+        key: &PublicKey,
+        until: SystemTime,
+    ) -> Result<String, AuthorityError> {
+        let mut params = leaf(subject, hosts)?;
+        limit(&mut params, until);
+        // By default the serial number follows from the key, which may be certified more than once.
+        let mut serial = [1; 16];
+        let [_, random @ ..] = &mut serial;
+        let filled = rustls::crypto::ring::default_provider()
+            .secure_random
+            .fill(random);
+        filled.map_err(|_| rcgen::Error::RingUnspecified)?;
+        params.serial_number = Some(serial.to_vec().into());
+        let key = rcgen::SubjectPublicKeyInfo::from_der(&key.0)?;
+        Ok(params.signed_by(&key, &self.0)?.pem())
     }
 }
 

@@ -103,6 +103,8 @@ pub struct Config {
     pub replace_lost_after: Option<Duration>,
     /// The certificates; none: plain text on every port.
     pub tls_dir: Option<PathBuf>,
+    /// The node's own keys, if they are not beside its certificate.
+    pub tls_key_file: Option<PathBuf>,
     /// Who may do what; none: everybody may do everything.
     pub auth: Option<AuthConfig>,
     /// Whether plain text is still spoken beside TLS.
@@ -192,6 +194,8 @@ pub struct HealthDoor {
     pub name: String,
     /// Its certificates; none: plain text.
     pub tls_dir: Option<PathBuf>,
+    /// Its keys, if they are elsewhere.
+    pub tls_key_file: Option<PathBuf>,
 }
 
 /// Where the node with this configuration listens for health checks, and its certificates. Nothing else of it is
@@ -208,6 +212,7 @@ pub fn health_door(flags: &Flags) -> Result<HealthDoor, ConfigError> {
             listen,
             name: raw.name,
             tls_dir: raw.tls_dir,
+            tls_key_file: raw.tls_key_file,
         })
     } else {
         Err(ConfigError::Invalid(checker.problems))
@@ -235,7 +240,7 @@ struct Checker {
 impl Checker {
     fn check(mut self, raw: Raw) -> Result<Config, ConfigError> {
         self.bounds(&raw);
-        let (auth, tls_mode) = (self.auth(&raw), self.tls_mode(&raw.tls_mode));
+        let (auth, tls_mode) = (self.auth(&raw), self.tls(&raw));
         let queue_defaults = self.queue_defaults(&raw);
         let cache_write_policy = self.write_policy(&raw.cache_write_policy);
         let client_listen = self.listen("client_listen", &raw.client_listen);
@@ -288,6 +293,7 @@ impl Checker {
                 .filter(|seconds| *seconds != 0)
                 .map(Duration::from_secs),
             tls_dir: raw.tls_dir,
+            tls_key_file: raw.tls_key_file,
             auth,
             tls_mode,
             encryption_key_file: raw.encryption_key_file,

@@ -25,6 +25,7 @@ pub mod formation;
 pub mod gateway;
 pub mod http;
 pub mod identity;
+pub mod keygen;
 pub mod locks;
 pub mod log_filter;
 pub mod memory;

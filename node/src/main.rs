@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use lockstep_node::{
     config::{self, Flags, LogFormat},
+    keygen::Keygen,
     log_filter::Thinned,
     recover::Asked,
     signals,
@@ -55,6 +56,8 @@ enum Command {
     /// has finished.
     #[command(verbatim_doc_comment)]
     Recover(Asked),
+    /// Make this node's next TLS key, and write its public half for an authority to certify.
+    Keygen(Keygen),
 }
 
 fn main() -> ExitCode {
@@ -62,6 +65,7 @@ fn main() -> ExitCode {
         Command::Serve(flags) => serve(&flags),
         Command::Health(flags) => health(&flags),
         Command::Recover(asked) => recover(&asked),
+        Command::Keygen(keygen) => keygen.run(),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -111,7 +115,10 @@ async fn health(flags: &Flags) -> anyhow::Result<()> {
     let ask = async {
         let stream = TcpStream::connect(address).await?;
         match &door.tls_dir {
-            Some(dir) => ask_ready(connect_to_self(dir, &door.name, stream).await?).await,
+            Some(dir) => {
+                let keys = door.tls_key_file.as_deref();
+                ask_ready(connect_to_self(dir, keys, &door.name, stream).await?).await
+            }
             None => ask_ready(stream).await,
         }
     };

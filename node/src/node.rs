@@ -83,7 +83,10 @@ pub fn run(config: Config, stop: CancellationToken) -> LocalBoxFuture<'static, a
 
 async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Result<()> {
     let shares = transport::descriptors::claim()?;
-    let security = Security::open(&config)?;
+    let opened = stop.run_until_cancelled(Security::open(&config)).await;
+    let Some(security) = opened.transpose()? else {
+        return Ok(());
+    };
     if let Some(endpoint) = &config.otlp_endpoint {
         traces::start(endpoint, &config.name)?;
     }

@@ -128,6 +128,10 @@ pub struct Flags {
     #[arg(long, value_name = "DIR")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_dir: Option<PathBuf>,
+    /// The node's own keys, as `keygen` writes them. The node waits until one of them has a certificate.
+    #[arg(long, value_name = "FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_key_file: Option<PathBuf>,
     /// Ask clients who they are, and let them do what the file `rights` of this directory allows. Who they are is told
     /// by their certificates, or by tokens whose hashes are in the file `tokens` [default: everybody may do everything]
     #[arg(long, value_name = "DIR")]

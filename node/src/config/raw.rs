@@ -38,6 +38,7 @@ pub(super) const KEYS: &[&str] = &[
     "snapshot_mib_per_second",
     "replace_lost_after_seconds",
     "tls_dir",
+    "tls_key_file",
     "auth_dir",
     "tls_mode",
     "service_account_audience",
@@ -116,6 +117,8 @@ pub struct Raw {
     pub replace_lost_after_seconds: u64,
     /// A directory with `tls.crt`, `tls.key` and `ca.crt`.
     pub tls_dir: Option<PathBuf>,
+    /// The node's own keys.
+    pub tls_key_file: Option<PathBuf>,
     /// A directory with `rights`, and `tokens`.
     pub auth_dir: Option<PathBuf>,
     /// For moving a running cluster to TLS: accept, prefer or require.
@@ -182,6 +185,7 @@ impl Default for Raw {
             snapshot_mib_per_second: 64,
             replace_lost_after_seconds: 0,
             tls_dir: None,
+            tls_key_file: None,
             auth_dir: None,
             tls_mode: "require".to_owned(),
             service_account_audience: None,

@@ -59,8 +59,11 @@ pub struct CallerLimits {
 }
 
 impl Checker {
-    pub(super) fn tls_mode(&mut self, name: &str) -> TlsMode {
-        match name {
+    pub(super) fn tls(&mut self, raw: &Raw) -> TlsMode {
+        if raw.tls_key_file.is_some() && raw.tls_dir.is_none() {
+            self.problem("tls_key_file", "has no effect without tls_dir".to_owned());
+        }
+        match raw.tls_mode.as_str() {
             "accept" => TlsMode::Accept,
             "prefer" => TlsMode::Prefer,
             "require" => TlsMode::Require,

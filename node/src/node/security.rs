@@ -2,10 +2,14 @@
 //!
 //! Invariant: what is not protected is said at the start, in one line.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use lockstep_envelope::Keyring;
-use tokio::task::block_in_place;
+use tokio::{task::block_in_place, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -13,8 +17,12 @@ use crate::{
     config::{Config, TlsMode},
     reload,
     storage::Storage,
-    transport::tls::Tls,
+    throttle::Throttle,
+    transport::tls::{Tls, TlsError},
 };
+
+/// How often a node looks for the certificate that it waits for.
+const LOOK: Duration = Duration::from_millis(200);
 
 /// How this node is protected.
 #[derive(Clone)]
@@ -30,9 +38,9 @@ impl Security {
     ///
     /// # Errors
     /// If certificates, rights or tokens are missing or wrong.
-    pub(super) fn open(config: &Config) -> anyhow::Result<Self> {
+    pub(super) async fn open(config: &Config) -> anyhow::Result<Self> {
         let tls = match &config.tls_dir {
-            Some(dir) => Tls::open(dir, &config.name, config.tls_mode)?,
+            Some(dir) => open_tls(dir, config).await?,
             None => Tls::OFF,
         };
         let authorizer = Authorizer::open(config.auth.as_ref())?;
@@ -84,6 +92,22 @@ impl Security {
             self.tls.follow(stop.clone()),
             self.authorizer.follow(stop.clone())
         );
+    }
+}
+
+/// A node that has made its own key waits until an authority has certified it.
+async fn open_tls(dir: &Path, config: &Config) -> Result<Tls, TlsError> {
+    let (keys, told) = (config.tls_key_file.as_deref(), Throttle::new());
+    loop {
+        match Tls::with_keys(dir, keys, &config.name, config.tls_mode) {
+            Err(error) if keys.is_some() && !matches!(error, TlsError::NoKeys(_)) => {
+                if told.happened().is_some() {
+                    tracing::warn!("waiting for a certificate: {error}");
+                }
+                sleep(LOOK).await;
+            }
+            opened => return opened,
+        }
     }
 }
 

@@ -60,6 +60,12 @@ pub enum TlsError {
         /// Why.
         source: io::Error,
     },
+    /// The node's own keys cannot be read.
+    #[error("tls_key_file cannot be read: {0}")]
+    NoKeys(#[source] io::Error),
+    /// The authority has yet to certify one of them.
+    #[error("the certificate in tls_dir is for none of the keys in tls_key_file")]
+    Uncertified,
     /// The files are there, but not what they should be.
     #[error("tls_dir: the files in {} cannot be used: {source}", dir.display())]
     Unusable {
@@ -82,7 +88,8 @@ struct Files {
 
 impl Files {
     /// Of the node with this name. Where several nodes share a directory, its own are called as it is.
-    fn read(dir: &Path, name: &str) -> Result<Self, TlsError> {
+    /// If the directory has no key, it is one of those in the file `keys`.
+    fn read(dir: &Path, keys: Option<&Path>, name: &str) -> Result<Self, TlsError> {
         let dir = reload::version_of(dir);
         let is_shared = dir.join(format!("{name}.crt")).exists();
         let own = if is_shared { name } else { "tls" };
@@ -90,9 +97,13 @@ impl Files {
             let path = dir.join(name);
             fs::read(&path).map_err(|source| TlsError::Unreadable { path, source })
         };
+        let (certificate, key) = (read(&format!("{own}.crt"))?, format!("{own}.key"));
         Ok(Self {
-            certificate: read(&format!("{own}.crt"))?,
-            key: read(&format!("{own}.key"))?,
+            key: match keys.filter(|_| !dir.join(&key).exists()) {
+                Some(keys) => certified_key(keys, &certificate)?,
+                None => read(&key)?,
+            },
+            certificate,
             authorities: read("ca.crt")?,
             revocations: if dir.join("ca.crl").exists() {
                 read("ca.crl")?
@@ -103,12 +114,22 @@ impl Files {
     }
 }
 
+/// The key in this file that the certificate is for.
+fn certified_key(file: &Path, certificate: &[u8]) -> Result<Vec<u8>, TlsError> {
+    let keys = fs::read(file).map_err(TlsError::NoKeys)?;
+    Certificate::read(&String::from_utf8_lossy(certificate))
+        .and_then(|certificate| certificate.key_among(&keys))
+        .map(|key| key.expose().into_bytes())
+        .ok_or(TlsError::Uncertified)
+}
+
 /// How the connections of this node are secured. Cheap to clone; clones follow the directory together.
 #[derive(Clone)]
 pub struct Tls(Option<Arc<Source>>);
 
 struct Source {
     dir: PathBuf,
+    keys: Option<PathBuf>,
     /// The node's.
     name: String,
     now: watch::Sender<Arc<Credentials>>,
@@ -125,7 +146,20 @@ impl Tls {
     /// # Errors
     /// If they are not there, or cannot be used.
     pub fn open(dir: &Path, name: &str, mode: TlsMode) -> Result<Self, TlsError> {
-        let credentials = Credentials::new(Files::read(dir, name)?, Some(name));
+        Self::with_keys(dir, None, name, mode)
+    }
+
+    /// Like [`Self::open`], for a node that may have its own keys in a file elsewhere.
+    ///
+    /// # Errors
+    /// Also if none of them is certified.
+    pub fn with_keys(
+        dir: &Path,
+        keys: Option<&Path>,
+        name: &str,
+        mode: TlsMode,
+    ) -> Result<Self, TlsError> {
+        let credentials = Credentials::new(Files::read(dir, keys, name)?, Some(name));
         let credentials = credentials.map_err(|source| TlsError::Unusable {
             dir: dir.to_owned(),
             source,
@@ -133,6 +167,7 @@ impl Tls {
         tracing::info!(subject = %credentials.subject, "TLS is on");
         Ok(Self(Some(Arc::new(Source {
             dir: dir.to_owned(),
+            keys: keys.map(Path::to_owned),
             name: name.to_owned(),
             now: watch::Sender::new(Arc::new(credentials)),
             proofs: Proofs::default(),
@@ -189,8 +224,8 @@ impl Tls {
             return stop.cancelled().await;
         };
         let used = source.now.borrow().files.clone();
-        let (dir, name) = (source.dir.clone(), source.name.clone());
-        let read = move || Files::read(&dir, &name);
+        let from = Arc::clone(&source);
+        let read = move || Files::read(&from.dir, from.keys.as_deref(), &from.name);
         let take = |files| {
             let credentials = source.credentials(files)?;
             source.now.send_replace(Arc::new(credentials));
@@ -317,6 +352,7 @@ impl Credentials {
 /// If the certificates cannot be used, or somebody else answers.
 pub async fn connect_to_self(
     dir: &Path,
+    keys: Option<&Path>,
     name: &str,
     stream: TcpStream,
 ) -> anyhow::Result<TlsStream<TcpStream>> {
@@ -325,7 +361,10 @@ pub async fn connect_to_self(
         .flatten()
         .find_map(|file| Some(file.file_name().to_str()?.strip_suffix(".key")?.to_owned()));
     let any = any.filter(|_| name.contains('{'));
-    let credentials = Credentials::new(Files::read(dir, any.as_deref().unwrap_or(name))?, None)?;
+    let credentials = Credentials::new(
+        Files::read(dir, keys, any.as_deref().unwrap_or(name))?,
+        None,
+    )?;
     let own = any.is_none().then(|| credentials.subject.name().to_owned());
     Ok(credentials.connect(stream, Door::Http, own).await?)
 }

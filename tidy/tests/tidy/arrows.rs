@@ -73,6 +73,7 @@ const NODE: Crate = Crate {
             "config",
             "crash",
             "directory",
+            "keygen",
             "memory",
             "metrics",
             "signals",

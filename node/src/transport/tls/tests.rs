@@ -111,6 +111,22 @@ async fn a_node_is_known_by_its_certificate_and_not_by_its_address() {
     assert!(call(&a, &stranger, None).await.is_err());
 }
 
+#[test]
+fn a_node_uses_the_one_of_its_own_keys_that_is_certified() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, keys) = (dir.path(), dir.path().join("own"));
+    Authority::new().issue(dir, "one", Role::Node, "a");
+    let other = KeyPair::generate().unwrap().serialize_pem();
+    fs::write(&keys, &other).unwrap();
+    let open = || Tls::with_keys(dir, Some(&keys), "a", TlsMode::Require);
+    assert!(open().is_ok(), "a key beside the certificate comes first");
+    let certified = fs::read_to_string(dir.join("tls.key")).unwrap();
+    fs::remove_file(dir.join("tls.key")).unwrap();
+    assert!(matches!(open(), Err(TlsError::Uncertified)));
+    fs::write(&keys, other + &certified).unwrap();
+    assert!(open().is_ok());
+}
+
 /// As in a Secret that all pods of a StatefulSet mount.
 #[test]
 fn nodes_that_share_a_directory_have_files_of_their_own() {
@@ -150,7 +166,8 @@ async fn plain_text_comes_through_only_to_be_told_so() {
 /// Takes what is in a node's directory now; how many connections end by that.
 fn renew(tls: &Tls) -> Result<usize, TlsError> {
     let source = tls.0.as_ref().unwrap();
-    let credentials = Arc::new(source.credentials(Files::read(&source.dir, &source.name)?)?);
+    let credentials =
+        Arc::new(source.credentials(Files::read(&source.dir, None, &source.name)?)?);
     source.now.send_replace(Arc::clone(&credentials));
     Ok(source.proofs.review(&credentials))
 }
