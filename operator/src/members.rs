@@ -387,13 +387,19 @@ fn member(node: &NodeStatus, cluster: &str) -> Member {
         lifecycle,
         is_reachable: node.reachable,
         is_ready: node.ready,
-        is_disk_low: !node.disk_low.is_empty(),
+        is_disk_low: is_disk_low(node),
         version: node.version.clone(),
         zone: node.zone.clone(),
         led: node.shards_led,
         held: node.shards_held,
         placed: node.shards_placed,
     }
+}
+
+/// Whether less than a fifth of a node's volume is free. The node refuses writes only below a tenth, which leaves the
+/// volume time to grow. One that reports no size counts once it refuses them.
+fn is_disk_low(node: &NodeStatus) -> bool {
+    node.disk_free_bytes < node.disk_total_bytes / 5 || !node.disk_low.is_empty()
 }
 
 fn shard(shard: &ShardStatus) -> Shard {
@@ -416,7 +422,25 @@ fn shard(shard: &ShardStatus) -> Shard {
 mod tests {
     use lockstep_proto::cluster::v1::{GetStatusResponse, NodeStatus};
 
-    use super::{ordinal, unheard};
+    use super::{is_disk_low, ordinal, unheard};
+
+    #[test]
+    fn a_disk_is_low_before_its_node_refuses_writes() {
+        for (free, total, refusal, expected) in [
+            (20, 100, "", false),
+            (19, 100, "", true),
+            (0, 0, "", false),
+            (0, 0, "nearly full", true),
+        ] {
+            let node = NodeStatus {
+                disk_free_bytes: free,
+                disk_total_bytes: total,
+                disk_low: refusal.to_owned(),
+                ..NodeStatus::default()
+            };
+            assert_eq!(is_disk_low(&node), expected, "{free} of {total}");
+        }
+    }
 
     #[test]
     fn who_does_not_reach_whom_is_named() {

@@ -1726,7 +1726,7 @@ spec:
                 description: Each node's volume.
                 properties:
                   autogrow:
-                    description: "Enlarges all volumes by half when one runs low; `size` is then only the least size. Default: off."
+                    description: "Enlarges all volumes by half when one is over 80 % full; `size` is then only the least size. Default: off."
                     nullable: true
                     properties:
                       limit:

@@ -17,8 +17,7 @@ const UNIT: u64 = 1 << 30;
 
 /// Raises the desired size to what the volumes have reached, or need now.
 pub(super) fn adjust(valid: &mut Valid, observed: &Observed) {
-    let autogrow = valid.spec.storage.autogrow.as_ref();
-    let Some(limit) = autogrow.and_then(|autogrow| bytes(&autogrow.limit)) else {
+    let Some(limit) = limit(valid) else {
         return;
     };
     let reached = observed
@@ -54,5 +53,10 @@ pub(super) fn is_pending(valid: &Valid, observed: &Observed) -> bool {
         .members
         .iter()
         .flat_map(|members| members.nodes.values());
-    valid.spec.storage.autogrow.is_some() && nodes.any(|member| member.is_disk_low)
+    limit(valid).is_some_and(|limit| valid.desired.storage_bytes < limit)
+        && nodes.any(|member| member.is_disk_low)
+}
+
+fn limit(valid: &Valid) -> Option<u64> {
+    bytes(&valid.spec.storage.autogrow.as_ref()?.limit)
 }

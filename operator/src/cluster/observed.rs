@@ -175,7 +175,7 @@ pub struct Member {
     pub is_reachable: bool,
     /// It is ready, as it says itself.
     pub is_ready: bool,
-    /// Its volume is running out of space.
+    /// Its volume is running out of space, though it may still take writes.
     pub is_disk_low: bool,
     /// The version of its program.
     pub version: String,

@@ -307,7 +307,7 @@ pub struct Storage {
     /// always deleted.
     #[serde(default)]
     pub reclaim_policy: ReclaimPolicy,
-    /// Enlarges all volumes by half when one runs low; `size` is then only the least size. Default: off.
+    /// Enlarges all volumes by half when one is over 80 % full; `size` is then only the least size. Default: off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autogrow: Option<Autogrow>,
 }

@@ -29,7 +29,7 @@ pub(crate) async fn cluster(last: u8, spec: Value) -> (Shared, Client, JoinHandl
 async fn volumes_grow_as_far_as_needed_and_allowed() {
     let (world, client, members) =
         cluster(1, json!({"storage": {"autogrow": {"limit": "30Gi"}}})).await;
-    for (needed, expected) in [(0, "10Gi"), (11, "15Gi"), (0, "15Gi"), (99, "30Gi")] {
+    for (needed, expected) in [(8, "10Gi"), (9, "15Gi"), (0, "15Gi"), (99, "30Gi")] {
         world.lock().needed_bytes = needed << 30;
         settle(&world, &client, expected).await;
         let world = world.lock();

@@ -751,6 +751,8 @@ impl World {
             let is_low = size.is_some_and(|size| size < self.needed_bytes);
             NodeStatus {
                 disk_low: if is_low { "low" } else { "" }.to_owned(),
+                disk_total_bytes: size.unwrap_or(0),
+                disk_free_bytes: size.unwrap_or(0).saturating_sub(self.needed_bytes),
                 node_id: *id,
                 name: format!("demo-{}", member.ordinal),
                 version: "1".to_owned(),
