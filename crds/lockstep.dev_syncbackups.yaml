@@ -151,6 +151,8 @@ spec:
             - store
             type: object
           status:
+            default:
+              observedGeneration: 0
             description: What came of a backup.
             nullable: true
             properties:

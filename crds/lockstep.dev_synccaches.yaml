@@ -157,6 +157,8 @@ spec:
             - clusterRef
             type: object
           status:
+            default:
+              observedGeneration: 0
             description: What the operator says about a resource.
             nullable: true
             properties:

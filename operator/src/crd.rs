@@ -4,15 +4,18 @@
 
 pub mod v1alpha1;
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, JSON,
+};
 use kube::CustomResourceExt as _;
+use serde_json::json;
 
 use v1alpha1::{SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncUser};
 
 /// The definitions of all kinds.
 #[must_use]
 pub fn all() -> Vec<CustomResourceDefinition> {
-    vec![
+    [
         SyncCluster::crd(),
         SyncQueue::crd(),
         SyncCache::crd(),
@@ -20,6 +23,21 @@ pub fn all() -> Vec<CustomResourceDefinition> {
         SyncBackup::crd(),
         SyncBackupSchedule::crd(),
     ]
+    .map(unobserved_by_default)
+    .into()
+}
+
+/// Gives a new object the status of one that no operator has seen yet. Helm, Flux and other users of kstatus take an
+/// object without a status for ready.
+fn unobserved_by_default(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
+    let statuses = crd.spec.versions.iter_mut().filter_map(|version| {
+        let schema = version.schema.as_mut()?.open_api_v3_schema.as_mut()?;
+        schema.properties.as_mut()?.get_mut("status")
+    });
+    for status in statuses {
+        status.default = Some(JSON(json!({"observedGeneration": 0})));
+    }
+    crd
 }
 
 /// Why there is no manifest.

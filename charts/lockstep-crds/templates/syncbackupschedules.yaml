@@ -178,6 +178,8 @@ spec:
             - store
             type: object
           status:
+            default:
+              observedGeneration: 0
             description: What a schedule has done.
             nullable: true
             properties:

@@ -1948,6 +1948,8 @@ spec:
             - message: "nodes must be at least replicationFactor; a cluster of one node needs replicationFactor: 1"
               rule: self.nodes >= self.replicationFactor
           status:
+            default:
+              observedGeneration: 0
             description: What the operator observes and does.
             nullable: true
             properties:
