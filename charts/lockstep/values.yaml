@@ -57,7 +57,7 @@ extraEnv: []
 
 resources:
   requests:
-    cpu: 20m
+    cpu: 100m
     memory: 48Mi
   limits:
     memory: 256Mi
@@ -100,6 +100,8 @@ networkPolicy:
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
+# Added to those that move the operator off a lost machine after 30 seconds. One with the same key replaces them.
 tolerations: []
+# If empty, several operators prefer different machines.
 affinity: {}
 priorityClassName: ""

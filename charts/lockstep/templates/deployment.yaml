@@ -81,9 +81,25 @@ spec:
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- /* The default is five minutes, in which nobody would repair what was lost with the same machine. */}}
+      tolerations:
+        {{- $keys := list }}
+        {{- range .Values.tolerations }}{{ $keys = append $keys (.key | default "") }}{{ end }}
+        {{- range list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" }}
+        {{- if not (has . $keys) }}
+        - {key: {{ . }}, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
+        {{- end }}
+        {{- end }}
+        {{- with .Values.tolerations }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
+      {{- else }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "lockstep.selector" . | nindent 20 }}
       {{- end }}
