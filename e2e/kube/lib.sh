@@ -198,34 +198,3 @@ running() {
     phase=$(k get pod "$1" --output 'jsonpath={.status.phase}')
     [[ $phase == Succeeded || $phase == Failed ]] || echo "$phase"
 }
-
-# start_load CLUSTER [ARGUMENTS...]: clients that lock and unlock from within the cluster's network.
-start_load() { start_load_in load "$@" --seconds 600 --clients "${LOAD_CLIENTS:-16}"; }
-# start_load_in POD CLUSTER ARGUMENTS...
-start_load_in() {
-    local pod=$1 cluster=$2
-    shift 2
-    quietly k delete pod "$pod" --ignore-not-found --grace-period 0 --force
-    # With a share of the processors like a node's, or its own waiting would count as a gap.
-    client_pod "$pod" "$LOAD_IMAGE" "$cluster:7400" "$cluster-admin-tls" "$shown" load --endpoints "$cluster:7400" "$@" |
-        jq '.spec.containers[0].resources.requests.cpu = "250m"' | quietly k create --filename -
-    await 60 "$pod is served" load_begins "$pod"
-}
-load_begins() { [[ $(k logs "$1") == *'every shard grants'* ]] || echo 'not yet'; }
-# end_load [POD]: ends a load and prints what it found; fails if that is a violation, or nothing.
-end_load() {
-    local pod=${1:-load}
-    local log=$logs/$pod.log
-    rm -f "$log"
-    # The pod goes when its program has ended, which SIGTERM asks it to: what it prints is kept before.
-    k logs "$pod" --follow >"$log" 2>/dev/null &
-    local follows=$!
-    await 60 'the log of the load is followed' test -s "$log"
-    quietly k delete pod "$pod" --grace-period 100 --wait=false
-    wait "$follows" || true
-    grep '^figure' "$log" || { echo 'the load ended without a verdict:' && tail "$log"; }
-    grep --ignore-case '^violation' "$log" | head || true
-    [[ $(awk '$1 == "figure" && $2 == "violations" { print $3 }' "$log") == 0 ]]
-}
-# Of the last load, in seconds: the longest time that a shard did not grant.
-gap() { awk '$1 == "figure" && $2 == "longest_gap" { print $3 }' "$logs/load.log"; }

@@ -3,14 +3,18 @@
 
 # token CLUSTER: the fencing token of a new grant.
 token() { cli "$1" lock run fence -- lockstepctl --output json lock show fence | jq '[.. | .token? | numbers] | max'; }
-s3() { curl --silent --fail --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 --user e2e:e2e "${@:2}" "http://$(host_address):19000/backups$1"; }
+s3() { curl --silent --fail --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 --user e2e:e2e --cacert "$logs/s3-ca.crt" "${@:2}" "https://$(host_address):19000/backups$1"; }
 files() { s3 '' | grep --only-matching '<Key>[^<]*' | cut -d '>' -f 2; }
 start_s3() {
     local moto=${MOTO:-$HOME/.cache/lockstep/moto}
     [[ -x $moto/bin/moto_server ]] || { python3 -m venv "$moto" && "$moto/bin/pip" install --quiet 'moto[s3]' flask flask-cors; }
-    start_server 19000 "$moto/bin/moto_server" --host "$(host_address)" --port 19000
+    s3_certificate s3-ca
+    s3_certificate s3 -CA "$logs/s3-ca.crt" -CAkey "$logs/s3-ca.key" -addext basicConstraints=CA:FALSE -addext "subjectAltName=IP:$(host_address)"
+    start_server 19000 "$moto/bin/moto_server" --host "$(host_address)" --port 19000 --ssl-cert "$logs/s3.crt" --ssl-key "$logs/s3.key"
     quietly s3 '' --request PUT
 }
+# s3_certificate NAME [OPTION...]
+s3_certificate() { quietly openssl req -x509 -newkey rsa:2048 -nodes -subj "/CN=$1" -keyout "$logs/$1.key" -out "$logs/$1.crt" "${@:2}"; }
 # completed JQ: of each completed backup of the schedule.
 completed() {
     k get syncbackups --selector lockstep.dev/schedule=often --output json | jq --raw-output ".items[] | select(.status.phase == \"Completed\") | $1"
@@ -24,8 +28,8 @@ scenario_backup() {
     fi
     local store first
     start_s3
-    store='{"s3":{"bucket":"backups","prefix":"e2e","endpoint":"http://'$(host_address)':19000","secretName":"s3"},"encryption":{"secretName":"backup-keys"}}'
-    k create secret generic s3 --from-literal AWS_ACCESS_KEY_ID=e2e --from-literal AWS_SECRET_ACCESS_KEY=e2e >/dev/null
+    store='{"s3":{"bucket":"backups","prefix":"e2e","endpoint":"https://'$(host_address)':19000","secretName":"s3"},"encryption":{"secretName":"backup-keys"}}'
+    k create secret generic s3 --from-literal AWS_ACCESS_KEY_ID=e2e --from-literal AWS_SECRET_ACCESS_KEY=e2e --from-file "ca.crt=$logs/s3-ca.crt" >/dev/null
     new_keys backup-keys
     apply_queue saved '"deletionPolicy":"Delete"'
     becomes syncqueue/saved AsWanted

@@ -19,9 +19,11 @@ pod_unready() { [[ $(k get pod "$1" --output 'jsonpath={.status.containerStatuse
 
 scenario_volume() {
     local start
+    start_load demo
     start=$(now)
     lose_volume
     figure volume_lost_to_settled "$(since "$start")" s
+    check 'volume lost: no violations' end_load
 }
 lose_volume() {
     local before
@@ -245,13 +247,13 @@ scenario_full_disk() {
     k delete synccluster full --timeout 60s >/dev/null
     await 60 'its pods are gone' pods_of full
 }
-# own_file_system CLUSTER: moves its only volume to one of 512 MiB; sets `machine` and `volume`.
+# own_file_system CLUSTER [SIZE]: moves its only volume to one of 512 MiB, or SIZE; sets `machine` and `volume`.
 own_file_system() {
     machine=$(machine_of "$1-0") volume=$(k get pvc "data-$1-0" --output 'jsonpath={.spec.volumeName}')
     volume=$(kubectl get pv "$volume" --output 'jsonpath={.spec.local.path}')
     patch_cluster "$1" '{"state":"Stopped"}'
     await 120 'it has stopped' pods_of "$1"
-    on_machine "$machine" "cp -a '$volume' '$volume.was' && mount -t tmpfs -o size=512m,mode=0777 e2e '$volume' &&
+    on_machine "$machine" "cp -a '$volume' '$volume.was' && mount -t tmpfs -o size=${2:-512m},mode=0777 e2e '$volume' &&
         cp -a '$volume.was/.' '$volume' && rm -r '$volume.was'"
     patch_cluster "$1" '{"state":"Running"}'
     await "$change_limit" 'it is as wanted on its own file system' unsettled "$1" 1

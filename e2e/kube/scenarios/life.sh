@@ -81,12 +81,14 @@ plugin_fails() {
 }
 
 scenario_stop() {
+    start_load demo
     patch_cluster demo '{"state":"Stopped"}'
     await 120 'demo has stopped' podless
     check 'stop: no image is said to run' await 30 'the status names none' field demo '.status.currentImage // empty'
     check 'stop: volumes stay' test "$(k get pvc --output name | grep --count data-demo-)" = 3
     patch_cluster demo '{"state":"Running"}'
     await "$change_limit" 'demo is as wanted' unsettled demo 3
+    check 'stop: no violations' end_load
     check 'stop: the lock service is back' cli demo lock run again -- lockstepctl --endpoints demo:7400 lock show again
 }
 podless() { k get pods --selector app.kubernetes.io/instance=demo --output name; }

@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154 # what is not set here is set in e2e/kube/run or lib.sh
+# shellcheck shell=bash disable=SC2034,SC2154 # what is not set here is set in e2e/kube/run or lib.sh
 # The operator itself: it dies, there are several of it, it is upgraded, it idles.
 
 scenario_operator_killed() {
@@ -21,6 +21,29 @@ scenario_operator_killed() {
     check 'operator killed: no violations' end_load
 }
 operators_delete() { kubectl -n "$operator_namespace" delete pod --selector "$operator_label" "$@"; }
+
+# The only operator's machine loses power. Kubernetes would wait five minutes for it, were it not for the chart.
+scenario_operator_machine() {
+    if ! has_kube; then
+        skip 'operator_machine: machines of this cluster cannot be stopped from here'
+        return
+    fi
+    local start first machine load_machine
+    patch_cluster demo '{"replaceLostNodesAfter":"5m"}'
+    first=$(leader) machine=$(within "$operator_namespace" machine_of "$first")
+    load_machine=$(kubectl get nodes --field-selector "metadata.name!=$machine" --output 'jsonpath={.items[0].metadata.name}')
+    start_load demo
+    start=$(now)
+    kube node stop "${machine##*-}"
+    check "operator's machine lost: it moves" await 150 'another one acts' led_still_by "$first"
+    figure operator_machine_lost_to_another_acts "$(since "$start")" s
+    check "operator's machine lost: the loss is reported" await 60 'it is' unlike demo Degraded 'True *'
+    kube node start "${machine##*-}"
+    await "$change_limit" 'the machine is back' machine_away "$machine"
+    await "$change_limit" 'demo is as wanted' unsettled demo 3
+    await 60 'one operator is ready' operators_missing 1
+    check "operator's machine lost: no violations" end_load
+}
 
 # Two operators share a lease. The one that acts ends in order, and then another hangs, each in the middle of
 # a scale.
@@ -104,6 +127,43 @@ scenario_releases() {
 }
 second_idle() { [[ -n $(leader "$operator_namespace-2") ]] || echo 'no lease'; }
 
+# A new release brings another image for the nodes, and its rollback the old one.
+scenario_upgrade_nodes() {
+    if [[ -z $NEXT_IMAGE ]]; then
+        skip 'upgrade_nodes: NEXT_IMAGE names no second image to roll to'
+        return
+    fi
+    local start before
+    before=$(kept demo)
+    start_load demo --sessions-survive
+    start=$(now)
+    helm upgrade "$release-crds" charts/lockstep-crds -n "$operator_namespace" >/dev/null
+    upgrade --set "nodeImage.repository=${NEXT_IMAGE%:*},nodeImage.tag=${NEXT_IMAGE##*:}"
+    rolls_to "$NEXT_IMAGE"
+    figure upgrade_nodes "$(since "$start")" s
+    start=$(now)
+    roll_back || upgrade
+    rolls_to "$NODE_IMAGE"
+    figure rollback_nodes "$(since "$start")" s
+    check 'upgrade of nodes: no violations' end_load
+    figure upgrade_nodes_longest_gap "$(gap)" s
+    check 'upgrade of nodes: no volume goes, no node leaves' same_kept demo "$before"
+}
+rolls_to() {
+    await "$change_limit" "every pod runs $1" every_pod "select(.image == \"$1\")"
+    await "$change_limit" 'demo is as wanted' unsettled demo 3
+}
+# To the release's previous revision; says why if it fails.
+roll_back() {
+    helm rollback "$release" -n "$operator_namespace" >"$logs/rollback" 2>&1 && return
+    if grep --quiet 'wait strategy not set' "$logs/rollback"; then
+        skip 'rollback: the helm of this machine lacks what it needs'
+    else
+        check "rollback: $(cat "$logs/rollback")" false
+    fi
+    return 1
+}
+
 # The chart is upgraded, rolled back, uninstalled and installed again: clusters do not notice.
 scenario_upgrade() {
     local start before
@@ -115,14 +175,10 @@ scenario_upgrade() {
     figure upgrade "$(since "$start")" s
     check 'upgrade: values are laid over the defaults' has_values
     start=$(now)
-    if helm rollback "$release" 1 -n "$operator_namespace" >"$logs/rollback" 2>&1; then
+    if roll_back; then
         await 60 'the deployment is as before' other_log warn
         await 60 'one operator is ready' operators_missing 1
         figure rollback "$(since "$start")" s
-    elif grep --quiet 'wait strategy not set' "$logs/rollback"; then
-        skip 'upgrade: the helm of this machine lacks what a rollback needs'
-    else
-        check "rollback: $(cat "$logs/rollback")" false
     fi
     quietly helm uninstall "$release" -n "$operator_namespace"
     quietly helm uninstall "$release-crds" -n "$operator_namespace"

@@ -24,3 +24,42 @@ scenario_platform() {
     check 'platform: the pod has its priority' test "$(k get pod fitted-0 --output 'jsonpath={.spec.priority}')" -gt 0
     k delete synccluster fitted --timeout 60s >/dev/null
 }
+
+# What tools that deploy make of the status.
+scenario_health() {
+    local chart=$logs/chart
+    mkdir -p "$chart/templates"
+    echo '{"apiVersion":"v2","name":"health","version":"1.0.0"}' >"$chart/Chart.yaml"
+    cp examples/kubernetes/development.yaml "$chart/templates"
+    quietly command -v lua5.1 || quietly apt-get install --yes lua5.1
+    if [[ $(helm version --short 2>&1) == v4* ]]; then
+        kubectl -n "$operator_namespace" scale deployment "$release" --replicas 0 >/dev/null
+        await 60 'the operator is gone' operators --output name
+        check 'health: Helm waits for what no operator has seen' \
+            refuses 'not ready' helm install health "$chart" -n "$namespace" --wait --timeout 5s
+        check 'health: so does Argo CD' argo_says Progressing synccluster/dev
+        kubectl -n "$operator_namespace" scale deployment "$release" --replicas 1 >/dev/null
+        helm upgrade health "$chart" -n "$namespace" --wait --timeout 120s >/dev/null
+        check 'health: it is ready when Helm returns' condition_is dev Ready 'True *'
+    else
+        skip 'health: only Helm 4 waits by kstatus'
+        helm install health "$chart" -n "$namespace" >/dev/null
+    fi
+    becomes synccluster/dev AsWanted
+    check 'health: ready is healthy' argo_says Healthy synccluster/dev
+    apply SyncBackupSchedule never '{"clusterRef":{"name":"dev"},"schedule":"99 * * * *","store":{"s3":{"bucket":"a"}}}'
+    becomes syncbackupschedule/never InvalidSpec
+    check 'health: invalid is degraded' argo_says Degraded syncbackupschedule/never
+    patch_cluster dev '{"state":"Stopped"}'
+    check 'health: stopped is suspended' await 60 'it is' argo_says Suspended synccluster/dev
+    k delete syncbackupschedule never >/dev/null
+    quietly helm uninstall health -n "$namespace"
+}
+# argo_says HEALTH OBJECT: runs the health check as Argo CD does, with the object in `obj`.
+argo_says() {
+    local object
+    object=$(k get "$2" --output json | jq --raw-output 'def lua:
+        if type == "object" then "{\(to_entries | map("[\(.key | tojson)]=\(.value | lua)") | join(","))}"
+        elif type == "array" then "{\(map(lua) | join(","))}" else tojson end; lua')
+    diff <(echo "$1") <(lua5.1 -e "obj = $object; print((function() $(sed '1,/health.lua/d' examples/argocd/health.yaml) end)().status)")
+}

@@ -18,8 +18,8 @@ scenario_services() {
     kill_pod
     lose_volume
     roll_defaults
-    check 'services: no message is lost, made up or out of order' end_load load-queue
-    check 'services: the cache is linearizable' end_load load-cache
+    check 'services: no message is lost, made up or out of order' end_load_in load-queue
+    check 'services: the cache is linearizable' end_load_in load-cache
     k delete syncqueue/orders syncqueue/plain synccache/sessions --timeout 60s >/dev/null
 }
 

@@ -27,13 +27,17 @@ scenario_autogrow() {
     apply_single growing
     patch_cluster growing '{"storage":{"autogrow":{"limit":"4Gi"}}}'
     becomes synccluster/growing AsWanted
-    own_file_system growing
+    own_file_system growing 1024m
+    start_load growing --sessions-survive
     start=$(now)
-    on_machine "$machine" "fallocate -l \$((\$(df -m --output=avail '$volume' 2>/dev/null | tail -n 1) - 40))M '$volume/filler'"
+    # Less than a fifth is left, but more than the tenth at which the node refuses writes.
+    on_machine "$machine" "fallocate -l \$((\$(df -m --output=avail '$volume' 2>/dev/null | tail -n 1) - 195))M '$volume/filler'"
     check 'autogrow: the volume grows' await 180 'it does' volume_unlike growing 2Gi
     figure autogrow "$(since "$start")" s
-    on_machine "$machine" "mount -o remount,size=1024m '$volume'"
+    on_machine "$machine" "mount -o remount,size=2048m '$volume'"
     check 'autogrow: the cluster is as wanted' becomes synccluster/growing AsWanted
+    check 'autogrow: no violations' end_load
+    check 'autogrow: no write was refused' test "$(k logs growing-0 | grep --count 'disk low')" = 0
     check 'autogrow: locks are granted' test "$(token growing)" -gt 0
     k delete synccluster growing --timeout 60s >/dev/null
 }

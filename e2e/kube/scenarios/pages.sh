@@ -1,0 +1,68 @@
+# shellcheck shell=bash disable=SC2034,SC2154 # what is not set here is set in e2e/kube/run or lib.sh
+# Every command in docs/kubernetes*.md, as it stands there, from installing to uninstalling.
+
+scenario_pages() {
+    if ! has_kube || [[ ! -x $PLUGIN || $OPERATOR_IMAGE != lockstep-operator:dev ]]; then
+        skip 'pages: they need the plugin, the images of make images, and a Kubernetes whose default namespace may be emptied'
+        return
+    fi
+    if ! at_least 23; then
+        skip 'pages: kubectl wait knows no JSONPath here'
+        return
+    fi
+    local here=default desk=$root/$logs/pages
+    rm -rf "$desk" && mkdir "$desk"
+    ln --symbolic "$root"/{charts,crds,examples} "$(realpath "$PLUGIN")" "$desk"
+    ln --symbolic /bin/true "$desk/backup.sh"
+    follow Install 'Create a cluster' 'Queues and caches' Users 'ServiceAccounts and OpenID Connect' 'Encryption at rest'
+    follow 'Scale, upgrade, break' 'Backups on Kubernetes' Restore
+    k delete synccluster restored >/dev/null
+    follow Tenants
+    kubectl delete namespace shop search platform --wait=false >/dev/null
+    kubectl create namespace apps >/dev/null
+    within apps apply_single orders
+    follow Upgrade 'Roll back'
+    within apps becomes synccluster/orders AsWanted
+    follow 'kubectl lockstep'
+    kubectl delete namespace apps --wait=false >/dev/null
+    await 120 'demo has stopped' podless
+    k delete pvc data-demo-{1,2} >/dev/null
+    patch_cluster demo '{"state":"Running"}'
+    becomes synccluster/demo QuorumLost
+    follow 'Lost quorum'
+    await "$change_limit" 'demo is as wanted' unsettled demo 3
+    follow Uninstall
+    check 'pages: no command was left out' diff <(commands '.*' | sort) <(sort "$desk/followed")
+    kubectl delete namespace/lockstep clusterrolebinding/lockstep-demo secret/sealed-keys pod/billing pvc/backups \
+        pvc/data-restored-{0,1,2} --ignore-not-found --wait=false >/dev/null
+}
+
+# commands HEADING: those of that section, one a line.
+commands() {
+    awk -v wanted="^#+ $1\$" '/^```/ { fence = fence ? "" : $0; next }
+        !fence && /^#/ { found = $0 ~ wanted }
+        found && fence ~ /^```sh/' docs/kubernetes*.md
+}
+# follow HEADING...
+follow() {
+    local heading line lines
+    for heading in "$@"; do
+        mapfile -t lines < <(commands "$heading")
+        for line in "${lines[@]}"; do
+            echo "$line" >>"$desk/followed"
+            check "pages: ${line%%  *}" typed "$line"
+            # A reader watches each change to its end.
+            [[ $heading != Scale* ]] || await "$change_limit" 'demo is as wanted' unsettled demo "$(field demo .spec.nodes)"
+        done
+    done
+}
+# typed LINE: at a terminal. What runs until it is interrupted must have printed something by then.
+typed() {
+    local line=$1 answers=
+    case $line in
+    *--watch* | *--follow* | *' console '*) line="timeout 5 ${line%%#*} >printed </dev/null; [[ \$? == 124 && -s printed ]]" ;;
+    *' recover '*) answers=$'stop\nrecover' ;;
+    esac
+    (cd "$desk" && PATH=$desk:$PATH SHELL=$BASH timeout 600 script --quiet --return --command "$line" typed <<<"$answers" >/dev/null) ||
+        { cat "$desk/typed" && return 1; }
+}
