@@ -939,8 +939,16 @@ spec:
                 description: "How callers prove who they are. Default: with TLS, by a certificate or a token. A change restarts the nodes."
                 nullable: true
                 properties:
+                  adminSecretName:
+                    description: |-
+                      A Secret whose entry `token` is the administrator's token: `admin.` and 64 random hexadecimal digits.
+                      Default: the operator makes one.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
                   enabled:
-                    description: "Whether callers must prove who they are. Default: `true` if the cluster has TLS, which this needs."
+                    description: "Whether callers must prove who they are. Default: `true` if the cluster requires TLS, which this needs."
                     nullable: true
                     type: boolean
                   oidc:
@@ -1783,14 +1791,46 @@ spec:
                       type: string
                     maxItems: 32
                     type: array
+                  issuerRef:
+                    description: >-
+                      An issuer of cert-manager, which is asked for an intermediate authority.
+                      Instead of `caSecretName`.
+                    nullable: true
+                    properties:
+                      group:
+                        description: "Its API group. Default: `cert-manager.io`."
+                        nullable: true
+                        type: string
+                      kind:
+                        description: "`Issuer` (default), `ClusterIssuer`, or the kind of an external issuer."
+                        nullable: true
+                        type: string
+                      name:
+                        description: Its name.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
                   mode:
                     default: Required
                     description: |-
-                      `Required` (default): every port speaks TLS, and clients show a certificate. `Disabled`: plain text.
-                      Can be changed only while the cluster is stopped, because nodes with and without TLS do not talk.
+                      `Required` (default): every port speaks only TLS. `Optional`: plain text too, and nobody is asked who they
+                      are; for the time in which clients move. `Disabled`: plain text. A change restarts the nodes one at a time, up
+                      to three times.
                     enum:
                     - Required
+                    - Optional
                     - Disabled
+                    type: string
+                  secretPrefix:
+                    description: |-
+                      Take finished certificates from Secrets, and issue none. Their names are this prefix followed by each pod's
+                      name, `operator`, `admin` and `client`. Instead of `caSecretName`.
+                    maxLength: 200
+                    minLength: 1
+                    nullable: true
                     type: string
                 type: object
               tolerations:

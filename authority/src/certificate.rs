@@ -75,6 +75,16 @@ impl Certificate {
     /// Is it believed at this time by who believes these authorities, in PEM?
     #[must_use]
     pub fn is_believed(&self, authorities: &str, at: SystemTime) -> bool {
+        self.verify(authorities, at, KeyUsage::client_auth())
+    }
+
+    /// Like [`Self::is_believed`], when a server shows it.
+    #[must_use]
+    pub fn may_serve(&self, authorities: &str, at: SystemTime) -> bool {
+        self.verify(authorities, at, KeyUsage::server_auth())
+    }
+
+    fn verify(&self, authorities: &str, at: SystemTime, usage: KeyUsage) -> bool {
         let Ok(read) = EndEntityCert::try_from(&self.leaf) else {
             return false;
         };
@@ -91,7 +101,7 @@ impl Certificate {
             &anchors,
             &self.intermediates,
             UnixTime::since_unix_epoch(at),
-            KeyUsage::client_auth(),
+            usage,
             None,
             None,
         );

@@ -19,6 +19,7 @@ pub mod observed;
 pub mod plan;
 pub mod ports;
 pub mod restore;
+pub mod stage;
 pub mod status;
 pub(crate) mod tenants;
 pub mod validate;
@@ -255,7 +256,12 @@ impl Done {
     fn with(mut self, certificates: Option<Result<Renewed, CertificateError>>) -> Self {
         match certificates {
             Some(Err(error)) => self.missing.push(error.into()),
-            Some(Ok(renewed)) => self.is_authority_changing = renewed.is_underway,
+            Some(Ok(renewed)) => {
+                self.is_authority_changing = renewed.is_underway;
+                self.missing.extend(renewed.unfit.map(Into::into));
+                self.missing
+                    .extend(renewed.tokenless.map(apply::ApplyError::Tokenless));
+            }
             None => {}
         }
         self

@@ -25,13 +25,18 @@ pub struct Token(String);
 #[error("the system gives no random numbers")]
 pub struct NoRandomness;
 
+/// 256 random bits, in hexadecimal digits.
+pub(crate) fn random_digits() -> Result<String, NoRandomness> {
+    let mut random = [0; BYTES];
+    SystemRandom::new()
+        .fill(&mut random)
+        .map_err(|_| NoRandomness)?;
+    Ok(hex(&random))
+}
+
 impl Token {
     pub(crate) fn new(owner: &str) -> Result<Self, NoRandomness> {
-        let mut random = [0; BYTES];
-        SystemRandom::new()
-            .fill(&mut random)
-            .map_err(|_| NoRandomness)?;
-        Ok(Self(format!("{owner}.{}", hex(&random))))
+        Ok(Self(format!("{owner}.{}", random_digits()?)))
     }
 
     /// None unless the text is a token of this owner.

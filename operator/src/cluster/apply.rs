@@ -5,6 +5,7 @@
 //! named by its unique id: an object that merely has the name is left as it is. Everything may be repeated.
 
 mod action;
+mod certificates;
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +14,7 @@ use std::{
 
 use k8s_openapi::{
     api::{
-        core::v1::{PersistentVolumeClaim, Pod, Secret, Service},
+        core::v1::{PersistentVolumeClaim, Pod, Service},
         networking::v1::NetworkPolicy,
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
@@ -69,8 +70,13 @@ pub enum ApplyError {
         name: String,
     },
     /// There is nobody who could issue certificates, so those that there are stay.
-    #[error("no certificates are made or renewed: {0}")]
+    #[error("certificates cannot be made or renewed: {0}")]
     Uncertified(#[from] CertificateError),
+    /// The administrator's token is not the given one.
+    #[error(
+        "spec.auth.adminSecretName: the token stays as it is until there is a Secret {0} whose entry `token` is `admin.` and 64 hexadecimal digits"
+    )]
+    Tokenless(String),
 }
 
 /// By what cause the API server refuses to make anything in a namespace that is being deleted.
@@ -99,6 +105,7 @@ impl ApplyError {
             Self::Refused { .. } => "ObjectRefused",
             Self::Foreign { .. } => "ForeignObject",
             Self::Uncertified(_) => "NoCertificates",
+            Self::Tokenless(_) => "NoSecret",
         }
     }
 }
@@ -144,6 +151,8 @@ pub async fn apply(
 ) -> Result<Applied, ApplyError> {
     let Objects {
         secrets,
+        news,
+        certificate,
         service_account,
         peers,
         clients,
@@ -173,7 +182,8 @@ pub async fn apply(
     if seen.observed.set.is_none() && !missing.is_empty() {
         return Err(missing.swap_remove(0));
     }
-    missing.extend(applier.apply_secrets(&secrets).await.err());
+    missing.extend(applier.ask_issuer(certificate.as_ref()).await.err());
+    missing.extend(applier.apply_secrets(&secrets, &news).await.err());
     missing.extend(applier.keep_node_services(&node_services).await.err());
     let budgets = Api::namespaced_with(client.clone(), &valid.namespace, &served.budget.resource());
     let budget = applier
@@ -185,12 +195,7 @@ pub async fn apply(
         .await;
     missing.extend([budget, policy].into_iter().filter_map(Result::err));
     if served.pod_monitor {
-        let monitors: Api<DynamicObject> =
-            Api::namespaced_with(client.clone(), &valid.namespace, &pod_monitor_resource());
-        let monitor = applier
-            .keep("PodMonitor", &monitors, name, pod_monitor.as_ref())
-            .await;
-        missing.extend(monitor.err());
+        missing.extend(applier.keep_monitor(pod_monitor.as_ref()).await.err());
     }
     let unchanged_set = match applier.apply("StatefulSet", name, &stateful_set).await {
         Err(error) if seen.observed.set.is_none() => return Err(error),
@@ -263,10 +268,7 @@ fn notes(valid: &Valid, cluster: Option<ClusterId>) -> [(&'static str, Option<St
             valid.spec.encryption.as_ref().map(|_| true.to_string()),
         ),
         (CLUSTER_ID_ANNOTATION, cluster.map(|id| id.to_string())),
-        (
-            TLS_ANNOTATION,
-            valid.tls.is_some().then(|| true.to_string()),
-        ),
+        (TLS_ANNOTATION, valid.has_tls().then(|| true.to_string())),
         (
             RESTORING_ANNOTATION,
             valid.is_restoring.then(|| true.to_string()),
@@ -357,13 +359,14 @@ struct Applier<'a> {
 }
 
 impl Applier<'_> {
-    /// Up to the first that is refused: what comes later was issued by what comes first.
-    async fn apply_secrets(&self, secrets: &[Secret]) -> Result<(), ApplyError> {
-        for secret in secrets {
-            let name = secret.metadata.name.as_deref().unwrap_or_default();
-            self.apply("Secret", name, secret).await?;
-        }
-        Ok(())
+    async fn keep_monitor(&self, wanted: Option<&DynamicObject>) -> Result<(), ApplyError> {
+        let api = Api::namespaced_with(
+            self.client.clone(),
+            &self.valid.namespace,
+            &pod_monitor_resource(),
+        );
+        self.keep("PodMonitor", &api, &self.valid.name, wanted)
+            .await
     }
 
     /// Applies the Services of single nodes, and deletes those of nodes that have gone.

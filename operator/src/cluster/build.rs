@@ -6,8 +6,10 @@
 
 mod access;
 mod budget;
+mod cert_manager;
 mod defaults;
 mod encryption;
+mod keygen;
 mod network;
 mod overlay;
 mod pod;
@@ -30,9 +32,11 @@ use kube::{Resource as _, core::DynamicObject};
 use super::{certificates::Renewed, plan::Plan, ports::CLIENT_PORT, validate::Valid};
 use crate::{crd::v1alpha1::SyncCluster, served::Served};
 
+pub(crate) use cert_manager::certificate_resource;
 pub(crate) use encryption::encrypts;
+pub(crate) use keygen::KEYGEN;
 pub(crate) use network::pod_monitor_resource;
-pub(crate) use tls::{AUTHORITIES, TOKEN};
+pub(crate) use tls::{AUTHORITIES, SEAL, TOKEN, stage_of};
 pub use tls::{admin_secret, authority_secret, client_secret, nodes_secret, speaks_tls};
 
 /// The container that is a node.
@@ -62,6 +66,8 @@ pub const LEAVING_ANNOTATION: &str = "lockstep.dev/leaving";
 pub const CLUSTER_ID_ANNOTATION: &str = "lockstep.dev/cluster-id";
 /// On a pod: the zone of its machine, empty if that names none. The node cannot read its machine's labels.
 pub const ZONE_ANNOTATION: &str = "lockstep.dev/zone";
+/// On a pod: changes with its certificates. A kubelet refreshes the files of a changed pod at once, not in a minute.
+pub const CERTIFICATES_ANNOTATION: &str = "lockstep.dev/certificates";
 /// On a claim: see [`super::observed::Claim::node_id`].
 pub const NODE_ID_ANNOTATION: &str = "lockstep.dev/node-id";
 /// On a claim whose node speaks TLS: a new SyncCluster on retained volumes goes on as they were.
@@ -78,6 +84,10 @@ pub const NODE_SERVICE_LABEL: &str = "lockstep.dev/node-service";
 pub struct Objects {
     /// Certificates, the authority's first; none without TLS, or where nobody can issue any.
     pub secrets: Vec<Secret>,
+    /// The pods that get a new [`CERTIFICATES_ANNOTATION`], with its value.
+    pub news: BTreeMap<String, String>,
+    /// What cert-manager is asked for; none if not wanted.
+    pub certificate: Option<DynamicObject>,
     /// The pods' identity, which may do nothing.
     pub service_account: ServiceAccount,
     /// The names of the nodes.
@@ -129,6 +139,10 @@ pub fn build(
 ) -> Result<Objects, BuildError> {
     Ok(Objects {
         secrets: certificates.map_or_else(Vec::new, |made| tls::secrets(valid, made)),
+        news: certificates
+            .map(|made| made.news.clone())
+            .unwrap_or_default(),
+        certificate: cert_manager::certificate(valid),
         service_account: access::service_account(valid),
         peers: service::peers(valid),
         clients: service::clients(valid),

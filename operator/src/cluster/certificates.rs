@@ -2,22 +2,28 @@
 //!
 //! Invariant: whoever has not taken up the newest Secrets yet believes all who have, and is believed by them. So a new
 //! authority is made known first; then it issues; and only then is the old one forgotten. Each step waits until the one
-//! before has reached every pod. A key is made anew with each certificate.
+//! before has reached every pod.
+
+mod given;
+mod held;
+mod round;
 
 use std::{
     collections::BTreeMap,
+    fmt,
     time::{Duration, SystemTime},
 };
 
-use lockstep_authority::{Authority, AuthorityError, Certificate, Pair};
+use lockstep_authority::{Authority, AuthorityError, Certificate, Pair, PublicKey};
 use lockstep_model::subject::{Realm, Role, Subject, SubjectError};
-use ring::digest::{SHA256, digest};
 
-use super::validate::Valid;
+pub use self::held::{Held, Key, NodeCertificate};
+use self::{given::Given, round::Round};
+use super::{build::TOKEN, validate::Valid};
 use crate::{
     crd::v1alpha1::Tls,
-    hex::hex,
-    token::{NoRandomness, Token},
+    secret::{Files, pair},
+    token::{NoRandomness, Token, random_digits},
 };
 
 /// The trust domain, as lockstepctl has it: reserved for private use, so that it can be nobody's.
@@ -43,44 +49,30 @@ pub(super) const CLIENTS: [(&str, &str); 3] =
     [(OPERATOR, "admin"), (ADMIN, "admin"), ("client", "use")];
 
 /// What there is.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Seen {
-    /// Authorities by the name that a spec gives to their Secret; none: the one that the operator has made. There may be
-    /// several, because a spec that is not valid leaves the one before in force.
-    pub authorities: BTreeMap<Option<String>, Pair>,
+    /// The authority that the operator has made.
+    pub authority: Option<Pair>,
+    /// The Secrets that a spec names, by name. A spec that is not valid leaves the one before in force, so both count.
+    pub given: BTreeMap<String, Files>,
+    /// The keys that pods want certified, by pod.
+    pub offers: BTreeMap<String, PublicKey>,
     /// What the other Secrets hold.
     pub held: Held,
     /// For how long this operator has seen it so.
     pub settled: Duration,
 }
 
-/// What the Secrets of nodes and clients hold.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Held {
-    /// Whom nodes and clients believe: certificates of authorities in PEM.
-    pub believed: String,
-    /// By pod.
-    pub nodes: BTreeMap<String, Pair>,
-    /// By name.
-    pub clients: BTreeMap<String, Pair>,
-    /// For the console: browsers have no client certificate.
-    pub admin_token: Option<Token>,
-}
-
-impl Held {
-    /// Changes when other authorities are trusted, or another one issues.
-    pub(super) fn trust_revision(&self) -> String {
-        let issued = self
-            .clients
-            .get(OPERATOR)
-            .map_or("", |pair| &pair.certificate);
-        let sum = digest(&SHA256, format!("{}{issued}", self.believed).as_bytes());
-        format!("{:.16}", hex(sum.as_ref()))
+impl fmt::Debug for Seen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Seen")
+            .field("held", &self.held)
+            .finish_non_exhaustive()
     }
 }
 
 /// What they are to hold.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Renewed {
     /// The operator's own authority; none if another one issues.
     pub authority: Option<Pair>,
@@ -88,6 +80,12 @@ pub struct Renewed {
     pub held: Held,
     /// A new authority is being introduced.
     pub is_underway: bool,
+    /// The pods whose files change, each with the revision of its new ones.
+    pub news: BTreeMap<String, String>,
+    /// The Secret of `spec.auth.adminSecretName`, if it has no token.
+    pub tokenless: Option<String>,
+    /// Why a given certificate was not taken.
+    pub unfit: Option<CertificateError>,
 }
 
 /// Why there are no certificates.
@@ -98,6 +96,19 @@ pub enum CertificateError {
         "spec.tls.caSecretName: there is no Secret {0} with tls.crt and tls.key in the cluster's namespace: create it, or leave the name out to have the operator make an authority"
     )]
     NoAuthority(String),
+    /// cert-manager has not answered yet.
+    #[error(
+        "spec.tls.issuerRef: cert-manager has yet to write the Secret {0}: see the Certificate of that name"
+    )]
+    NotIssued(String),
+    /// A given certificate cannot be used.
+    #[error("spec.tls.secretPrefix: the Secret {secret} {why}")]
+    Unfit {
+        /// Its Secret.
+        secret: String,
+        /// What is wrong with that.
+        why: String,
+    },
     /// What the authority's key signs is not what its certificate vouches for: nobody would believe it.
     #[error(
         "the authority's tls.crt does not vouch for the certificate of {0} that its tls.key has signed: the two must belong together, and the authority must be allowed to name the nodes' hosts"
@@ -127,30 +138,26 @@ pub fn renew(
 ) -> Result<Renewed, CertificateError> {
     let before = &seen.held;
     let realm = realm(&valid.name, &valid.namespace)?;
-    let pair = authority(tls, &realm, seen, now)?;
-    let own = first(&pair.certificate);
+    let (mut round, authority) = begin(&valid.name, tls, &realm, seen, now)?;
+    let own = round.own.clone();
     let is_known = before.believed.contains(own.trim_end());
     let has_spread = seen.settled >= SPREAD;
-    let mut round = Round {
-        authority: Authority::open(&pair)?,
-        own: &own,
-        // If there is no other, it has been known for long.
-        may_replace: before.believed == own || (is_known && has_spread),
-        is_behind: false,
-        now,
-    };
+    // If there is no other, it has been known for long.
+    round.may_replace = before.believed == own || (is_known && (has_spread || round.may_replace));
     let mut nodes = BTreeMap::new();
     for ordinal in 0..pods {
         let name = format!("{}-{ordinal}", valid.name);
         let subject = Subject::new(realm.clone(), Role::Node, &name)?;
         let hosts = hosts(valid, tls, &name);
-        let pair = round.keep(&subject, &hosts, before.nodes.get(&name))?;
-        nodes.insert(name, pair);
+        let (held, offered) = (before.nodes.get(&name), seen.offers.get(&name));
+        if let Some(certificate) = round.node(&subject, &hosts, held, offered)? {
+            nodes.insert(name, certificate);
+        }
     }
     let mut clients = BTreeMap::new();
     for (name, _) in CLIENTS {
         let subject = Subject::new(realm.clone(), Role::Client, name)?;
-        let pair = round.keep(&subject, &[], before.clients.get(name))?;
+        let pair = round.client(&subject, before.clients.get(name))?;
         clients.insert(name.to_owned(), pair);
     }
     let is_replaced = !round.is_behind && nodes == before.nodes && clients == before.clients;
@@ -161,20 +168,71 @@ pub fn renew(
     } else {
         format!("{own}{}", before.believed)
     };
-    let admin_token = before
-        .admin_token
-        .clone()
-        .map_or_else(|| Token::new(ADMIN), Ok)?;
+    let (admin_token, tokenless) = admin_token(valid, seen)?;
+    let seal = before.seal.clone();
+    let held = Held {
+        believed,
+        nodes,
+        clients,
+        admin_token: Some(admin_token),
+        seal: Some(seal.map_or_else(|| random_digits().map(Key), Ok)?),
+    };
     Ok(Renewed {
-        is_underway: round.is_behind || believed != own,
-        authority: tls.ca_secret_name.is_none().then_some(pair),
-        held: Held {
-            believed,
-            nodes,
-            clients,
-            admin_token: Some(admin_token),
-        },
+        is_underway: round.is_behind || held.believed != own,
+        news: news(seen, &held),
+        authority,
+        held,
+        tokenless,
+        unfit: round.unfit,
     })
+}
+
+/// The round of whoever issues by the spec, and the operator's own authority if that does.
+fn begin<'a>(
+    cluster: &str,
+    tls: &'a Tls,
+    realm: &Realm,
+    seen: &'a Seen,
+    now: SystemTime,
+) -> Result<(Round<'a>, Option<Pair>), CertificateError> {
+    let (secrets, operator) = (&seen.given, seen.held.clients.get(OPERATOR));
+    if let Some(prefix) = &tls.secret_prefix {
+        return Ok((Round::taking(Given { prefix, secrets }, now)?, None));
+    }
+    let Some(name) = tls.given_authority(cluster) else {
+        let own = own_authority(realm, seen.authority.as_ref(), now)?;
+        return Ok((Round::signing(&own, "", operator, now)?, Some(own)));
+    };
+    match secrets.get(&name).and_then(|files| pair(files, "tls")) {
+        Some(given) => Ok((
+            Round::signing(&given, &given.certificate, operator, now)?,
+            None,
+        )),
+        None if tls.issuer_ref.is_some() => Err(CertificateError::NotIssued(name)),
+        None => Err(CertificateError::NoAuthority(name)),
+    }
+}
+
+/// The given token, or else the one before, or else a new one; and the name of a given Secret that has none.
+fn admin_token(valid: &Valid, seen: &Seen) -> Result<(Token, Option<String>), NoRandomness> {
+    let name = valid
+        .spec
+        .auth
+        .as_ref()
+        .and_then(|auth| auth.admin_secret_name.as_ref());
+    let given = name.and_then(|name| Token::parse(ADMIN, seen.given.get(name)?.get(TOKEN)?.trim()));
+    let tokenless = name.filter(|_| given.is_none()).cloned();
+    let token = given.or_else(|| seen.held.admin_token.clone());
+    Ok((token.map_or_else(|| Token::new(ADMIN), Ok)?, tokenless))
+}
+
+/// See [`Renewed::news`].
+fn news(seen: &Seen, held: &Held) -> BTreeMap<String, String> {
+    seen.offers
+        .keys()
+        .filter(|pod| held.pod_revision(pod) != seen.held.pod_revision(pod))
+        .filter_map(|pod| Some((pod.clone(), held.pod_revision(pod)?)))
+        .collect()
 }
 
 /// What the certificates of a cluster name it by.
@@ -191,83 +249,23 @@ pub(crate) fn renew_user(
     held: Option<&Pair>,
     now: SystemTime,
 ) -> Result<Pair, CertificateError> {
-    let own = first(&authority.certificate);
-    let mut round = Round {
-        authority: Authority::open(authority)?,
-        own: &own,
-        may_replace: Certificate::read(&operator.certificate)
-            .is_some_and(|read| read.is_believed(&own, now)),
-        is_behind: false,
-        now,
-    };
-    round.keep(subject, &[], held)
+    Round::signing(authority, "", Some(operator), now)?.client(subject, held)
 }
 
-/// The given one; or the operator's own, which is made and renewed here.
-fn authority(
-    tls: &Tls,
+/// Makes or renews the operator's own authority.
+fn own_authority(
     realm: &Realm,
-    seen: &Seen,
+    held: Option<&Pair>,
     now: SystemTime,
-) -> Result<Pair, CertificateError> {
-    let held = seen.authorities.get(&tls.ca_secret_name);
-    match (&tls.ca_secret_name, held) {
-        (Some(_), Some(pair)) => Ok(pair.clone()),
-        (Some(name), None) => Err(CertificateError::NoAuthority(name.clone())),
-        (None, None) => Ok(Authority::found(realm, now + AUTHORITY)?),
-        (None, Some(pair)) => {
-            let ends = Certificate::read(&pair.certificate).and_then(|read| read.expires());
-            if ends.is_some_and(|ends| ends > now + AUTHORITY_RENEWAL) {
-                return Ok(pair.clone());
-            }
-            Ok(Authority::open(pair)?.renew(realm, now + AUTHORITY)?)
-        }
+) -> Result<Pair, AuthorityError> {
+    let Some(held) = held else {
+        return Authority::found(realm, now + AUTHORITY);
+    };
+    let ends = Certificate::read(&held.certificate).and_then(|read| read.expires());
+    if ends.is_some_and(|ends| ends > now + AUTHORITY_RENEWAL) {
+        return Ok(held.clone());
     }
-}
-
-/// Who issues, and whom it may replace.
-struct Round<'a> {
-    authority: Authority,
-    /// Its certificate.
-    own: &'a str,
-    /// Everybody believes it by now.
-    may_replace: bool,
-    /// Some certificate is still to be replaced.
-    is_behind: bool,
-    now: SystemTime,
-}
-
-impl Round<'_> {
-    /// The certificate that there is, or a new one. What nobody would believe replaces nothing.
-    fn keep(
-        &mut self,
-        subject: &Subject,
-        hosts: &[String],
-        held: Option<&Pair>,
-    ) -> Result<Pair, CertificateError> {
-        let (own, now) = (self.own, self.now);
-        let is_good = |pair: &Pair| {
-            let read = Certificate::read(&pair.certificate);
-            read.is_some_and(|read| {
-                read.is_of(subject, hosts) && read.is_believed(own, now + LEAF_RENEWAL)
-            })
-        };
-        match held {
-            Some(held) if is_good(held) => Ok(held.clone()),
-            Some(held) if !self.may_replace => {
-                self.is_behind = true;
-                Ok(held.clone())
-            }
-            Some(_) | None => {
-                let issued = self.authority.issue(subject, hosts, now + LEAF)?;
-                if is_good(&issued) {
-                    Ok(issued)
-                } else {
-                    Err(CertificateError::Unbelieved(subject.name().to_owned()))
-                }
-            }
-        }
-    }
+    Authority::open(held)?.renew(realm, now + AUTHORITY)
 }
 
 /// Where a pod's node is reached: at its own name, and as one of all.
@@ -288,13 +286,6 @@ fn hosts(valid: &Valid, tls: &Tls, pod: &str) -> Vec<String> {
 /// A name that all nodes of the cluster have, and no others.
 pub(crate) fn service_host(cluster: &str, namespace: &str) -> String {
     format!("{cluster}.{namespace}.svc")
-}
-
-/// The first certificate of a text in PEM: those after it are who has issued it, and not of this cluster alone.
-fn first(pem: &str) -> String {
-    const END: &str = "-----END CERTIFICATE-----";
-    let (certificate, _) = pem.split_once(END).unwrap_or((pem, ""));
-    format!("{}{END}\n", certificate.trim_start())
 }
 
 #[cfg(test)]

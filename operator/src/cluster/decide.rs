@@ -12,6 +12,7 @@ use super::{
     dereference,
     observed::Members,
     plan::{self, Plan, Step},
+    stage::Stage,
     validate,
 };
 use crate::{context::Context, crd::v1alpha1::SyncCluster};
@@ -49,7 +50,8 @@ pub(super) fn decide(
     let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
     // The plan has judged the StatefulSet of the spec before: a roll may be about to begin.
     let last = seen.last_spec.as_ref();
-    if plan.step == Step::Done && last.is_some_and(|last| *last != valid.spec) {
+    let is_new = valid.is_changing_stage || last.is_some_and(|last| *last != valid.spec);
+    if plan.step == Step::Done && is_new {
         plan.step = Step::Wait(plan::Waiting::TemplateUnseen);
     }
     if let (Step::Done, Some(restore)) = (&plan.step, &seen.restore) {
@@ -64,6 +66,16 @@ pub(super) fn decide(
         certificates::renew(&valid, tls, pods, &seen.certificates, now)
     });
     let made = certificates.as_ref().and_then(|made| made.as_ref().ok());
+    // No pod that serves in plain text is given up for one that could not start.
+    let can_start =
+        made.is_some_and(|made| made.unfit.is_none()) && seen.certificates.held.seal.is_some();
+    let before = seen
+        .founded
+        .as_ref()
+        .and_then(|founded| Some(founded.tls.as_ref()?.current));
+    if !can_start && before == Some(Stage::Plain) && valid.stage == Stage::Accept {
+        valid.stage = Stage::Plain;
+    }
     let objects = info_span!("build")
         .in_scope(|| build::build(&valid, &plan, served, evictable, &context.keeper, made));
     Ok(Decided {

@@ -6,6 +6,7 @@
 
 mod pods;
 mod secrets;
+mod tls;
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ use super::{
         CLUSTER_ID_ANNOTATION, ENCRYPTED_ANNOTATION, INSTANCE_LABEL, LEAVING_ANNOTATION,
         MANAGED_BY_LABEL, MANAGER, NODE_ID_ANNOTATION, OPERATOR_ANNOTATION, REPLICAS_ANNOTATION,
         REPLICATION_FACTOR_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION, TLS_ANNOTATION, VOLUME,
-        encrypts, peers_name, selector, speaks_tls,
+        encrypts, peers_name, selector,
     },
     certificates,
     identity::{ClusterId, Electorate},
@@ -34,6 +35,7 @@ use super::{
     memory::Memory,
     observed::{Claim, Observed, Ordinal, Set},
     restore::{self, Restore},
+    stage::{Progress, Stage},
     validate::{Founded, FoundedStorage, bytes},
 };
 use crate::{
@@ -131,10 +133,10 @@ pub async fn dereference(
     let shown = shown.map_err(unreadable("the operator's certificate"))?;
     let doors = doors(&pods, &name, shown.as_ref());
     let founded = founded(set, &pods, &volumes);
-    let speaks_tls = founded.as_ref().and_then(|founded| founded.speaks_tls);
+    let offers = tls::offers(set, &pods);
     let last_spec = set.and_then(last_spec);
-    let restore = restore::observe(client, cluster, last_spec.as_ref(), set, &volumes);
-    let restore = Box::pin(restore).await;
+    let last = last_spec.as_ref();
+    let restore = Box::pin(restore::observe(client, cluster, last, set, &volumes)).await;
     let pinned = noted_cluster(&live);
     let answers = members::ask(&doors, &name, pinned.as_ref()).await;
     let heard = members::hear(answers, &name, pinned.as_ref(), electorate(cluster, set));
@@ -153,8 +155,7 @@ pub async fn dereference(
     let claims = volumes.iter().map(|(at, one)| (*at, observe_claim(one)));
     let claims = claims.collect();
     Ok(Dereferenced {
-        certificates: secrets::read(client, cluster, last_spec.as_ref(), speaks_tls, memory)
-            .await?,
+        certificates: secrets::read(&sight, cluster, last, founded.as_ref(), offers).await?,
         founded,
         set_uid: set.and_then(|set| set.metadata.uid.clone()),
         owned_claims: owned.map(|(ordinal, _)| *ordinal).collect(),
@@ -440,7 +441,6 @@ fn founded(
     // Pods may be there without a set, and are what others talk to. What is being deleted may be a predecessor's.
     let stays = |metadata: &ObjectMeta| metadata.deletion_timestamp.is_none();
     let running = pods.iter().find(|pod| stays(&pod.metadata));
-    let running = running.and_then(|pod| pod.spec.as_ref());
     let founded = set.map(founded_by).or_else(|| {
         let kept = volumes
             .values()
@@ -449,8 +449,7 @@ fn founded(
             .find(|founded| founded.shards.is_some())
     })?;
     Some(Founded {
-        speaks_tls: running.map(speaks_tls).or(founded.speaks_tls),
-        runs: !pods.is_empty() || founded.runs,
+        tls: tls::progress(set, pods).or(founded.tls),
         ..founded
     })
 }
@@ -468,22 +467,26 @@ fn founded_by(set: &StatefulSet) -> Founded {
             class: template.and_then(|template| template.spec.as_ref()?.storage_class_name.clone()),
             bytes: template.map_or(0, requested),
         }),
-        speaks_tls: pod.map(speaks_tls),
+        tls: None,
         encrypts: pod.map(encrypts),
-        runs: observe_set(set).replicas > 0,
     }
 }
 
 /// What is for ever of a cluster whose volumes alone are left. Their class may be the default one's name, and
 /// one of them may be larger than the others.
 fn founded_on(volume: &PersistentVolumeClaim) -> Founded {
+    let has_tls = volume.annotations().contains_key(TLS_ANNOTATION);
+    let stage = if has_tls {
+        Stage::Require
+    } else {
+        Stage::Plain
+    };
     Founded {
         shards: annotated(volume, SHARDS_ANNOTATION),
         replication_factor: annotated(volume, REPLICATION_FACTOR_ANNOTATION),
         storage: None,
-        speaks_tls: Some(volume.annotations().contains_key(TLS_ANNOTATION)),
+        tls: Some(Progress::stopped(stage)),
         encrypts: Some(volume.annotations().contains_key(ENCRYPTED_ANNOTATION)),
-        runs: false,
     }
 }
 

@@ -9,10 +9,13 @@ pub(crate) mod services;
 
 use std::time::Duration;
 
-use super::plan::{Desired, RunState};
+use super::{
+    plan::{Desired, RunState},
+    stage::{Progress, Stage},
+};
 use crate::crd::v1alpha1::{
     ClientService, DesiredState, MAX_HOSTS, MAX_NODES, MAX_SHARDS, ServiceKind, SyncCluster,
-    SyncClusterSpec, Tls, TlsMode,
+    SyncClusterSpec, Tls,
 };
 
 pub use amount::{bytes, duration};
@@ -33,8 +36,12 @@ pub struct Valid {
     pub image: String,
     /// What the planner has to know.
     pub desired: Desired,
-    /// How its connections are secured; none: not at all.
+    /// Where its certificates come from; none: it needs none.
     pub tls: Option<Tls>,
+    /// What new pods speak.
+    pub stage: Stage,
+    /// The pods' template has yet to reach the stage that the spec asks for.
+    pub is_changing_stage: bool,
     /// Clients are kept out, because a backup is yet to be restored.
     pub is_restoring: bool,
     /// The rest.
@@ -42,10 +49,16 @@ pub struct Valid {
 }
 
 impl Valid {
+    /// Whether new pods have certificates.
+    #[must_use]
+    pub fn has_tls(&self) -> bool {
+        self.stage != Stage::Plain
+    }
+
     /// Whether callers must prove who they are.
     #[must_use]
     pub fn authenticates(&self) -> bool {
-        self.tls.is_some()
+        self.stage == Stage::Require
             && self
                 .spec
                 .auth
@@ -63,25 +76,28 @@ pub struct Founded {
     pub replication_factor: Option<u32>,
     /// Of the volumes' template, if there is one.
     pub storage: Option<FoundedStorage>,
-    /// Whether its nodes speak TLS.
-    pub speaks_tls: Option<bool>,
+    /// How far its nodes have come towards TLS.
+    pub tls: Option<Progress>,
     /// Whether they encrypt their data.
     pub encrypts: Option<bool>,
-    /// There are pods, or are to be.
-    pub runs: bool,
 }
 
-/// How connections are to be secured, if at all: where the spec does not say it, as they have been, and by TLS
-/// for a new cluster.
+/// The stage that new pods get, and the one at which their way ends.
 #[must_use]
-pub fn tls(spec: &SyncClusterSpec, speaks_tls: Option<bool>) -> Option<Tls> {
-    match &spec.tls {
-        Some(tls) => match tls.mode {
-            TlsMode::Required => Some(tls.clone()),
-            TlsMode::Disabled => None,
-        },
-        None => speaks_tls.unwrap_or(true).then(Tls::default),
-    }
+pub fn stages(spec: &SyncClusterSpec, founded: Option<&Founded>) -> (Stage, Stage) {
+    let progress = founded.and_then(|founded| founded.tls.as_ref());
+    let goal = Stage::goal(spec.tls.as_ref().map(|tls| tls.mode), progress);
+    (
+        progress.map_or(goal, |progress| progress.towards(goal)),
+        goal,
+    )
+}
+
+/// Where certificates come from, if new pods need any.
+#[must_use]
+pub fn tls(spec: &SyncClusterSpec, founded: Option<&Founded>) -> Option<Tls> {
+    let (stage, _) = stages(spec, founded);
+    (stage != Stage::Plain).then(|| spec.tls.clone().unwrap_or_default())
 }
 
 /// What the template of volumes says for ever.
@@ -134,15 +150,16 @@ pub fn validate(
             ),
         );
     }
-    let tls = tls(spec, founded.and_then(|founded| founded.speaks_tls));
-    checker.hosts(tls.as_ref());
-    checker.auth(spec, tls.is_some());
+    let (stage, goal) = stages(spec, founded);
+    let progress = founded.and_then(|founded| founded.tls.as_ref());
+    checker.hosts(spec.tls.as_ref());
+    checker.issuer(spec);
+    checker.auth(spec, goal);
     checker.options(spec, storage_bytes);
     let rollout = spec.rollout.clone().unwrap_or_default();
     let roll_delay = checker.roll_delay(&rollout);
     if let Some(founded) = founded {
         checker.unchanged(spec, founded, storage_bytes);
-        checker.tls(tls.as_ref(), founded);
     }
     if !checker.problems.is_empty() {
         return Err(checker.problems);
@@ -166,7 +183,9 @@ pub fn validate(
             },
         },
         is_restoring: false,
-        tls,
+        tls: tls(spec, founded),
+        stage,
+        is_changing_stage: progress.is_some_and(|progress| progress.current != goal),
         spec: spec.clone(),
     })
 }
@@ -292,15 +311,6 @@ impl Checker {
                 "spec.tls.hosts",
                 format!("{host:?} is no host: write a name or an address without a port or a star, such as locks.example.com"),
             );
-        }
-    }
-
-    /// Nodes with and without TLS do not talk, so they cannot be restarted one after another.
-    fn tls(&mut self, tls: Option<&Tls>, founded: &Founded) {
-        let before = founded.speaks_tls.filter(|_| founded.runs);
-        if let Some(before) = before.filter(|before| *before != tls.is_some()) {
-            let was = if before { "Required" } else { "Disabled" };
-            self.problem("spec.tls.mode", format!("was {was} when the nodes were started, and changes only while there are none: set it back to {was} and spec.state to Stopped, and change it when all pods are gone"));
         }
     }
 

@@ -48,7 +48,7 @@ pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec
 pub use services::{CacheDefaults, CacheService, QueueService, Services};
 pub use status::{Condition, ConditionKind, NodeReport, ShardSummary, SyncClusterStatus};
 pub use store::{Bootstrap, Bucket, Recovery, Source, Store, StoreVolume};
-pub use tls::{MAX_HOSTS, Tls, TlsMode};
+pub use tls::{IssuerRef, MAX_HOSTS, Tls, TlsMode};
 pub use upkeep::{Autogrow, Rollout};
 pub use user::{
     AccountRef, Authentication, Permission, Proof, Service, SyncUser, SyncUserSpec, Verb,

@@ -152,11 +152,13 @@ async fn certificate(
     held: Option<Pair>,
 ) -> Result<Pair, SecretError> {
     let (cluster, namespace) = (&user.spec.cluster_ref.name, cluster_namespace(user));
-    let given = scene
-        .services
-        .tls
-        .as_ref()
-        .and_then(|tls| tls.ca_secret_name.clone());
+    let tls = scene.services.tls.as_ref();
+    if tls.is_some_and(|tls| tls.secret_prefix.is_some()) {
+        return Err(unusable(
+            "the operator issues no certificates for a cluster with spec.tls.secretPrefix: use a token",
+        ));
+    }
+    let given = tls.and_then(|tls| tls.given_authority(cluster));
     let authority = given.unwrap_or_else(|| authority_secret(cluster));
     let authority = secret::read(scene.client, namespace, &authority).await?;
     let authority = authority.and_then(|files| secret::pair(&files, "tls"));

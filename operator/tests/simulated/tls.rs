@@ -1,10 +1,11 @@
 //! A cluster with TLS. Its nodes use what the Secrets hold at the time, and ask everybody for a certificate: so the
 //! operator is heard only if all that it has made fits together.
 
-use std::{net::Ipv4Addr, sync::Arc};
+use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
+use lockstep_authority::PrivateKey;
 use lockstep_operator::cluster::{ports::CLIENT_PORT, reconcile};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -66,13 +67,39 @@ pub(crate) async fn secured(last: u8) -> (Shared, Client, Nodes) {
     (world, client, Nodes { members, doors })
 }
 
-/// Passes connections on that prove who they are.
+/// The key that a node has made on the volume with this unique id.
+pub(crate) fn key(volume: &str) -> Arc<PrivateKey> {
+    static KEYS: Mutex<BTreeMap<String, Arc<PrivateKey>>> = Mutex::new(BTreeMap::new());
+    let new = || Arc::new(PrivateKey::generate().unwrap());
+    Arc::clone(KEYS.lock().entry(volume.to_owned()).or_insert_with(new))
+}
+
+/// A pod's stage, from 0 (only plain text) to 3 (only TLS).
+fn stage(pod: &Value) -> usize {
+    let settings = pod["spec"]["containers"][0]["env"].to_string();
+    let modes = ["accept", "prefer", "require"];
+    modes
+        .iter()
+        .position(|mode| settings.contains(mode))
+        .map_or(0, |at| at + 1)
+}
+
+/// Passes connections on that prove who they are, or that the pod's stage lets in without.
 async fn pass(listener: TcpListener, world: Shared, ordinal: u32, to: Ipv4Addr) {
     let mut open = JoinSet::new();
     loop {
-        let (stream, _) = listener.accept().await.unwrap();
+        let (mut stream, _) = listener.accept().await.unwrap();
         let config = config(&world.lock(), ordinal);
+        let pod = world.lock().get("pods", &format!("demo-{ordinal}"));
+        let stage = pod.as_ref().map_or(3, stage);
         open.spawn(async move {
+            let mut first = [0];
+            stream.peek(&mut first).await.ok()?;
+            if first == *b"P" && stage < 3 {
+                let mut inner = TcpStream::connect((to, CLIENT_PORT)).await.ok()?;
+                return copy_bidirectional(&mut stream, &mut inner).await.ok();
+            }
+            let config = config.filter(|_| stage > 0);
             let shaken = TlsAcceptor::from(Arc::new(config?)).accept(stream).await;
             let mut inner = TcpStream::connect((to, CLIENT_PORT)).await.ok()?;
             copy_bidirectional(&mut shaken.ok()?, &mut inner).await.ok()
@@ -94,7 +121,11 @@ fn config(world: &World, ordinal: u32) -> Option<ServerConfig> {
         roots.add(authority.unwrap()).unwrap();
     }
     let own = CertificateDer::from_pem_slice(&files.get(&format!("demo-{ordinal}.crt"))?.0);
-    let key = PrivateKeyDer::from_pem_slice(&files[&format!("demo-{ordinal}.key")].0);
+    let claim = world
+        .get("persistentvolumeclaims", &format!("data-demo-{ordinal}"))
+        .ok()?;
+    let key = key(claim["metadata"]["uid"].as_str()?).expose();
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
     let provider = Arc::new(default_provider());
     let callers =
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
@@ -103,7 +134,7 @@ fn config(world: &World, ordinal: u32) -> Option<ServerConfig> {
         .unwrap()
         .with_client_cert_verifier(callers.build().unwrap())
         .with_single_cert(vec![own.unwrap()], key.unwrap())
-        .unwrap();
+        .ok()?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Some(config)
 }
@@ -125,25 +156,11 @@ async fn a_cluster_with_tls_is_created_and_grows() {
         world.patch_spec(&json!({"nodes": 4}));
     }
     settle(&world, &client, "a fourth node with TLS").await;
-    let before;
-    {
-        let mut world = world.lock();
-        assert!(world.has(4), "{:#}", world.picture());
-        before = secrets(&world);
-        // Nodes with and without it would not talk.
-        world.patch_spec(&json!({"tls": {"mode": "Disabled"}}));
-    }
-    settle(&world, &client, "TLS that is switched off while pods run").await;
-    {
-        let mut world = world.lock();
-        assert_eq!(degraded(&world.cluster()), Some("InvalidSpec"));
-        assert!(world.has(4));
-        assert_eq!(secrets(&world), before);
-        world.patch_spec(&json!({"tls": null, "nodes": 3}));
-    }
-    settle(&world, &client, "a spec that does not speak of TLS").await;
+    assert!(world.lock().has(4));
+    let shared = world.lock().get("secrets", "demo-nodes-tls").unwrap();
+    assert!(shared["data"]["demo-3.crt"].is_string());
+    assert!(!shared.to_string().contains(".key"));
     assert_eq!(degraded(&world.lock().cluster()), None);
-    assert!(world.lock().is_whole());
     nodes.stop().await;
 }
 
@@ -218,5 +235,52 @@ async fn retained_volumes_keep_their_cluster_as_it_was_founded() {
         assert_eq!(!secrets(&world).is_empty(), has_tls);
     }
     members.abort();
+    nodes.stop().await;
+}
+
+/// Each round has a new operator.
+#[tokio::test]
+async fn a_running_cluster_moves_to_tls_and_back_one_stage_at_a_time() {
+    let (world, client, nodes) = secured(5).await;
+    world
+        .lock()
+        .patch_spec(&json!({"tls": {"mode": "Disabled"}}));
+    settle(&world, &client, "creation").await;
+    let before = world.lock().list("pods");
+    world
+        .lock()
+        .patch_spec(&json!({"tls": {"mode": "Optional", "caSecretName": "missing"}}));
+    settle(&world, &client, "TLS without an authority").await;
+    assert_eq!(degraded(&world.lock().cluster()), Some("NoCertificates"));
+    assert_eq!(world.lock().list("pods"), before);
+    world.lock().patch_spec(&json!({"tls": null}));
+    for (mode, goal) in [("Required", 3), ("Disabled", 0), ("Optional", 2)] {
+        world.lock().patch_spec(&json!({"tls": {"mode": mode}}));
+        for round in 0.. {
+            assert!(round < crate::ROUNDS, "{mode} is never reached");
+            world.lock().tick();
+            let cluster = Arc::new(serde_json::from_value(world.lock().cluster()).unwrap());
+            Box::pin(reconcile(cluster, operator(&client, &world)))
+                .await
+                .unwrap();
+            let world = world.lock();
+            let (cluster, pods) = (world.cluster(), world.list("pods"));
+            let stages: Vec<usize> = pods.iter().map(stage).collect();
+            assert!(
+                stages.iter().max().unwrap() - stages.iter().min().unwrap() <= 1,
+                "{stages:?}"
+            );
+            assert_eq!(
+                condition(&cluster, "Available").unwrap()[0],
+                "True",
+                "{stages:?}"
+            );
+            assert_eq!(world.harm(), [] as [String; 0]);
+            if condition(&cluster, "Ready").unwrap()[0] == "True" {
+                assert_eq!(stages, [goal; 3]);
+                break;
+            }
+        }
+    }
     nodes.stop().await;
 }

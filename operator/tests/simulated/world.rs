@@ -886,6 +886,7 @@ impl World {
             made["metadata"]["name"] = json!(format!("demo-{ordinal}"));
             made["metadata"]["uid"] = json!(self.number());
             made["metadata"]["creationTimestamp"] = json!(Timestamp::now().to_string());
+            made["metadata"]["ownerReferences"] = json!([{"uid": uid(set), "controller": true}]);
             made["spec"]["nodeName"] = json!(format!("machine-{ordinal}"));
             made["metadata"]["labels"]["controller-revision-hash"] = json!(revision);
             self.put(&pod, made);
@@ -904,6 +905,11 @@ impl World {
         if is_bad {
             status["containerStatuses"] = json!([{"name": "lockstep", "image": "bad", "imageID": "", "ready": false,
                 "restartCount": 0, "state": {"waiting": {"reason": "ImagePullBackOff"}}}]);
+        }
+        if let Some(name) = running.pointer("/spec/initContainers/0/name") {
+            let message = crate::tls::key(&claim).public_pem();
+            status["initContainerStatuses"] =
+                json!([{"name": name, "state": {"terminated": {"message": message}}}]);
         }
         // Only its readiness changes.
         if running.pointer("/status/conditions/0/status") != status.pointer("/conditions/0/status")

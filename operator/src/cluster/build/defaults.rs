@@ -5,12 +5,12 @@
 use k8s_openapi::api::core::v1::EnvVar;
 
 use crate::{
-    cluster::validate::{bytes, duration},
-    crd::v1alpha1::{SyncClusterSpec, WritePolicy},
+    cluster::validate::{Valid, bytes, duration},
+    crd::v1alpha1::{Auth, WritePolicy},
 };
 
-pub(super) fn environment(spec: &SyncClusterSpec) -> impl Iterator<Item = EnvVar> {
-    let (queue, cache) = (&spec.queue, &spec.cache);
+pub(super) fn environment(valid: &Valid) -> impl Iterator<Item = EnvVar> {
+    let (queue, cache) = (&valid.spec.queue, &valid.spec.cache);
     let visibility = queue.visibility_timeout.as_deref().and_then(duration);
     let visibility_ms = visibility.map(|time| time.as_millis());
     let message_bytes = queue.max_message_size.as_deref().and_then(bytes);
@@ -21,7 +21,7 @@ pub(super) fn environment(spec: &SyncClusterSpec) -> impl Iterator<Item = EnvVar
         WritePolicy::WriteBackLocal => "back-local",
         WritePolicy::WriteThrough => "through",
     });
-    let oidc = spec.auth.as_ref().and_then(|auth| auth.oidc.as_ref());
+    let oidc = auth(valid).and_then(|auth| auth.oidc.as_ref());
     let variables = [
         variable("LOCKSTEP_QUEUE_PARTITIONS", queue.partitions),
         variable("LOCKSTEP_QUEUE_VISIBILITY_MS", visibility_ms),
@@ -29,7 +29,7 @@ pub(super) fn environment(spec: &SyncClusterSpec) -> impl Iterator<Item = EnvVar
         variable("LOCKSTEP_QUEUE_MAX_MESSAGE_BYTES", message_bytes),
         variable("LOCKSTEP_CACHE_CAPACITY_MIB", capacity_mib),
         variable("LOCKSTEP_CACHE_WRITE_POLICY", policy),
-        variable("LOCKSTEP_SERVICE_ACCOUNT_AUDIENCE", audience(spec)),
+        variable("LOCKSTEP_SERVICE_ACCOUNT_AUDIENCE", audience(valid)),
         variable("LOCKSTEP_OIDC_ISSUER", oidc.map(|oidc| &oidc.issuer)),
         variable("LOCKSTEP_OIDC_AUDIENCE", oidc.map(|oidc| &oidc.audience)),
         variable("LOCKSTEP_OIDC_JWKS", oidc.map(|oidc| &oidc.jwks_url)),
@@ -38,15 +38,13 @@ pub(super) fn environment(spec: &SyncClusterSpec) -> impl Iterator<Item = EnvVar
 }
 
 /// The audience of ServiceAccount tokens, if nodes review any.
-pub(super) fn audience(spec: &SyncClusterSpec) -> Option<&str> {
-    Some(
-        &spec
-            .auth
-            .as_ref()?
-            .service_account_tokens
-            .as_ref()?
-            .audience,
-    )
+pub(super) fn audience(valid: &Valid) -> Option<&str> {
+    Some(&auth(valid)?.service_account_tokens.as_ref()?.audience)
+}
+
+/// A node that asks nobody would refuse these settings.
+fn auth(valid: &Valid) -> Option<&Auth> {
+    valid.spec.auth.as_ref().filter(|_| valid.authenticates())
 }
 
 pub(super) fn variable(name: &str, value: Option<impl ToString>) -> Option<EnvVar> {

@@ -20,7 +20,7 @@ use k8s_openapi::{
 
 use super::{
     BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, defaults, encryption, external_host,
-    label_selector, labels, non_empty, overlay, pod_host, tls,
+    keygen, label_selector, labels, non_empty, overlay, pod_host, tls,
 };
 use crate::{
     cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT},
@@ -46,6 +46,14 @@ const GRACE_SECONDS: i64 = 60;
 const STARTUP_PROBES: i32 = 300;
 
 pub(super) fn template(valid: &Valid, served: Served) -> Result<PodTemplateSpec, BuildError> {
+    let mut template = overlaid(valid, served)?;
+    if let Some(pod) = template.spec.as_mut().filter(|_| valid.has_tls()) {
+        keygen::add(pod);
+    }
+    Ok(template)
+}
+
+fn overlaid(valid: &Valid, served: Served) -> Result<PodTemplateSpec, BuildError> {
     let user = (!served.assigns_users).then_some(USER);
     let template = PodTemplateSpec {
         metadata: Some(ObjectMeta {
@@ -67,7 +75,7 @@ pub(super) fn template(valid: &Valid, served: Served) -> Result<PodTemplateSpec,
                     .clone()
                     .unwrap_or_else(|| affinity(&valid.name)),
             ),
-            automount_service_account_token: Some(defaults::audience(&valid.spec).is_some()),
+            automount_service_account_token: Some(defaults::audience(valid).is_some()),
             containers: vec![container(valid, served)],
             enable_service_links: Some(false),
             image_pull_secrets: non_empty(&valid.spec.image_pull_secrets),
@@ -97,7 +105,7 @@ pub(super) fn template(valid: &Valid, served: Served) -> Result<PodTemplateSpec,
             volumes: Some(
                 [zone_volume()]
                     .into_iter()
-                    .chain(tls::volume(valid))
+                    .chain(tls::volumes(valid))
                     .chain(encryption::volume(valid))
                     .collect(),
             ),
@@ -189,7 +197,7 @@ fn mounts(valid: &Valid) -> Vec<VolumeMount> {
     };
     [data, zone]
         .into_iter()
-        .chain(tls::mount(valid))
+        .chain(tls::mounts(valid))
         .chain(encryption::mount(valid))
         .collect()
 }
@@ -218,7 +226,7 @@ fn probe(valid: &Valid, path: &str, period: i32, failures: i32) -> Probe {
             path: Some(path.to_owned()),
             port: IntOrString::String("http".to_owned()),
             // Kubelets do not ask who answers.
-            scheme: valid.tls.as_ref().map(|_| "HTTPS".to_owned()),
+            scheme: valid.has_tls().then(|| "HTTPS".to_owned()),
             ..HTTPGetAction::default()
         }),
         period_seconds: Some(period),
@@ -311,6 +319,6 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
     ];
     environment.extend(tls::environment(valid));
     environment.extend(encryption::environment(valid));
-    environment.extend(defaults::environment(spec));
+    environment.extend(defaults::environment(valid));
     environment
 }

@@ -93,6 +93,8 @@ fn everything_is_owned_and_labelled() {
     let certificates = certificates::renew(&valid, tls, 3, &none, now).unwrap();
     let Objects {
         secrets,
+        news: _,
+        certificate: _,
         service_account,
         peers,
         clients,
@@ -230,6 +232,7 @@ fn an_overlay_may_mount_the_data_once_more_but_not_elsewhere() {
             "/var/lib/lockstep",
             "/etc/lockstep-zone",
             "/etc/lockstep-tls",
+            "/run/lockstep-tls",
             "/backup"
         ]
     );
@@ -398,4 +401,27 @@ fn nodes_get_a_token_and_keys_only_if_the_spec_needs_them() {
         environment(&made, "LOCKSTEP_ENCRYPTION_KEY_FILE"),
         "/etc/lockstep-encryption/keys"
     );
+}
+
+#[test]
+fn a_key_is_made_last_and_by_the_user_who_reads_it() {
+    let patch = json!({"spec": {"initContainers": [{"name": "chown"}],
+        "containers": [{"name": "lockstep", "securityContext": {"runAsUser": 7}}]}});
+    let pod = pod(&objects(json!({"podTemplate": patch})).unwrap());
+    let (keygen, node) = (
+        &pod["spec"]["initContainers"][1],
+        &pod["spec"]["containers"][0],
+    );
+    for field in ["image", "securityContext", "resources"] {
+        assert_eq!(keygen[field], node[field], "{field}");
+    }
+}
+
+#[test]
+fn nodes_ask_nobody_while_tls_is_optional() {
+    let spec = json!({"tls": {"mode": "Optional"}, "auth": {"serviceAccountTokens": {"audience": "demo"}}});
+    let made = objects(spec).unwrap();
+    assert_eq!(environment(&made, "LOCKSTEP_TLS_MODE"), "prefer");
+    let pod = pod(&made).to_string();
+    assert!(!pod.contains("AUTH_DIR") && !pod.contains("AUDIENCE"));
 }

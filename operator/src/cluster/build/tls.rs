@@ -6,14 +6,17 @@
 use std::fmt::Write as _;
 
 use k8s_openapi::api::core::v1::{
-    EnvVar, PodSpec, Secret, SecretVolumeSource, Volume, VolumeMount,
+    EmptyDirVolumeSource, EnvVar, PodSpec, Secret, SecretVolumeSource, Volume, VolumeMount,
 };
 use lockstep_authority::Pair;
 use serde_json::{Value, json};
 
-use super::{Valid, metadata};
+use super::{CONTAINER, Valid, defaults::variable, metadata};
 use crate::{
-    cluster::certificates::{ADMIN, CLIENTS, Held, Renewed, service_host},
+    cluster::{
+        certificates::{ADMIN, CLIENTS, Held, Renewed, service_host},
+        stage::Stage,
+    },
     hex::hex,
 };
 
@@ -34,7 +37,15 @@ const TYPE: &str = "kubernetes.io/tls";
 /// The volume with the nodes' certificates; its name is not one that a user would take.
 const TLS_VOLUME: &str = "lockstep-tls";
 /// Where that is.
-const TLS_MOUNT: &str = "/etc/lockstep-tls";
+pub(super) const TLS_MOUNT: &str = "/etc/lockstep-tls";
+/// The key that encrypts the nodes' own keys, in that volume.
+pub(crate) const SEAL: &str = "seal";
+/// The volume in memory with a node's own keys.
+const KEYS_VOLUME: &str = "lockstep-tls-keys";
+/// Where that is.
+pub(super) const KEYS_MOUNT: &str = "/run/lockstep-tls";
+/// Tells a node its stage.
+const MODE: &str = "LOCKSTEP_TLS_MODE";
 
 /// The Secret with the authority that the operator has made.
 #[must_use]
@@ -60,11 +71,44 @@ pub fn admin_secret(cluster: &str) -> String {
     client_secret(cluster, ADMIN)
 }
 
-/// Does the node in such a pod speak TLS?
+/// Is a cluster with such a pod called with TLS?
 #[must_use]
 pub fn speaks_tls(pod: &PodSpec) -> bool {
+    stage_of(pod).is_called_with_tls()
+}
+
+/// What the node in such a pod speaks.
+pub(crate) fn stage_of(pod: &PodSpec) -> Stage {
     let mut volumes = pod.volumes.iter().flatten();
-    volumes.any(|volume| volume.name == TLS_VOLUME)
+    if !volumes.any(|volume| volume.name == TLS_VOLUME) {
+        return Stage::Plain;
+    }
+    let node = pod
+        .containers
+        .iter()
+        .filter(|container| container.name == CONTAINER);
+    let mut variables = node.flat_map(|node| &node.env).flatten();
+    let found = variables.find(|variable| variable.name == MODE);
+    let found = found.and_then(|variable| variable.value.as_deref());
+    let mut lenient = [Stage::Accept, Stage::Prefer].into_iter();
+    lenient
+        .find(|stage| mode(*stage) == found)
+        .unwrap_or(Stage::Require)
+}
+
+/// The node's `tls_mode`.
+const fn mode(stage: Stage) -> Option<&'static str> {
+    match stage {
+        Stage::Plain => None,
+        Stage::Accept => Some("accept"),
+        Stage::Prefer => Some("prefer"),
+        Stage::Require => Some("require"),
+    }
+}
+
+/// The node's `tls_key_file`.
+pub(super) fn key_file() -> String {
+    format!("{KEYS_MOUNT}/keys")
 }
 
 /// The Secrets, the authority's first: what it has issued is worth nothing without it.
@@ -74,12 +118,20 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
         nodes,
         clients,
         admin_token,
+        seal,
     } = &made.held;
     let authority = made.authority.iter().map(|pair| {
         let name = authority_secret(&valid.name);
-        secret(valid, name, TYPE, files(pair, "tls"))
+        secret(valid, name, TYPE, files(pair))
     });
-    let nodes = nodes.iter().flat_map(|(name, pair)| files(pair, name));
+    let nodes = nodes.iter().flat_map(|(pod, node)| {
+        let key = node
+            .key
+            .iter()
+            .map(move |key| (format!("{pod}.key"), key.0.clone()));
+        key.chain([(format!("{pod}.crt"), node.certificate.clone())])
+    });
+    let seal = seal.iter().map(|key| (SEAL.to_owned(), key.0.clone()));
     let hashes = admin_token
         .iter()
         .map(|token| format!("{ADMIN} {}\n", hex(&token.sha256())));
@@ -92,25 +144,22 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
         valid,
         nodes_secret(&valid.name),
         "Opaque",
-        nodes.chain(shared),
+        nodes.chain(shared).chain(seal),
     );
     let clients = clients.iter().map(|(name, pair)| {
         let believed = (AUTHORITIES.to_owned(), believed.clone());
         let token = admin_token.as_ref().filter(|_| name == ADMIN);
         let token = token.map(|token| (TOKEN.to_owned(), token.reveal().to_owned()));
-        let data = files(pair, "tls")
-            .into_iter()
-            .chain([believed])
-            .chain(token);
+        let data = files(pair).into_iter().chain([believed]).chain(token);
         secret(valid, client_secret(&valid.name, name), TYPE, data)
     });
     authority.chain([nodes]).chain(clients).collect()
 }
 
-fn files(pair: &Pair, name: &str) -> [(String, String); 2] {
+fn files(pair: &Pair) -> [(String, String); 2] {
     [
-        (format!("{name}.crt"), pair.certificate.clone()),
-        (format!("{name}.key"), pair.key.clone()),
+        (CERTIFICATE.to_owned(), pair.certificate.clone()),
+        (KEY.to_owned(), pair.key.clone()),
     ]
 }
 
@@ -140,44 +189,58 @@ fn rights(valid: &Valid) -> String {
         })
 }
 
-pub(super) fn volume(valid: &Valid) -> Option<Volume> {
-    valid.tls.as_ref().map(|_| Volume {
+pub(super) fn volumes(valid: &Valid) -> impl Iterator<Item = Volume> {
+    let shared = Volume {
         name: TLS_VOLUME.to_owned(),
         secret: Some(SecretVolumeSource {
             secret_name: Some(nodes_secret(&valid.name)),
             ..SecretVolumeSource::default()
         }),
         ..Volume::default()
-    })
-}
-
-pub(super) fn mount(valid: &Valid) -> Option<VolumeMount> {
-    valid.tls.as_ref().map(|_| VolumeMount {
-        name: TLS_VOLUME.to_owned(),
-        mount_path: TLS_MOUNT.to_owned(),
-        read_only: Some(true),
-        ..VolumeMount::default()
-    })
-}
-
-/// Where the node finds its certificate, and who may do what.
-pub(super) fn environment(valid: &Valid) -> Vec<EnvVar> {
-    let settings: &[&str] = match valid.tls {
-        Some(_) if valid.authenticates() => &["LOCKSTEP_TLS_DIR", "LOCKSTEP_AUTH_DIR"],
-        Some(_) => &["LOCKSTEP_TLS_DIR"],
-        None => &[],
     };
-    let settings = settings.iter().map(|name| EnvVar {
-        name: (*name).to_owned(),
-        value: Some(TLS_MOUNT.to_owned()),
-        value_from: None,
+    let own = Volume {
+        name: KEYS_VOLUME.to_owned(),
+        empty_dir: Some(EmptyDirVolumeSource {
+            medium: Some("Memory".to_owned()),
+            size_limit: None,
+        }),
+        ..Volume::default()
+    };
+    [shared, own].into_iter().filter(|_| valid.has_tls())
+}
+
+pub(super) fn mounts(valid: &Valid) -> impl Iterator<Item = VolumeMount> {
+    let mounts = [
+        (TLS_VOLUME, TLS_MOUNT, Some(true)),
+        (KEYS_VOLUME, KEYS_MOUNT, None),
+    ];
+    let mounts = mounts.map(|(name, path, read_only)| VolumeMount {
+        name: name.to_owned(),
+        mount_path: path.to_owned(),
+        read_only,
+        ..VolumeMount::default()
     });
-    settings.collect()
+    mounts.into_iter().filter(|_| valid.has_tls())
+}
+
+/// Where the node finds its certificate and its key, and who may do what.
+pub(super) fn environment(valid: &Valid) -> impl Iterator<Item = EnvVar> {
+    let has_tls = valid.has_tls();
+    let variables = [
+        variable("LOCKSTEP_TLS_DIR", has_tls.then_some(TLS_MOUNT)),
+        variable("LOCKSTEP_TLS_KEY_FILE", has_tls.then(key_file)),
+        variable(MODE, mode(valid.stage)),
+        variable(
+            "LOCKSTEP_AUTH_DIR",
+            valid.authenticates().then_some(TLS_MOUNT),
+        ),
+    ];
+    variables.into_iter().flatten()
 }
 
 /// How Prometheus scrapes a node: as the client whose Secret is beside it.
 pub(super) fn scrape(valid: &Valid) -> Value {
-    if valid.tls.is_none() {
+    if !valid.stage.is_called_with_tls() {
         return json!({"port": "http", "path": "/metrics"});
     }
     let name = client_secret(&valid.name, "client");

@@ -1,5 +1,6 @@
 //! Certificates are renewed in time, and a new authority locks nobody out.
 
+use lockstep_authority::PrivateKey;
 use serde_json::{Value, json};
 
 use super::*;
@@ -16,13 +17,35 @@ fn valid(spec: Value) -> Valid {
     validate(&cluster, None, "lockstep-node:1").unwrap()
 }
 
-/// What the next reconcile sees, after so much time.
-fn after(renewed: &Renewed, settled: Duration) -> Seen {
-    let own = renewed.authority.clone().map(|pair| (None, pair));
+/// A new cluster whose pods have made their keys.
+fn fresh() -> Seen {
+    let offer = |ordinal| {
+        (
+            format!("demo-{ordinal}"),
+            PrivateKey::generate().unwrap().public(),
+        )
+    };
     Seen {
-        authorities: own.into_iter().collect(),
+        offers: (0..PODS).map(offer).collect(),
+        ..Seen::default()
+    }
+}
+
+fn files(pair: &Pair) -> Files {
+    [
+        ("tls.crt".to_owned(), pair.certificate.clone()),
+        ("tls.key".to_owned(), pair.key.clone()),
+    ]
+    .into()
+}
+
+/// What the next reconcile sees, after so much time. No pod offers a key, as in a stopped cluster.
+fn after(renewed: &Renewed, settled: Duration) -> Seen {
+    Seen {
+        authority: renewed.authority.clone(),
         held: renewed.held.clone(),
         settled,
+        ..Seen::default()
     }
 }
 
@@ -31,14 +54,15 @@ fn next(spec: &Value, seen: &Seen, now: SystemTime) -> Renewed {
     renew(&valid, valid.tls.as_ref().unwrap(), PODS, seen, now).unwrap()
 }
 
-fn pairs(held: &Held) -> impl Iterator<Item = &Pair> {
-    held.nodes.values().chain(held.clients.values())
+fn certificates(held: &Held) -> impl Iterator<Item = &String> {
+    let nodes = held.nodes.values().map(|node| &node.certificate);
+    nodes.chain(held.clients.values().map(|pair| &pair.certificate))
 }
 
 /// Does everybody with these Secrets believe everybody with those?
 fn believe(those: &Held, these: &Held, now: SystemTime) -> bool {
-    pairs(those).all(|pair| {
-        let read = Certificate::read(&pair.certificate).unwrap();
+    certificates(those).all(|certificate| {
+        let read = Certificate::read(certificate).unwrap();
         read.is_believed(&these.believed, now)
     })
 }
@@ -47,7 +71,7 @@ fn believe(those: &Held, these: &Held, now: SystemTime) -> bool {
 fn certificates_are_replaced_a_month_before_they_end_and_not_before() {
     let spec = json!({"tls": {}});
     let now = SystemTime::now();
-    let first = next(&spec, &Seen::default(), now);
+    let first = next(&spec, &fresh(), now);
     assert!(!first.is_underway);
     assert!(believe(&first.held, &first.held, now));
     assert_eq!((first.held.nodes.len(), first.held.clients.len()), (3, 3));
@@ -55,7 +79,7 @@ fn certificates_are_replaced_a_month_before_they_end_and_not_before() {
     assert_eq!(next(&spec, &seen, now + 59 * DAY).held, first.held);
     let now = now + 61 * DAY;
     let second = next(&spec, &seen, now);
-    let mut both = pairs(&second.held).zip(pairs(&first.held));
+    let mut both = certificates(&second.held).zip(certificates(&first.held));
     assert!(both.all(|(new, old)| new != old));
     assert_eq!(second.held.believed, first.held.believed);
     assert_eq!(second.authority, first.authority);
@@ -64,15 +88,32 @@ fn certificates_are_replaced_a_month_before_they_end_and_not_before() {
 }
 
 #[test]
-fn a_new_pod_has_its_certificate_at_once() {
-    let spec = json!({"tls": {}});
-    let now = SystemTime::now();
-    let full = next(&spec, &Seen::default(), now);
-    let mut seen = after(&full, Duration::ZERO);
-    seen.held.nodes.remove("demo-2");
-    let again = next(&spec, &seen, now).held;
-    assert!(again.nodes.contains_key("demo-2"));
-    assert_eq!(again.nodes["demo-0"], full.held.nodes["demo-0"]);
+fn a_pod_gets_a_certificate_for_the_key_that_it_offers() {
+    let (spec, now) = (json!({}), SystemTime::now());
+    assert!(next(&spec, &Seen::default(), now).held.nodes.is_empty());
+    let mut seen = fresh();
+    let full = next(&spec, &seen, now);
+    seen = Seen {
+        offers: seen.offers,
+        ..after(&full, Duration::ZERO)
+    };
+    let key = PrivateKey::generate().unwrap().public();
+    for pod in ["demo-2", "demo-3", "admin"] {
+        seen.offers.insert(pod.to_owned(), key.clone());
+    }
+    let mut again = next(&spec, &seen, now);
+    assert!(again.news.keys().eq(["demo-2"]));
+    let new = again
+        .held
+        .nodes
+        .insert("demo-2".to_owned(), full.held.nodes["demo-2"].clone())
+        .unwrap();
+    assert_eq!(again.held, full.held, "nothing else changes");
+    assert_eq!(
+        Certificate::read(&new.certificate).unwrap().public_key(),
+        Some(key)
+    );
+    assert_eq!(new.key, None);
 }
 
 /// Whatever a node has of two Secrets that follow each other: everybody believes everybody.
@@ -80,10 +121,10 @@ fn a_new_pod_has_its_certificate_at_once() {
 fn a_new_authority_is_known_before_it_issues_and_the_old_one_until_nobody_needs_it() {
     let spec = json!({"tls": {}});
     let now = SystemTime::now();
-    let first = next(&spec, &Seen::default(), now);
+    let first = next(&spec, &fresh(), now);
     let mut seen = after(&first, SPREAD);
     // Somebody deletes its Secret, or cert-manager makes a new key.
-    seen.authorities.clear();
+    seen.authority = None;
     let mut steps = 0;
     loop {
         let step = next(&spec, &seen, now);
@@ -107,7 +148,7 @@ fn a_new_authority_is_known_before_it_issues_and_the_old_one_until_nobody_needs_
 fn an_authority_that_is_renewed_keeps_its_key() {
     let spec = json!({"tls": {}});
     let now = SystemTime::now();
-    let first = next(&spec, &Seen::default(), now);
+    let first = next(&spec, &fresh(), now);
     let late = now + AUTHORITY - AUTHORITY_RENEWAL + DAY;
     let second = next(&spec, &after(&first, Duration::ZERO), late);
     let (old, new) = (first.authority.unwrap(), second.authority.unwrap());
@@ -122,7 +163,7 @@ fn a_given_authority_issues_and_is_asked_for_where_it_is_missing() {
     let now = SystemTime::now();
     let tls = valid.tls.as_ref().unwrap();
     // The operator's own does not take its place.
-    let own = next(&json!({"tls": {}}), &Seen::default(), now);
+    let own = next(&json!({"tls": {}}), &fresh(), now);
     let refused = renew(&valid, tls, PODS, &after(&own, SPREAD), now).unwrap_err();
     assert!(
         refused.to_string().contains("Secret corporate"),
@@ -138,14 +179,19 @@ fn a_given_authority_issues_and_is_asked_for_where_it_is_missing() {
         key: given.key,
     };
     let seen = Seen {
-        authorities: [(Some("corporate".to_owned()), pair)].into(),
-        ..Seen::default()
+        given: [("corporate".to_owned(), files(&pair))].into(),
+        ..fresh()
     };
     let made = next(&spec, &seen, now);
     assert_eq!(made.authority, None);
     assert_eq!(made.held.believed, given.certificate);
     assert!(believe(&made.held, &made.held, now));
     let node = Certificate::read(&made.held.nodes["demo-1"].certificate).unwrap();
+    assert!(
+        made.held.nodes["demo-1"]
+            .certificate
+            .ends_with(&pair.certificate)
+    );
     let uri = "spiffe://lockstep.internal/lockstep/apps.demo/node/demo-1";
     let hosts = ["locks.example.com", "demo", "demo-1.demo-peers.apps.svc"];
     assert!(node.is_of(&uri.parse().unwrap(), &hosts.map(str::to_owned)));
@@ -163,9 +209,116 @@ fn an_authority_with_the_key_of_another_replaces_nothing() {
         key: other.key,
     };
     let seen = Seen {
-        authorities: [(Some("corporate".to_owned()), pair)].into(),
-        ..Seen::default()
+        given: [("corporate".to_owned(), files(&pair))].into(),
+        ..fresh()
     };
     let refused = renew(&valid, valid.tls.as_ref().unwrap(), PODS, &seen, now).unwrap_err();
     assert!(refused.to_string().contains("tls.key"), "{refused}");
+}
+
+/// Secrets for everybody, from a new authority.
+fn finished(now: SystemTime) -> BTreeMap<String, Files> {
+    let realm = realm("demo", "apps").unwrap();
+    let root = Authority::found(&realm, now + DAY).unwrap();
+    let nodes = ["demo-0", "demo-1", "demo-2"].map(|name| (Role::Node, name));
+    let holders = nodes
+        .into_iter()
+        .chain(CLIENTS.map(|(name, _)| (Role::Client, name)));
+    let secrets = holders.map(|(role, name)| {
+        let subject = Subject::new(realm.clone(), role, name).unwrap();
+        let hosts = hosts(&valid(json!({})), &Tls::default(), name);
+        let issued = Authority::open(&root)
+            .unwrap()
+            .issue(&subject, &hosts, now + DAY);
+        let mut files = files(&issued.unwrap());
+        files.insert("ca.crt".to_owned(), root.certificate.clone());
+        (format!("my-{name}"), files)
+    });
+    secrets.collect()
+}
+
+#[test]
+fn a_cluster_moves_to_given_certificates_and_back_without_locking_anybody_out() {
+    let now = SystemTime::now();
+    let (given, offers) = (finished(now), fresh().offers);
+    let mut last = next(&json!({}), &fresh(), now);
+    for prefix in [Some("my-"), None] {
+        for _ in 0..3 {
+            let seen = Seen {
+                given: given.clone(),
+                offers: offers.clone(),
+                ..after(&last, SPREAD)
+            };
+            last = next(&json!({"tls": {"secretPrefix": prefix}}), &seen, now);
+            assert!(believe(&seen.held, &last.held, now) && believe(&last.held, &seen.held, now));
+        }
+        assert!(!last.is_underway);
+        let key = prefix.map(|_| Key(given["my-demo-1"]["tls.key"].clone()));
+        assert_eq!(last.held.nodes["demo-1"].key, key);
+    }
+}
+
+#[test]
+fn a_given_certificate_that_would_not_work_replaces_nothing() {
+    let (valid, now) = (
+        valid(json!({"tls": {"secretPrefix": "my-"}})),
+        SystemTime::now(),
+    );
+    let (good, foreign) = (finished(now), finished(now));
+    let tls = valid.tls.as_ref().unwrap();
+    let first = renew(
+        &valid,
+        tls,
+        PODS,
+        &Seen {
+            given: good.clone(),
+            ..fresh()
+        },
+        now,
+    )
+    .unwrap();
+    let mut half = good["my-demo-1"].clone();
+    half.insert("tls.key".to_owned(), good["my-demo-0"]["tls.key"].clone());
+    for (bad, words) in [
+        (&half, "the key of"),
+        (&good["my-demo-0"], "URI"),
+        (&foreign["my-demo-1"], "valid now"),
+    ] {
+        let mut seen = Seen {
+            given: good.clone(),
+            ..after(&first, SPREAD)
+        };
+        seen.given.insert("my-demo-1".to_owned(), bad.clone());
+        let made = renew(&valid, tls, PODS, &seen, now).unwrap();
+        assert_eq!(made.held, first.held);
+        let refused = made.unfit.unwrap().to_string();
+        assert!(
+            refused.contains("my-demo-1") && refused.contains(words),
+            "{refused}"
+        );
+    }
+}
+
+#[test]
+fn a_given_token_replaces_the_administrators_unless_it_is_weak() {
+    let (spec, now) = (
+        json!({"auth": {"adminSecretName": "mine"}}),
+        SystemTime::now(),
+    );
+    let first = next(&spec, &fresh(), now);
+    let with = |text: &str| {
+        let mut seen = after(&first, Duration::ZERO);
+        seen.given.insert(
+            "mine".to_owned(),
+            [(TOKEN.to_owned(), format!("{text}\n"))].into(),
+        );
+        let made = next(&spec, &seen, now);
+        (made.held.admin_token, made.tokenless)
+    };
+    assert_eq!(
+        with("admin.1234"),
+        (first.held.admin_token.clone(), Some("mine".to_owned()))
+    );
+    let token = Token::new(ADMIN).unwrap();
+    assert_eq!(with(token.reveal()), (Some(token), None));
 }

@@ -1,22 +1,23 @@
 //! Certificates as they are: what the Secrets of a cluster with TLS hold.
 //!
-//! Invariant: what is not the cluster's own is not taken for it, but for the authority that its spec names.
+//! Invariant: what is not the cluster's own is not taken for it, but for the Secrets that its spec names.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod as KubePod;
-use kube::{Client, ResourceExt as _, runtime::reflector::ObjectRef};
-use lockstep_authority::Pair;
+use kube::{Client, ResourceExt as _};
+use lockstep_authority::PublicKey;
 
-use super::{DereferenceError, is_ours, unreadable};
+use super::{DereferenceError, Sight, is_ours, unreadable};
 use crate::{
     cluster::{
-        build::{AUTHORITIES, TOKEN, authority_secret, client_secret, nodes_secret, speaks_tls},
-        certificates::{ADMIN, CLIENTS, Held, OPERATOR, Seen, service_host},
-        memory::Memory,
-        validate,
+        build::{
+            AUTHORITIES, SEAL, TOKEN, authority_secret, client_secret, nodes_secret, speaks_tls,
+        },
+        certificates::{ADMIN, CLIENTS, Held, Key, NodeCertificate, OPERATOR, Seen, service_host},
+        validate::{self, Founded},
     },
-    crd::v1alpha1::{SyncCluster, SyncClusterSpec, Tls},
+    crd::v1alpha1::{MAX_NODES, SyncCluster, SyncClusterSpec},
     members::Credentials,
     secret::{self, Files, files, get, pair},
     token::Token,
@@ -32,49 +33,75 @@ struct Vault<'a> {
 
 /// All that a cluster has which has TLS, or is to have it, by its spec or by the last one that was valid.
 pub(super) async fn read(
-    client: &Client,
+    sight: &Sight<'_>,
     cluster: &SyncCluster,
     last: Option<&SyncClusterSpec>,
-    speaks_tls: Option<bool>,
-    memory: &Memory,
+    founded: Option<&Founded>,
+    offers: BTreeMap<String, PublicKey>,
 ) -> Result<Seen, DereferenceError> {
     let specs = [Some(&cluster.spec), last].into_iter().flatten();
-    let wanted: Vec<Tls> = specs
-        .filter_map(|spec| validate::tls(spec, speaks_tls))
+    let mut specs: Vec<_> = specs
+        .filter(|spec| validate::tls(spec, founded).is_some())
         .collect();
-    if wanted.is_empty() {
+    specs.dedup();
+    if specs.is_empty() {
         return Ok(Seen::default());
     }
     let vault = Vault {
-        client,
+        client: sight.client,
         namespace: cluster.namespace().unwrap_or_default(),
         cluster: cluster.name_any(),
         uid: cluster.uid().unwrap_or_default(),
     };
     let unreadable = unreadable("the Secrets with certificates");
-    let authorities = vault.authorities(wanted).await.map_err(&unreadable)?;
+    let mut given = BTreeMap::new();
+    for spec in specs {
+        given.extend(vault.given(spec).await.map_err(&unreadable)?);
+    }
+    let own = vault.own(&authority_secret(&vault.cluster)).await;
+    let authority = own.map_err(&unreadable)?.and_then(|own| pair(&own, "tls"));
     let held = vault.held().await.map_err(&unreadable)?;
-    let settled = memory.count_settled(&ObjectRef::from_obj(cluster), "certificates", &held);
+    let settled = sight
+        .memory
+        .count_settled(sight.cluster, "certificates", &held);
     Ok(Seen {
-        authorities,
+        authority,
+        given,
+        offers,
         held,
         settled,
     })
 }
 
 impl Vault<'_> {
-    async fn authorities(&self, wanted: Vec<Tls>) -> kube::Result<BTreeMap<Option<String>, Pair>> {
-        let mut authorities = BTreeMap::new();
-        for Tls { ca_secret_name, .. } in wanted {
-            let found = match &ca_secret_name {
-                Some(name) => secret::read(self.client, &self.namespace, name).await?,
-                None => self.own(&authority_secret(&self.cluster)).await?,
-            };
-            if let Some(pair) = found.and_then(|found| pair(&found, "tls")) {
-                authorities.insert(ca_secret_name, pair);
+    /// The Secrets that a spec names, by name.
+    async fn given(&self, spec: &SyncClusterSpec) -> kube::Result<BTreeMap<String, Files>> {
+        let (cluster, tls) = (&self.cluster, spec.tls.clone().unwrap_or_default());
+        let admin = spec
+            .auth
+            .as_ref()
+            .and_then(|auth| auth.admin_secret_name.clone());
+        let mut names: Vec<String> = admin
+            .into_iter()
+            .chain(tls.given_authority(cluster))
+            .collect();
+        let mut given = BTreeMap::new();
+        if let Some(prefix) = &tls.secret_prefix {
+            names.extend(CLIENTS.map(|(name, _)| format!("{prefix}{name}")));
+            // Beyond `spec.nodes` too: nodes that are leaving still need theirs.
+            for ordinal in 0..MAX_NODES {
+                let name = format!("{prefix}{cluster}-{ordinal}");
+                let Some(found) = secret::read(self.client, &self.namespace, &name).await? else {
+                    break;
+                };
+                given.insert(name, found);
             }
         }
-        Ok(authorities)
+        for name in names {
+            let found = secret::read(self.client, &self.namespace, &name).await?;
+            given.extend(found.map(|found| (name, found)));
+        }
+        Ok(given)
     }
 
     async fn held(&self) -> kube::Result<Held> {
@@ -93,11 +120,16 @@ impl Vault<'_> {
                 clients.insert(name.to_owned(), pair);
             }
         }
-        let names = nodes.keys().filter_map(|file| file.strip_suffix(".key"));
-        let pairs = names.filter_map(|name| Some((name.to_owned(), pair(&nodes, name)?)));
+        let certificates = nodes.iter().filter(|(file, _)| *file != AUTHORITIES);
+        let certificates = certificates.filter_map(|(file, certificate)| {
+            let (pod, certificate) = (file.strip_suffix(".crt")?, certificate.clone());
+            let key = nodes.get(&format!("{pod}.key")).cloned().map(Key);
+            Some((pod.to_owned(), NodeCertificate { certificate, key }))
+        });
         Ok(Held {
             believed: nodes.get(AUTHORITIES).cloned().unwrap_or_default(),
-            nodes: pairs.collect(),
+            nodes: certificates.collect(),
+            seal: nodes.get(SEAL).cloned().map(Key),
             clients,
             admin_token,
         })

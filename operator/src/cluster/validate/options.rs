@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::{Checker, bytes, duration};
+use super::{Checker, Stage, bytes, duration};
 use crate::crd::v1alpha1::{Rollout, ServiceKind, SyncClusterSpec};
 
 impl Checker {
@@ -14,19 +14,37 @@ impl Checker {
         }
     }
 
-    pub(super) fn auth(&mut self, spec: &SyncClusterSpec, has_tls: bool) {
+    pub(super) fn issuer(&mut self, spec: &SyncClusterSpec) {
+        let Some(tls) = &spec.tls else { return };
+        let named = [
+            tls.ca_secret_name.is_some(),
+            tls.issuer_ref.is_some(),
+            tls.secret_prefix.is_some(),
+        ];
+        self.require(
+            "spec.tls",
+            named.into_iter().filter(|is_named| *is_named).count() <= 1,
+            "set only one of caSecretName, issuerRef and secretPrefix",
+        );
+    }
+
+    pub(super) fn auth(&mut self, spec: &SyncClusterSpec, goal: Stage) {
         let Some(auth) = &spec.auth else { return };
         if auth.enabled == Some(false) {
-            let is_bare = auth.service_account_tokens.is_none() && auth.oidc.is_none();
+            let is_bare = auth.service_account_tokens.is_none()
+                && auth.oidc.is_none()
+                && auth.admin_secret_name.is_none();
             self.require(
                 "spec.auth.enabled",
                 is_bare,
-                "must be true for serviceAccountTokens and oidc",
+                "must be true for adminSecretName, serviceAccountTokens and oidc",
             );
         } else {
+            // While TLS is optional, callers get the credentials that they will need.
+            let is_preparing = goal == Stage::Prefer && auth.enabled.is_none();
             self.require(
                 "spec.auth",
-                has_tls,
+                goal == Stage::Require || is_preparing,
                 "needs TLS: set spec.tls.mode to Required",
             );
         }

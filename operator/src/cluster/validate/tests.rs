@@ -57,9 +57,8 @@ fn what_is_for_ever_cannot_change() {
             class: None,
             bytes: 10 << 30,
         }),
-        speaks_tls: Some(false),
+        tls: Some(super::Progress::stopped(super::Stage::Plain)),
         encrypts: Some(false),
-        runs: true,
     };
     let none: [&str; 0] = [];
     assert_eq!(
@@ -81,31 +80,8 @@ fn what_is_for_ever_cannot_change() {
     assert_eq!(fields(bad, Some(&founded)), expected);
 }
 
-/// Half of the nodes would not hear the others while they are restarted one by one.
 #[test]
-fn nodes_change_to_tls_only_while_there_are_none() {
-    let founded = |speaks_tls, runs| Founded {
-        shards: None,
-        replication_factor: None,
-        storage: None,
-        speaks_tls: Some(speaks_tls),
-        encrypts: Some(false),
-        runs,
-    };
-    let none: [&str; 0] = [];
-    for was in [false, true] {
-        let modes = [("Required", true), ("Disabled", false)];
-        for (mode, is_on) in modes {
-            let spec = serde_json::json!({"tls": {"mode": mode}});
-            assert_eq!(fields(spec.clone(), Some(&founded(was, false))), none);
-            let running = fields(spec, Some(&founded(was, true)));
-            assert_eq!(running.is_empty(), was == is_on, "{was} {mode}");
-        }
-        // A spec that does not speak of it leaves it as it is.
-        let cluster = cluster(serde_json::json!({}));
-        let valid = validate(&cluster, Some(&founded(was, true)), "image").unwrap();
-        assert_eq!(valid.tls.is_some(), was);
-    }
+fn hosts_have_no_ports() {
     let bad = serde_json::json!({"tls": {"hosts": ["a.example", "a.example:7400"]}});
     assert_eq!(fields(bad, None), ["spec.tls.hosts"]);
 }
@@ -189,12 +165,19 @@ fn options_that_cannot_work_are_refused() {
         shards: None,
         replication_factor: None,
         storage: None,
-        speaks_tls: Some(false),
+        tls: Some(super::Progress::stopped(super::Stage::Plain)),
         encrypts: Some(false),
-        runs: true,
     };
     for (spec, field) in [
         (json!({"auth": {}}), "spec.auth"),
+        (
+            json!({"tls": {"mode": "Optional"}, "auth": {"enabled": true}}),
+            "spec.auth",
+        ),
+        (
+            json!({"tls": {"caSecretName": "a", "issuerRef": {"name": "b"}}}),
+            "spec.tls",
+        ),
         (
             json!({"auth": {"enabled": false, "serviceAccountTokens": {"audience": "a"}}}),
             "spec.auth.enabled",

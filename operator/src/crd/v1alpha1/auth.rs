@@ -9,9 +9,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Auth {
-    /// Whether callers must prove who they are. Default: `true` if the cluster has TLS, which this needs.
+    /// Whether callers must prove who they are. Default: `true` if the cluster requires TLS, which this needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
+    /// A Secret whose entry `token` is the administrator's token: `admin.` and 64 random hexadecimal digits.
+    /// Default: the operator makes one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub admin_secret_name: Option<String>,
     /// Also accept tokens of Kubernetes ServiceAccounts. The nodes' own ServiceAccount needs the right to create
     /// `tokenreviews`. Default: not accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]

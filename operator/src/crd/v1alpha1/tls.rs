@@ -13,8 +13,9 @@ pub const MAX_HOSTS: usize = 32;
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {
-    /// `Required` (default): every port speaks TLS, and clients show a certificate. `Disabled`: plain text.
-    /// Can be changed only while the cluster is stopped, because nodes with and without TLS do not talk.
+    /// `Required` (default): every port speaks only TLS. `Optional`: plain text too, and nobody is asked who they
+    /// are; for the time in which clients move. `Disabled`: plain text. A change restarts the nodes one at a time, up
+    /// to three times.
     #[serde(default)]
     pub mode: TlsMode,
     /// The Secret with the authority that issues the certificates: `tls.crt` and `tls.key` (PKCS #8), as
@@ -22,11 +23,45 @@ pub struct Tls {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret_name: Option<String>,
+    /// An issuer of cert-manager, which is asked for an intermediate authority. Instead of `caSecretName`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer_ref: Option<IssuerRef>,
+    /// Take finished certificates from Secrets, and issue none. Their names are this prefix followed by each pod's
+    /// name, `operator`, `admin` and `client`. Instead of `caSecretName`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 200))]
+    pub secret_prefix: Option<String>,
     /// More names and addresses at which clients reach the nodes, such as a load balancer's, without ports.
     /// At most 32. The services' names within Kubernetes are always valid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub hosts: Vec<String>,
+}
+
+impl Tls {
+    /// The Secret in which somebody else keeps the authority of this cluster.
+    #[must_use]
+    pub fn given_authority(&self, cluster: &str) -> Option<String> {
+        let issued = self
+            .issuer_ref
+            .as_ref()
+            .map(|_| format!("{cluster}-issued-ca"));
+        issued.or_else(|| self.ca_secret_name.clone())
+    }
+}
+
+/// An issuer of cert-manager.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+pub struct IssuerRef {
+    /// Its name.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// `Issuer` (default), `ClusterIssuer`, or the kind of an external issuer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// Its API group. Default: `cert-manager.io`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
 }
 
 /// Whether connections are encrypted.
@@ -35,6 +70,8 @@ pub enum TlsMode {
     /// All of them, and both ends prove who they are.
     #[default]
     Required,
+    /// Those between nodes, and those of clients that want it.
+    Optional,
     /// None.
     Disabled,
 }
