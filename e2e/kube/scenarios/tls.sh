@@ -48,7 +48,7 @@ new_certificates() {
 certificates_old() {
     local pod
     for pod in secure-0 secure-1 secure-2; do
-        [[ $(k logs "$pod") == *'new certificates are in use'* ]] || echo "$pod"
+        not_reloaded "$pod"
     done
 }
 
