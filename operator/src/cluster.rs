@@ -11,6 +11,7 @@ mod caution;
 pub mod certificates;
 mod decide;
 pub mod dereference;
+mod exposure;
 pub mod identity;
 pub(crate) mod keeper;
 mod machines;
@@ -209,6 +210,7 @@ async fn follow(
         trust: trust.as_deref(),
     };
     write_status(cluster, context, &outcome).await?;
+    exposure::warn(context, cluster, &valid).await;
     let has_tenants = !is_paused && Box::pin(tenants::evict(&context.client, &valid, &seen)).await;
     context.sentinel.watch(
         this.clone(),

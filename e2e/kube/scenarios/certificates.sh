@@ -119,6 +119,7 @@ scenario_to_tls() {
     local how=(--sessions-survive --seconds 1800 --clients "${LOAD_CLIENTS:-16}")
     apply_cluster moving "{\"tls\":{\"mode\":\"Disabled\"},$small}"
     await "$create_limit" 'moving is as wanted' unsettled moving 3
+    check 'to_tls: an event warns' test -n "$(k get events --field-selector reason=NotSecure,involvedObject.name=moving --output name)"
     client_pod load-plain "$LOAD_IMAGE" moving:7400 none '{}' load --endpoints moving:7400 "${how[@]}" |
         jq 'del(.spec.volumes, .spec.containers[0].volumeMounts)' | quietly k create --filename -
     await 60 'load-plain is served' load_begins load-plain

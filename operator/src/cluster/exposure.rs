@@ -1,0 +1,25 @@
+//! Warns of a cluster that lets strangers in.
+//!
+//! Invariant: it does so once for each spec, so an idle cluster costs no request.
+
+use kube::runtime::events::EventType;
+
+use super::{publish, stage::Stage, validate::Valid};
+use crate::{context::Context, crd::v1alpha1::SyncCluster};
+
+pub(super) async fn warn(context: &Context, cluster: &SyncCluster, valid: &Valid) {
+    let observed = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.observed_generation);
+    if valid.authenticates() || observed == cluster.metadata.generation {
+        return;
+    }
+    let remedy = match valid.stage {
+        Stage::Require => "spec.auth.enabled is true",
+        Stage::Plain | Stage::Accept | Stage::Prefer => "all nodes run with spec.tls.mode Required",
+    };
+    let why = format!("NOT SECURE: whoever reaches this cluster may do everything, until {remedy}");
+    tracing::warn!(cluster = %valid.name, namespace = %valid.namespace, why);
+    publish(context, cluster, EventType::Warning, "NotSecure", &why).await;
+}
