@@ -167,7 +167,7 @@ impl Authorizer {
             return Ok((http::Request::from_parts(head, body), Admitted::default()));
         };
         let caller = self.caller(remote, &head.headers, rpc.method).await?;
-        admitted::admit(caller, rpc, http::Request::from_parts(head, body))
+        admitted::admit(caller, rpc, http::Request::from_parts(head, body)).await
     }
 
     /// Checks only that a caller is known.

@@ -11,7 +11,7 @@ use lockstep_harness::{
 use lockstep_proto::cache::v1::{PutRequest, cache_service_client::CacheServiceClient};
 use tokio::time::{Instant, interval};
 use tokio_stream::wrappers::IntervalStream;
-use tonic::metadata::AsciiMetadataValue;
+use tonic::{Code, metadata::AsciiMetadataValue};
 
 use super::{
     DrillOptions, Outcome,
@@ -92,15 +92,29 @@ async fn press(cluster: &Cluster, seconds: u32, figures: &mut Figures) -> anyhow
         });
         put.metadata_mut().insert("authorization", token.clone());
         let mut node = node.clone();
-        async move { u32::from(node.put(put).await.is_ok()) }
+        async move {
+            node.put(put)
+                .await
+                .map_or_else(|status| status.code(), |_| Code::Ok)
+        }
     });
-    let done = tokio::spawn(
-        calls
-            .buffer_unordered(OFFERED as usize)
-            .fold(0, |sum, one| async move { sum + one }),
-    )
+    let (done, limited) = tokio::spawn(calls.buffer_unordered(OFFERED as usize).fold(
+        (0, 0),
+        |(done, limited), code| async move {
+            (
+                done + u32::from(code == Code::Ok),
+                limited + u32::from(code == Code::ResourceExhausted),
+            )
+        },
+    ))
     .await?;
     let allowed = f64::from(LIMIT) * begin.elapsed().as_secs_f64();
+    figures.judge(
+        "unexplained_failures",
+        (count - done - limited).into(),
+        "count",
+        Goal::exactly(0.0),
+    );
     figures.note("offered_over_limit", f64::from(count) / allowed, "ratio");
     figures.judge(
         "goodput_over_limit",

@@ -10,13 +10,15 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::Frame;
+use http_body_util::{BodyExt as _, Limited};
 use lockstep_model::rule::{Verb, What};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 use tonic::{Code, Status, body::Body};
 
 use super::{
@@ -29,6 +31,11 @@ use super::{
     rules::Rules,
 };
 use crate::api::error::Fault;
+
+/// How much of a refused request is read. Few messages are larger.
+const MAX_DISCARDED_BYTES: usize = 1 << 20;
+/// How long its refusal waits for that: clients send head and message together.
+const DISCARD_LIMIT: Duration = Duration::from_secs(1);
 
 /// As an extension of a request: audit it like an act of administration.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +55,7 @@ pub struct Admitted {
 }
 
 /// Checks what the head of a call tells, and has its message checked when it comes.
-pub(super) fn admit(
+pub(super) async fn admit(
     caller: Caller,
     rpc: &Arc<Rpc>,
     mut request: http::Request<Body>,
@@ -64,8 +71,13 @@ pub(super) fn admit(
     let Caller::Known(known) = caller else {
         return Ok((request, admitted));
     };
-    if rpc.is_paced {
-        known.allowance.request()?;
+    if rpc.is_paced
+        && let Err(fault) = known.allowance.request()
+    {
+        if !rpc.asks_in_a_stream {
+            discard(request.into_body()).await;
+        }
+        return Err(fault);
     }
     if rpc.answers_in_a_stream {
         // Before the check, so that no change falls between the two.
@@ -86,6 +98,14 @@ pub(super) fn admit(
         request = request.map(|body| Body::new(Checked::new(body, known, Arc::clone(rpc), asked)));
     }
     Ok((request, admitted))
+}
+
+/// Reads a refused request to its end. HTTP/2 would count frames that arrive after the answer as protocol errors, and
+/// close the connection, with all other calls on it, after a few hundred.
+async fn discard(body: Body) {
+    let mut body = Limited::new(body, MAX_DISCARDED_BYTES);
+    let reading = async { while let Some(Ok(_)) = body.frame().await {} };
+    let _late = timeout(DISCARD_LIMIT, reading).await;
 }
 
 fn check_head(known: &Known, rpc: &Rpc) -> Result<(), Fault> {

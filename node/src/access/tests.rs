@@ -66,7 +66,7 @@ async fn passes(
     message: &impl prost::Message,
 ) -> Result<usize, Fault> {
     let rpcs = Rpcs::declared().unwrap();
-    let (request, _) = admit(caller.clone(), rpcs.get(path).unwrap(), call(message))?;
+    let (request, _) = admit(caller.clone(), rpcs.get(path).unwrap(), call(message)).await?;
     let mut body = request.into_body();
     let mut read = 0;
     while let Some(frame) = next(&mut body).await {
@@ -121,8 +121,8 @@ fn every_method_is_declared_and_a_new_one_is_noticed() {
 }
 
 /// Their handlers have to ask whose it is: a session's id is in listings.
-#[test]
-fn whoever_acts_for_a_session_must_show_that_it_is_his() {
+#[tokio::test]
+async fn whoever_acts_for_a_session_must_show_that_it_is_his() {
     let rpcs = Rpcs::declared().unwrap();
     let asked = rpcs.iter().filter(|(_, rpc)| rpc.is_checked_by_handler());
     let asked: std::collections::BTreeSet<_> = asked.map(|(path, _)| path).collect();
@@ -147,7 +147,7 @@ fn whoever_acts_for_a_session_must_show_that_it_is_his() {
             session_secret: Vec::new(),
         };
         let rpc = rpcs.get(path).unwrap();
-        let (request, admitted) = admit(Caller::Anybody, rpc, call(&message)).unwrap();
+        let (request, admitted) = admit(Caller::Anybody, rpc, call(&message)).await.unwrap();
         assert!(admitted.was_checked().is_err(), "{path}");
         Access::of(&tonic::Request::from_http(request)).unwrap();
         assert!(admitted.was_checked().is_ok(), "{path}");
@@ -169,7 +169,7 @@ async fn a_stream_ends_with_the_right_to_it() {
     for (new_rights, new_tokens) in [("orders lock read others/*", &*hash), (HELD, "")] {
         let caller = proven("orders", Proof::Token(token), rules(HELD, &hash));
         let current = caller.known().unwrap().gate.rules.clone();
-        let (request, admitted) = admit(caller, rpc, call(&watch)).unwrap();
+        let (request, admitted) = admit(caller, rpc, call(&watch)).await.unwrap();
         let mut asked = request.into_body();
         while let Some(frame) = next(&mut asked).await {
             frame.unwrap();
@@ -189,12 +189,14 @@ async fn a_stream_ends_with_the_right_to_it() {
 }
 
 /// Else gRPC's own libraries tell of a broken stream, and not of the refusal.
-#[test]
-fn a_refusal_before_a_stream_begins_ends_with_its_head() {
+#[tokio::test]
+async fn a_refusal_before_a_stream_begins_ends_with_its_head() {
     let rpcs = Rpcs::declared().unwrap();
     let rpc = rpcs.get("lockstep.lock.v1.LockService/Watch").unwrap();
     let caller = caller("orders", "orders lock read *");
-    let (_, admitted) = admit(caller, rpc, call(&lock::WatchRequest::default())).unwrap();
+    let (_, admitted) = admit(caller, rpc, call(&lock::WatchRequest::default()))
+        .await
+        .unwrap();
     let refusal = tonic::Status::unavailable("not ready").into_http();
     let answer = admitted.watch_over(refusal);
     assert!(http_body::Body::is_end_stream(answer.body()));
