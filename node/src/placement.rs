@@ -114,6 +114,13 @@ impl Driver {
     /// Holds back the spreading of leadership until it has been due for [`SETTLE`]; nodes that are
     /// being emptied hand theirs over at once.
     fn hold_back(&mut self, view: &ClusterView, observation: &Observation, plan: &mut Plan) {
+        // A node counts as reachable for seconds after it has stopped. Handing it a lead would cost an election timeout.
+        plan.steps.retain(|step| {
+            let Step::TransferLeader { shard, to } = *step else {
+                return true;
+            };
+            observation.present.contains(&(shard, to))
+        });
         let spreads = |step: &Step| match step {
             Step::TransferLeader { shard, .. } => {
                 let shard = observation.observed.shards.get(shard);

@@ -36,6 +36,8 @@ pub(super) struct Observation {
     pub(super) members: BTreeMap<ShardId, Members>,
     /// The log index of each shard's latest membership change, joint ones included.
     indexes: BTreeMap<ShardId, u64>,
+    /// The replicas that have answered in this round.
+    pub(super) present: BTreeSet<(ShardId, NodeId)>,
 }
 
 impl Observation {
@@ -121,6 +123,7 @@ impl Witness {
                     .collect(),
                 limit,
             },
+            present: present(&reports),
             indexes: leading
                 .iter()
                 .map(|(shard, (_, replica))| (*shard, replica.members_index))
@@ -163,6 +166,15 @@ async fn ask(router: &Router, record: &NodeRecord) -> Option<Vec<pb::Replica>> {
     let answer = timeout(ANSWER, asked).await.ok()?.ok()?.into_inner();
     // Another node may have taken over the address.
     (answer.node_id == record.node.0).then_some(answer.replicas)
+}
+
+fn present(reports: &[(NodeId, Vec<pb::Replica>)]) -> BTreeSet<(ShardId, NodeId)> {
+    let all = reports.iter().flat_map(|(node, replicas)| {
+        replicas
+            .iter()
+            .map(|replica| (ShardId(replica.shard), *node))
+    });
+    all.collect()
 }
 
 /// The leader of a shard, if one is confirmed.
