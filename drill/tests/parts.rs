@@ -1,7 +1,7 @@
 //! Every part of a node that can stop is stopped: the node ends in order and names it, or is not ready and says
 //! which it is and why.
 
-use std::time::Duration;
+use std::{convert::Infallible, time::Duration};
 
 use anyhow::ensure;
 use lockstep_drill::load::ballast;
@@ -69,16 +69,26 @@ async fn a_node_names_the_part_that_it_lacks() -> anyhow::Result<()> {
         for (part, words) in LIVING {
             cluster.terminate(VICTIM).await?;
             cluster.spawn_with(VICTIM, &[("LOCKSTEP_BREAK", part)])?;
-            if part == "a flush of the storage" {
-                ballast::place(cluster.sessions(0)?, cluster.locks(0)?, BALLAST).await?;
+            tokio::select! {
+                told = is_told(cluster, part, words) => told?,
+                Err(error) = fill_journal(cluster), if part == "a flush of the storage" => {
+                    return Err(error);
+                }
             }
-            is_told(cluster, part, words).await?;
             cluster.kill(VICTIM).await?;
             cluster.restart(VICTIM).await?;
         }
         Ok(())
     })
     .await
+}
+
+/// Writes until it is dropped. No fixed amount is enough: a node that lags gets a snapshot, which passes the journal by.
+async fn fill_journal(cluster: &Cluster) -> anyhow::Result<Infallible> {
+    loop {
+        // It fails once the locks are held, but their values go through the log all the same.
+        let _ = ballast::place(cluster.sessions(0)?, cluster.locks(0)?, BALLAST).await;
+    }
 }
 
 /// Waits until the node itself and, of it, another one say so.
