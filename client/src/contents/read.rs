@@ -1,9 +1,9 @@
 //! Reads what a cluster holds, while it serves.
 //!
 //! Invariant: a message that was acknowledged before the reading began, and that nobody has consumed by the time its
-//! page is read, is in some piece; of a key, some value that it had meanwhile.
+//! page is read, is in some piece, even if it is dead-lettered meanwhile; of a key, some value that it had meanwhile.
 
-use std::mem;
+use std::{cmp::Reverse, collections::HashMap, iter, mem};
 
 use lockstep_proto::{
     cache::v1::{
@@ -43,7 +43,7 @@ impl Client {
         if let Some(saved) = self.accounts().save().await? {
             take(Content(Piece::Accounts(saved)))?;
         }
-        let queues = self.queues_held().await?;
+        let queues = sources_first(self.queues_held().await?);
         for queue in &queues {
             let settings = QueueSettings {
                 dead_letter_queue: String::new(),
@@ -199,6 +199,24 @@ impl Client {
     }
 }
 
+/// Puts each dead-letter queue after the queues that feed it. In the other order, a message that moves between the two
+/// readings is in neither.
+fn sources_first(mut queues: Vec<Queue>) -> Vec<Queue> {
+    let targets: HashMap<String, String> = queues
+        .iter()
+        .filter_map(|queue| {
+            let target = &queue.settings.as_ref()?.dead_letter_queue;
+            (!target.is_empty()).then(|| (queue.name.clone(), target.clone()))
+        })
+        .collect();
+    queues.sort_by_cached_key(|queue| {
+        let chain = iter::successors(Some(&queue.name), |name| targets.get(*name));
+        // The cluster refuses cycles, but pages of different moments may show one.
+        Reverse(chain.take(targets.len() + 1).count())
+    });
+    queues
+}
+
 /// True if the cluster refused for one of these reasons.
 pub(super) fn is(error: &RequestError, reasons: &[Reason]) -> bool {
     matches!(error, RequestError::Refused(refusal) if reasons.contains(&refusal.reason))
@@ -279,6 +297,26 @@ impl Gathered {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_dead_letter_queue_is_read_after_its_sources() {
+        let queue = |(name, target): (&str, &str)| Queue {
+            name: name.to_owned(),
+            settings: Some(QueueSettings {
+                dead_letter_queue: target.to_owned(),
+                ..QueueSettings::default()
+            }),
+            ..Queue::default()
+        };
+        let listed = [("failed", "parked"), ("orders", "failed"), ("parked", "")];
+        let read = sources_first(listed.map(queue).into());
+        let names: Vec<_> = read.iter().map(|queue| &queue.name).collect();
+        assert_eq!(names, ["orders", "failed", "parked"]);
+        assert_eq!(
+            sources_first([("a", "b"), ("b", "a")].map(queue).into()).len(),
+            2
+        );
+    }
 
     #[test]
     fn messages_go_together_as_far_as_they_fit_and_each_has_a_number() {
