@@ -11,13 +11,13 @@ metadata:
   namespace: platform
 spec:
   allowedNamespaces:
-    matchLabels: {lockstep: shared}
+    matchExpressions:
+      - {key: kubernetes.io/metadata.name, operator: In, values: [shop, search]}
 ---
 apiVersion: v1
 kind: Namespace
 metadata:
   name: shop
-  labels: {lockstep: shared}
 ---
 apiVersion: lockstep.dev/v1alpha1
 kind: SyncQueue
@@ -43,7 +43,6 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: search
-  labels: {lockstep: shared}
 ---
 apiVersion: lockstep.dev/v1alpha1
 kind: SyncCache

@@ -8,12 +8,18 @@ scenario_cache() {
     check 'cache: it is changed' await 60 'sessions is available' cache_unlike
     check 'cache: lockstepctl may not change it' cli_refuses "SyncCache $namespace/sessions" cache ns update sessions --default-ttl 1h
     check 'cache: nor delete it' cli_refuses "SyncCache $namespace/sessions" cache ns rm sessions
+    apply_cache '"WriteThrough"' Retain
+    await 60 'sessions is available' cache_unlike
+    k delete synccache sessions --timeout 60s >/dev/null
+    check 'cache: with Retain it stays' quietly cli demo cache ns describe sessions
+    apply_cache '"WriteThrough"'
+    check 'cache: a new object takes it up' await 60 'sessions is available' cache_unlike
     k delete synccache sessions --timeout 60s >/dev/null
     check 'cache: it is deleted' cli_refuses 'there is no' cache ns describe sessions
 }
-apply_cache() { # JSON-OF-POLICY
-    printf '{"apiVersion":"lockstep.dev/v1alpha1","kind":"SyncCache","metadata":{"name":"sessions"},"spec":{"clusterRef":{"name":"%s"},"writePolicy":%s,"deletionPolicy":"Delete"}}' \
-        demo "$1" | k apply -f - >/dev/null
+apply_cache() { # JSON-OF-POLICY [DELETION-POLICY]
+    printf '{"apiVersion":"lockstep.dev/v1alpha1","kind":"SyncCache","metadata":{"name":"sessions"},"spec":{"clusterRef":{"name":"%s"},"writePolicy":%s,"deletionPolicy":"%s"}}' \
+        demo "$1" "${2:-Delete}" | k apply -f - >/dev/null
 }
 cache_unlike() {
     k get synccache sessions --output json | jq --raw-output '.metadata.generation as $now
