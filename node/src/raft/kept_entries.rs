@@ -45,8 +45,9 @@ pub async fn send(
     let late = |_| Status::deadline_exceeded("the follower does not say what it has");
     let has = timeout(PROGRESS, client.get_kept_entry(question)).await;
     let has = has.map_err(late)??.into_inner().index;
-    let mut lacks = bodies.kept_after(has);
-    lacks.retain(|index| *index <= last);
+    let lacks = bodies.kept_after(has, last);
+    let lacks =
+        lacks.ok_or_else(|| Status::unavailable("the snapshot is still being completed"))?;
     if lacks.is_empty() {
         return Ok(());
     }

@@ -84,10 +84,11 @@ impl BodyStore {
         Ok(spawn_blocking(read).await.map_err(io::Error::other)??)
     }
 
-    /// The entries after one that the current snapshot refers to, ascending.
+    /// The entries after one that a snapshot up to `last` needs, ascending. None if that snapshot is so new that they
+    /// are not known yet.
     #[must_use]
-    pub fn kept_after(&self, index: u64) -> Vec<u64> {
-        self.kept.after(index)
+    pub fn kept_after(&self, index: u64, last: u64) -> Option<Vec<u64>> {
+        self.kept.after(index, last)
     }
 }
 

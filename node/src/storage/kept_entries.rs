@@ -27,6 +27,8 @@ pub(crate) struct KeptEntries {
 struct State {
     /// What the current snapshot refers to.
     alive: EntryRanges,
+    /// The last entry that this snapshot covers. For a moment, a newer snapshot can be on disk.
+    covers: Option<u64>,
     /// Up to where the log is purged.
     purged: Option<u64>,
     /// True once a snapshot was made since the start.
@@ -43,16 +45,27 @@ impl KeptEntries {
 
     /// The machine was restored from the current snapshot, which refers to these entries; `received` if some
     /// came with a snapshot.
-    pub(crate) fn restored(&self, alive: &[LogIndex], received: bool) {
+    pub(crate) fn restored(&self, covers: Option<u64>, alive: &[LogIndex], received: bool) {
         let mut state = self.state.lock();
+        state.covers = covers;
         state.alive = EntryRanges::of(alive);
         state.received = received;
     }
 
     /// A new snapshot refers to these entries. Gives the changes that delete what is not needed any more.
-    pub(crate) fn snapshot(&self, shard: ShardId, alive: &[LogIndex]) -> Vec<Op> {
+    pub(crate) fn snapshot(
+        &self,
+        shard: ShardId,
+        covers: Option<u64>,
+        alive: &[LogIndex],
+    ) -> Vec<Op> {
         let alive = EntryRanges::of(alive);
         let mut state = self.state.lock();
+        if covers < state.covers {
+            // A later one was received meanwhile.
+            return Vec::new();
+        }
+        state.covers = covers;
         let dead = state.purged.map_or_else(Vec::new, |purged| {
             let all = if state.swept {
                 Vec::new()
@@ -84,10 +97,11 @@ impl KeptEntries {
         gaps.map(|run| delete(Family::Log, shard, run)).collect()
     }
 
-    /// The entries that the current snapshot refers to, after one.
-    pub(crate) fn after(&self, index: u64) -> Vec<u64> {
+    /// The entries after one that a snapshot up to `last` needs. None while only an older snapshot's are known.
+    pub(crate) fn after(&self, index: u64, last: u64) -> Option<Vec<u64>> {
         let state = self.state.lock();
-        state.alive.iter_from(index.saturating_add(1)).collect()
+        let alive = state.alive.iter_from(index.saturating_add(1));
+        (state.covers >= Some(last)).then(|| alive.take_while(|index| *index <= last).collect())
     }
 }
 
@@ -97,4 +111,23 @@ fn delete(family: Family, shard: ShardId, (from, to): (u64, u64)) -> Op {
         log_entry::key(shard, from).to_vec(),
         log_entry::key_after(shard, to),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_is_never_sent_with_the_entries_of_an_older_one() {
+        let (kept, shard) = (KeptEntries::default(), ShardId(1));
+        kept.restored(Some(10), &[LogIndex(5)], false);
+        assert_eq!(kept.after(0, 20), None);
+        kept.snapshot(shard, Some(20), &[LogIndex(5), LogIndex(15)]);
+        assert_eq!(kept.after(0, 20), Some(vec![5, 15]));
+        assert_eq!(kept.after(0, 10), Some(vec![5]));
+
+        kept.restored(Some(40), &[LogIndex(35)], true);
+        kept.snapshot(shard, Some(30), &[]);
+        assert_eq!(kept.after(0, 40), Some(vec![35]));
+    }
 }

@@ -273,7 +273,8 @@ impl MachineStore {
             machine.entries_with_bodies(),
         );
         let received = spawn_blocking(move || has_received_entries(&records, shard)).await;
-        kept.restored(&alive, received.map_err(io::Error::other)??);
+        let covers = applied.last.map(|last| last.index);
+        kept.restored(covers, &alive, received.map_err(io::Error::other)??);
         let core = Core {
             shard,
             machine: Arc::new(RwLock::new(machine)),
@@ -409,9 +410,10 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         {
             Kept::Yes => {
                 metrics::get().snapshots.kept(shard, size);
+                let covers = meta.last_log_id.map(|last| last.index);
                 self.core
                     .kept
-                    .restored(&machine.entries_with_bodies(), true);
+                    .restored(covers, &machine.entries_with_bodies(), true);
                 let (revision, now) = (revision(&machine), machine.now());
                 self.core.replace(machine, meta);
                 self.sink.time(now);

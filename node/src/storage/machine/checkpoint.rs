@@ -132,9 +132,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                     usize::try_from(core.snapshots.usage().bytes()).unwrap_or(usize::MAX),
                 );
                 core.snapshots.refers_to(encoded.body_bytes);
-                core.snapshots
-                    .delete(core.kept.snapshot(core.shard, &encoded.alive))
-                    .await?;
+                let covers = meta.last_log_id.map(|last| last.index);
+                let dead = core.kept.snapshot(core.shard, covers, &encoded.alive);
+                core.snapshots.delete(dead).await?;
             }
             // One that was received meanwhile stays the current one. Raft must purge nothing for this one.
             Ok(Kept::LaterOneExists) => return Ok(none_yet()),

@@ -17,7 +17,7 @@ async fn what_came_with_a_snapshot_replaces_what_was_never_committed() {
     let came = storage.keep_entries(SHARD, vec![committed.clone()]);
     came.await.unwrap();
     let kept = storage.shared.kept(SHARD);
-    kept.restored(&[LogIndex(1)], true);
+    kept.restored(Some(1), &[LogIndex(1)], true);
     log.purge(id(2, 9)).await.unwrap();
     storage.shared.writer.barrier().await.unwrap();
     let found = log.bodies().entry(1).await.unwrap();

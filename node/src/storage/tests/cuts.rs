@@ -192,7 +192,7 @@ impl Replica {
         if let (Some(snapshot), Some(last)) = (snapshot, last) {
             let bodies = self.log.bodies();
             let mut kept = Vec::new();
-            for index in bodies.kept_after(0) {
+            for index in bodies.kept_after(0, last.index).unwrap() {
                 let entry = bodies.entry(index).await.unwrap();
                 kept.push(entry.expect("the snapshot refers to it"));
             }
