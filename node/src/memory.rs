@@ -28,6 +28,8 @@ const LOOK: Duration = Duration::from_secs(1);
 const HIGH: u64 = 75;
 /// Below this share it is taken on again, in percent.
 const AMPLE: u64 = 65;
+/// With so many shards, huge pages waste 64 MiB.
+const MAX_SHARDS_ON_HUGE_PAGES: usize = 32;
 
 /// See the module.
 #[derive(Debug)]
@@ -95,6 +97,17 @@ impl Memory {
             (true, false) => tracing::info!(used_mib, limit_mib, "there is memory again"),
             (false, false) | (true, true) => {}
         }
+    }
+}
+
+/// Turns huge pages off for this process if it may hold many shards. The allocator uses them, which makes locks a tenth
+/// faster, but also makes 2 MiB of Raft's untouched buffers resident for each replica.
+pub fn fit_pages_to(shards: usize) {
+    #[cfg(target_os = "linux")]
+    if shards > MAX_SHARDS_ON_HUGE_PAGES
+        && let Err(error) = nix::sys::prctl::set_thp_disable(true)
+    {
+        tracing::warn!(%error, "huge pages stay on: each replica takes 2 MiB more");
     }
 }
 

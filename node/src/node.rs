@@ -410,6 +410,7 @@ async fn start(
         Pace::new(config.snapshot_bytes_per_second),
         stop.clone(),
     ));
+    memory::fit_pages_to(directory.data_shards().count());
     let memory = Arc::new(Memory::new(config.memory));
     let (held, used) = (Arc::clone(storage), Arc::clone(&memory));
     let cache = Arc::new(Cache::new(
