@@ -5,6 +5,7 @@
 
 mod admitted;
 mod audit;
+mod bounded;
 mod caller;
 mod checked;
 pub mod following;
@@ -17,6 +18,7 @@ pub mod rpcs;
 mod rules;
 mod scan;
 mod tokens;
+mod unsent;
 
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -30,6 +32,7 @@ pub use self::{
     admitted::{Admitted, Audited},
     caller::Access,
     limits::{Charge, SessionSlot},
+    unsent::{LARGE_ANSWER_BYTES, answer_dropped, charged},
 };
 use self::{
     caller::Caller,
@@ -167,6 +170,7 @@ impl Authorizer {
             return Ok((http::Request::from_parts(head, body), Admitted::default()));
         };
         let caller = self.caller(remote, &head.headers, rpc.method).await?;
+        remote.let_stay();
         admitted::admit(caller, rpc, http::Request::from_parts(head, body)).await
     }
 

@@ -18,10 +18,10 @@ use axum::{
     http::{HeaderMap, header, request::Parts},
     middleware::from_fn_with_state,
     response::{IntoResponse as _, Response},
-    routing::{get, post},
+    routing::{any, get, post},
 };
 use tokio::{
-    sync::{Semaphore, SemaphorePermit},
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
@@ -30,7 +30,7 @@ use tonic::Code;
 pub use self::call::Calls;
 use self::{door::Door, refusal::Refusal};
 use crate::{
-    access::{Authorizer, Charge},
+    access::{Authorizer, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
     api::error::Fault,
     entry::Entry,
     transport::origin::Remote,
@@ -38,7 +38,7 @@ use crate::{
 
 /// Largest request: two of the largest messages, in base64. Larger values need gRPC.
 const MAX_REQUEST_BYTES: usize = 3 << 20;
-/// Bytes of all requests at once.
+/// Bytes of all requests and large answers at once.
 const ROOM_BYTES: usize = 128 << 20;
 /// One caller gets so much of it.
 const SHARE_BYTES: usize = ROOM_BYTES / 4;
@@ -52,28 +52,27 @@ const MAX_WAIT: Duration = Duration::from_secs(55);
 struct Gateway {
     calls: Arc<Calls>,
     authorizer: Authorizer,
-    room: Semaphore,
+    room: Arc<Semaphore>,
     stop: CancellationToken,
 }
 
 impl Gateway {
-    /// Takes room for a request, until the result is dropped.
+    /// Takes room for a request or an answer, until the result is dropped.
     async fn reserve(
         &self,
         head: &Parts,
         bytes: usize,
-    ) -> Result<(Option<Charge>, SemaphorePermit<'_>), Fault> {
+    ) -> Result<(Option<Charge>, OwnedSemaphorePermit), Fault> {
         let (bytes, remote) = (
-            bytes.clamp(MIN_REQUEST_BYTES, MAX_REQUEST_BYTES),
+            bytes.clamp(MIN_REQUEST_BYTES, SHARE_BYTES),
             Remote::of(&head.extensions),
         );
         let share = self
             .authorizer
             .enter_gateway(&remote, &head.headers, bytes, SHARE_BYTES)
             .await?;
-        let room = self
-            .room
-            .try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let room =
+            Arc::clone(&self.room).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
         let full = |_| {
             Fault::unavailable(
                 "OVERLOADED",
@@ -81,6 +80,16 @@ impl Gateway {
             )
         };
         Ok((share, room.map_err(full)?))
+    }
+
+    /// A large answer takes room until its connection has taken it.
+    async fn send(&self, head: &Parts, answer: Vec<u8>) -> Result<Response, Refusal> {
+        if answer.len() < LARGE_ANSWER_BYTES {
+            return Ok(json(answer));
+        }
+        let room = self.reserve(head, answer.len()).await;
+        let room = room.map_err(|_| answer_dropped())?;
+        Ok(json(charged(answer.into(), room)))
     }
 }
 
@@ -94,10 +103,14 @@ pub fn routes(
     let door = Door::new(entry, authorizer.authenticates());
     let methods = calls.methods();
     let described = bytes::Bytes::from(openapi::describe(&methods).to_string());
-    let room = Semaphore::new(ROOM_BYTES);
+    let room = Arc::new(Semaphore::new(ROOM_BYTES));
     Routes::new()
         .route("/openapi.json", get(move || async { json(described) }))
-        .route("/lockstep.{service}/{method}", post(call))
+        .route(
+            "/lockstep.{service}/{method}",
+            post(call).fallback(not_offered),
+        )
+        .route("/lockstep.{service}", any(not_offered))
         .with_state(Arc::new(Gateway {
             calls,
             authorizer,
@@ -120,7 +133,7 @@ async fn call(
         .exact()
         .and_then(|length| usize::try_from(length).ok());
     let room = gateway
-        .reserve(&head, length.unwrap_or(MAX_REQUEST_BYTES))
+        .reserve(&head, length.unwrap_or(usize::MAX).min(MAX_REQUEST_BYTES))
         .await?;
     let answering = async {
         let message = timeout(BODY_LIMIT, to_bytes(body, MAX_REQUEST_BYTES)).await;
@@ -148,7 +161,7 @@ async fn call(
         .run_until_cancelled(timeout(patience, answering))
         .await
     {
-        Some(Ok(answer)) => answer.map(json),
+        Some(Ok(answer)) => gateway.send(&head, answer?).await,
         Some(Err(_)) => {
             let words = format!(
                 "no answer within {patience:?}; the call may have taken effect: repeat it with the same serial, or look first"
@@ -159,6 +172,11 @@ async fn call(
             Err(Fault::unavailable("SHUTTING_DOWN", "this node is stopping: use another").into())
         }
     }
+}
+
+async fn not_offered() -> Refusal {
+    let words = "a call is POST /package.Service/Method: see /openapi.json";
+    Fault::new(Code::Unimplemented, "NOT_OFFERED", words).into()
 }
 
 fn patience(headers: &HeaderMap) -> Result<Duration, Fault> {

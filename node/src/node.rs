@@ -308,7 +308,9 @@ fn client_services(
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(lockstep_proto::FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()?;
+        .build_v1()?
+        .max_decoding_message_size(transport::MAX_OPEN_MESSAGE_BYTES);
+    let health = health.max_decoding_message_size(transport::MAX_OPEN_MESSAGE_BYTES);
     let locks = LockServer {
         ends: SessionEnds::default(),
         owners: Owners::default(),

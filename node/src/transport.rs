@@ -53,6 +53,8 @@ const MAX_HEADER_BYTES: u32 = 16 << 10;
 const MAX_RESETS: usize = 256;
 /// Largest message between peers: [`crate::raft::MAX_PAYLOAD_ENTRIES`] batches of the largest size.
 pub const MAX_PEER_MESSAGE_BYTES: usize = 64 << 20;
+/// Largest message that anyone may send, to health and reflection: the name of a service or a file.
+pub const MAX_OPEN_MESSAGE_BYTES: usize = 4 << 10;
 /// Largest message from a client: the largest acquisition, with a margin.
 pub const MAX_CLIENT_MESSAGE_BYTES: usize = 1 << 20;
 /// Largest message from a client that publishes: 1 MiB of data, and headers.

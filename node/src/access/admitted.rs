@@ -23,12 +23,14 @@ use tonic::{Code, Status, body::Body};
 
 use super::{
     audit::Event,
+    bounded::Bounded,
     caller::{Access, Caller, Known, unguarded},
     checked::{Asked, Checked, check},
-    limits::Charge,
+    limits::{Allowance, Charge},
     redaction::redacted,
     rpcs::{Names, Rpc},
     rules::Rules,
+    unsent::Unsent,
 };
 use crate::api::error::Fault;
 
@@ -50,6 +52,10 @@ pub struct Admitted {
     right: Option<Right>,
     /// Counts as in flight until the answer.
     asked: Arc<Asked>,
+    /// Of a call with one answer.
+    _call: Option<Charge>,
+    /// Pays for large answers.
+    allowance: Option<Arc<Allowance>>,
     audited: Option<(Arc<Known>, Arc<Rpc>)>,
     outcome: Option<Code>,
 }
@@ -68,16 +74,22 @@ pub(super) async fn admit(
         service: rpc.service,
         taken,
     });
+    // `Checked` charges the one message of other calls.
+    let payer = caller.known().filter(|_| rpc.asks_in_a_stream);
+    let payer = payer.map(|known| Arc::clone(&known.allowance));
+    request = request.map(|body| Body::new(Bounded::new(body, rpc.request.clone(), payer)));
     let Caller::Known(known) = caller else {
         return Ok((request, admitted));
     };
-    if rpc.is_paced
-        && let Err(fault) = known.allowance.request()
-    {
-        if !rpc.asks_in_a_stream {
-            discard(request.into_body()).await;
+    admitted.allowance = Some(Arc::clone(&known.allowance));
+    match charge(&known, rpc) {
+        Ok(call) => admitted._call = call,
+        Err(fault) => {
+            if !rpc.asks_in_a_stream {
+                discard(request.into_body()).await;
+            }
+            return Err(fault);
         }
-        return Err(fault);
     }
     if rpc.answers_in_a_stream {
         // Before the check, so that no change falls between the two.
@@ -98,6 +110,19 @@ pub(super) async fn admit(
         request = request.map(|body| Body::new(Checked::new(body, known, Arc::clone(rpc), asked)));
     }
     Ok((request, admitted))
+}
+
+/// Counts a call against its caller's rate, and, unless it is a stream, among its unanswered calls.
+fn charge(known: &Known, rpc: &Rpc) -> Result<Option<Charge>, Fault> {
+    let allowance = &known.allowance;
+    if rpc.is_paced {
+        allowance.request()?;
+    }
+    match (rpc.answers_in_a_stream, rpc.is_paced) {
+        (true, _) => Ok(None),
+        (false, true) => allowance.call().map(Some),
+        (false, false) => allowance.unpaced_call().map(Some),
+    }
 }
 
 /// Reads a refused request to its end. HTTP/2 would count frames that arrive after the answer as protocol errors, and
@@ -132,6 +157,10 @@ impl Admitted {
     pub fn watch_over(mut self, answer: http::Response<Body>) -> http::Response<Body> {
         let code = answer.headers().get(Status::GRPC_STATUS);
         self.outcome = Some(code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes())));
+        let answer = match self.allowance.take() {
+            None => answer,
+            Some(allowance) => answer.map(|inner| Body::new(Unsent { inner, allowance })),
+        };
         match self.right.take() {
             None => answer,
             Some(right) => answer.map(|inner| {

@@ -216,6 +216,17 @@ impl Access {
             .transpose()
     }
 
+    /// Counts one more watch of the cache for as long as the result lives.
+    ///
+    /// # Errors
+    /// If the caller has `most` of them.
+    pub fn cache_watch(&self, most: usize) -> Result<Option<Charge>, Fault> {
+        self.caller
+            .known()
+            .map(|known| known.allowance.cache_watch(most))
+            .transpose()
+    }
+
     /// Takes a place for a new session. If the caller has none left, `is_over` is asked about older ones.
     ///
     /// # Errors

@@ -10,14 +10,14 @@ use std::{
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use http_body::Frame;
-use lockstep_model::rule::What;
+use lockstep_model::rule::{Verb, What};
 use tonic::{Status, body::Body};
 
-use super::{caller::Known, limits::Charge, rpcs::Rpc, scan::scan};
+use super::{caller::Known, limits::Charge, redaction::MAX_SHOWN_BYTES, rpcs::Rpc, scan::scan};
 use crate::{api::error::Fault, transport::MAX_CACHE_MESSAGE_BYTES};
 
 /// Before each message: whether it is compressed, and its length.
-const HEAD_BYTES: usize = 5;
+pub(super) const HEAD_BYTES: usize = 5;
 /// A call that gives something back is never refused for its size if it has no more.
 const FREE_BYTES: usize = 1 << 10;
 
@@ -65,8 +65,14 @@ impl Checked {
             ));
         }
         let length = usize::try_from(head.get_u32()).unwrap_or(usize::MAX);
-        if length > MAX_CACHE_MESSAGE_BYTES {
-            let words = format!("must have at most {MAX_CACHE_MESSAGE_BYTES} bytes");
+        // Padding must not keep an act of administration out of the audit log.
+        let most = if self.rpc.verb == Verb::Admin {
+            MAX_SHOWN_BYTES
+        } else {
+            MAX_CACHE_MESSAGE_BYTES
+        };
+        if length > most {
+            let words = format!("must have at most {most} bytes");
             return Err(Fault::invalid("message", words));
         }
         if self.asked.message.get().is_some() {

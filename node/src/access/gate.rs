@@ -19,7 +19,7 @@ use super::{
     rules::{NEVER, Rules},
     tokens,
 };
-use crate::{api::error::Fault, clock, config::AuthConfig, transport::origin::Origin};
+use crate::{api::error::Fault, clock, config::AuthConfig, metrics, transport::origin::Origin};
 
 /// Who a caller is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,9 @@ impl Gate {
         if let Err(fault) = &found
             && fault.code == Code::Unauthenticated
         {
-            pace(&self.failures, "failed logins")?;
+            pace(&self.failures, "failed logins").inspect_err(|_| {
+                metrics::get().audit_dropped.inc();
+            })?;
             self.audit.record(
                 call,
                 None,

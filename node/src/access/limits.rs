@@ -1,4 +1,4 @@
-//! How much one caller may ask of this node: requests a second, streams, sessions, and bytes in flight.
+//! How much one caller may ask of this node: requests a second, calls, streams, sessions, and bytes in flight.
 //!
 //! Invariant: a refusal names the limit and says when to come back. A caller uses up its own allowance and nobody else's.
 
@@ -40,7 +40,12 @@ pub(super) struct Allowance {
     limits: CallerLimits,
     rate: Option<DefaultDirectRateLimiter>,
     streams: Arc<AtomicUsize>,
+    calls: Arc<AtomicUsize>,
+    unpaced_calls: Arc<AtomicUsize>,
+    cache_watches: Arc<AtomicUsize>,
     bytes: Arc<AtomicUsize>,
+    arriving: Arc<AtomicUsize>,
+    unsent: Arc<AtomicUsize>,
     session_count: Arc<AtomicUsize>,
     gateway_bytes: Arc<AtomicUsize>,
     denials: DefaultDirectRateLimiter,
@@ -85,7 +90,12 @@ impl Limits {
                 .map(Quota::per_second)
                 .map(RateLimiter::direct),
             streams: Arc::default(),
+            calls: Arc::default(),
+            unpaced_calls: Arc::default(),
+            cache_watches: Arc::default(),
             bytes: Arc::default(),
+            arriving: Arc::default(),
+            unsent: Arc::default(),
             session_count: Arc::default(),
             gateway_bytes: Arc::default(),
             denials: RateLimiter::direct(AUDITED_REFUSALS),
@@ -118,6 +128,44 @@ impl Allowance {
 
     pub(super) fn stream(&self) -> Result<Charge, Fault> {
         Charge::take(&self.streams, 1, self.limits.streams, "limit_streams")
+    }
+
+    pub(super) fn call(&self) -> Result<Charge, Fault> {
+        Charge::take(&self.calls, 1, self.limits.streams, "limit_streams")
+    }
+
+    /// Counted apart, so that calls that wait for locks cannot keep out those that release them.
+    pub(super) fn unpaced_call(&self) -> Result<Charge, Fault> {
+        Charge::take(&self.unpaced_calls, 1, self.limits.streams, "limit_streams")
+    }
+
+    pub(super) fn cache_watch(&self, most: usize) -> Result<Charge, Fault> {
+        Charge::take(
+            &self.cache_watches,
+            1,
+            most,
+            "a caller's share of the cache's watches",
+        )
+    }
+
+    /// Of a message on a stream that is not whole yet. Counted apart, because a refusal ends the stream.
+    pub(super) fn arriving(&self, bytes: usize) -> Result<Charge, Fault> {
+        Charge::take(
+            &self.arriving,
+            bytes,
+            self.limits.bytes_in_flight,
+            "limit_mib_in_flight",
+        )
+    }
+
+    /// Of an answer that the connection has not taken yet.
+    pub(super) fn unsent(&self, bytes: usize) -> Result<Charge, Fault> {
+        Charge::take(
+            &self.unsent,
+            bytes,
+            self.limits.bytes_in_flight,
+            "limit_mib_in_flight",
+        )
     }
 
     pub(super) fn bytes(&self, bytes: usize) -> Result<Charge, Fault> {

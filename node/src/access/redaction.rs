@@ -9,12 +9,12 @@ use serde_json::Value;
 /// A URL is among them because a password may stand in it by mistake.
 const HIDDEN: [&str; 4] = ["password", "url", "messages", "session_id"];
 /// Larger requests are not decoded, and no line gets longer: more than the largest change of a role.
-const MAX_REQUEST_BYTES: usize = 256 << 10;
+pub(super) const MAX_SHOWN_BYTES: usize = 256 << 10;
 
 /// The request in protobuf's JSON, without what is hidden; null if it is too large or cannot be decoded.
 pub(super) fn redacted(kind: &MessageDescriptor, request: &[u8]) -> Value {
     let mut message = DynamicMessage::new(kind.clone());
-    if request.len() > MAX_REQUEST_BYTES || message.merge(request).is_err() {
+    if request.len() > MAX_SHOWN_BYTES || message.merge(request).is_err() {
         return Value::Null;
     }
     redact(&mut message);

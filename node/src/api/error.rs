@@ -109,13 +109,14 @@ impl Fault {
     /// the first an internal error, which is wrong: the caller can do something about it.
     #[must_use]
     pub fn undecodable(words: &str) -> Option<Self> {
-        /// What tonic says, and the remedy.
-        const SIGNS: [(&str, &str); 2] = [
+        /// What tonic or `access/bounded.rs` says, and the remedy.
+        const SIGNS: [(&str, &str); 3] = [
             (
                 "failed to decode Protobuf message",
                 "encode the request with this version's .proto files",
             ),
             ("decoded message length too large", "send less at a time"),
+            ("the message has too many items", "send less at a time"),
         ];
         let (_, remedy) = SIGNS.iter().find(|(sign, _)| words.contains(sign))?;
         let words = format!("{words}: {remedy}");

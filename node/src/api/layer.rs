@@ -14,6 +14,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use http::HeaderMap;
+use http_body_util::BodyExt as _;
 use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
 
@@ -121,28 +122,19 @@ where
             let began = Instant::now();
             // Anyone can ask for health, or invent paths.
             let is_ours = request.extensions().get::<Access>().is_some();
-            let span = if is_ours {
-                Span::of_call(&method, request.headers())
-            } else {
-                Span::default()
-            };
+            if !is_ours {
+                // Strangers must not use up the calls of the whole node.
+                drop(running);
+                return serve_anyone(inner, request, &method).await;
+            }
+            let span = Span::of_call(&method, request.headers());
             let response = span.around(inner.call(request)).await.map(blame_the_caller);
             let response = response.map(|response| match admitted.was_checked() {
                 Ok(()) => admitted.watch_over(response),
                 Err(fault) => refuse_unless_refused(response, fault),
             });
             if let Ok(response) = &response {
-                let code = response
-                    .headers()
-                    .get("grpc-status")
-                    .map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
-                // Anyone can invent paths; metrics have a series only for methods that exist.
-                let known = if code == Code::Unimplemented {
-                    "unknown"
-                } else {
-                    &method
-                };
-                crate::metrics::get().call(known, code, began.elapsed().as_secs_f64());
+                let code = count(&method, response, began);
                 if code != Code::Ok {
                     span.fail(code.description());
                     tracing::debug!(method, ?code, "call refused");
@@ -152,6 +144,46 @@ where
             response
         })
     }
+}
+
+/// Answers a call that needs no identity, within its connection's budget.
+async fn serve_anyone<S>(
+    mut inner: S,
+    request: http::Request<Body>,
+    method: &str,
+) -> Result<http::Response<Body>, S::Error>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>>,
+{
+    let open_calls = Arc::clone(&Remote::of(request.extensions()).budget.open_calls);
+    let Ok(permit) = open_calls.try_acquire_owned() else {
+        let words = "this connection has too many calls of health and reflection open: end some";
+        return Ok(Status::from(Fault::unavailable("OVERLOADED", words)).into_http());
+    };
+    let began = Instant::now();
+    let response = blame_the_caller(inner.call(request).await?);
+    count(method, &response, began);
+    // The answer may be a stream, which keeps the permit.
+    Ok(response.map(|body| {
+        Body::new(body.map_err(move |status| {
+            let _held = &permit;
+            status
+        }))
+    }))
+}
+
+/// Counts an answered call, and gives its code.
+fn count(method: &str, response: &http::Response<Body>, began: Instant) -> Code {
+    let code = response.headers().get(Status::GRPC_STATUS);
+    let code = code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
+    // Anyone can invent paths; metrics have a series only for methods that exist.
+    let known = if code == Code::Unimplemented {
+        "unknown"
+    } else {
+        method
+    };
+    crate::metrics::get().call(known, code, began.elapsed().as_secs_f64());
+    code
 }
 
 async fn admit(

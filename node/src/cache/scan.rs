@@ -1,13 +1,13 @@
 //! Reading keys in the order of their bytes, over all shards.
 //!
 //! Invariant: what was acknowledged before a scan began is seen by it: it is committed, or else its owner commits it
-//! first. Each key is read by itself.
+//! first, unless that owner is lost or cut off. Each key is read by itself.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use lockstep_model::{
-    Answer, CacheAnswer, CacheQuery, Query, ShardId, ShardTime,
+    Answer, CacheAnswer, CacheQuery, Millis, Query, ShardId, ShardTime,
     cache::{
         id::{CacheKey, MAX_KEY_BYTES, NamespaceId},
         memory::{WritePolicy, query::KeyView},
@@ -15,19 +15,22 @@ use lockstep_model::{
     page::MAX_PAGE_BYTES,
 };
 use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
+use tokio::time::{Instant, sleep_until};
 
 use super::{convert, definitions};
 use crate::{api::error::Fault, router::Router};
 
-/// Values that are read at once.
-pub(super) const READS_AT_ONCE: usize = 32;
+/// Small values that are read at once.
+const READS_AT_ONCE: usize = 32;
+/// How long a node that does not answer gets to commit a write that is due: far above a commit.
+const COMMIT_TIME: Duration = Duration::from_secs(1);
 /// How often a key is looked at again whose value was replaced while it was read.
 const MAX_TRIES: usize = 10;
 
 /// Reads a page.
 ///
 /// # Errors
-/// If the request is malformed, or a shard, or an owner of keys, does not answer.
+/// If the request is malformed, or a shard does not answer.
 pub async fn scan(
     router: &Arc<Router>,
     request: pb::ScanRequest,
@@ -41,8 +44,8 @@ pub async fn scan(
         return Err(Fault::invalid("namespace", words));
     }
     let after = token(record.namespace, &request.page_token)?;
-    if let WritePolicy::BackLocal(_) = record.definition.write_policy {
-        write_back(router, record.namespace).await?;
+    if let (WritePolicy::BackLocal(delay), None) = (record.definition.write_policy, &after) {
+        write_back(router, record.namespace, delay).await?;
     }
     let query = Query::Cache(CacheQuery::Scan {
         namespace: record.namespace,
@@ -55,7 +58,7 @@ pub async fn scan(
     for row in &page.rows {
         values.push(entry(router, row, request.keys_only).boxed());
     }
-    let mut values = stream::iter(values).buffered(READS_AT_ONCE);
+    let mut values = stream::iter(values).buffered(reads_at_once(&page.rows));
     let (mut entries, mut bytes, mut last) = (Vec::new(), 0, None);
     let mut is_cut = false;
     let mut keys = page.rows.iter().map(|((key, _), _)| key);
@@ -160,34 +163,39 @@ pub(super) async fn entry(
     Err(Fault::unavailable("OVERLOADED", words))
 }
 
-/// Has all agents commit what they have acknowledged.
-async fn write_back(router: &Arc<Router>, namespace: NamespaceId) -> Result<(), Fault> {
+/// Has all agents commit what they have acknowledged. One that does not answer does so by itself within the `delay`, or
+/// has lost it.
+async fn write_back(
+    router: &Arc<Router>,
+    namespace: NamespaceId,
+    delay: Millis,
+) -> Result<(), Fault> {
+    let committed = Instant::now() + Duration::from_millis(delay.0) + COMMIT_TIME;
     let directory = router.directory();
     let nodes = directory.nodes().into_iter();
     let others = nodes.filter(|node| node.node != directory.me);
     let told = others.map(|node| async move {
-        let silent = |words: String| {
-            let words = format!(
-                "node {} does not say what it has acknowledged in this namespace: try again ({words})",
-                node.name
-            );
-            Fault::unavailable("NODE_UNREACHABLE", words).with("node", node.node)
-        };
-        let peer = router.peers().get(node.node, &node.peer_address);
-        let peer = peer.map_err(|error| silent(error.to_string()))?;
         let request = wire::WriteCacheBackRequest {
             to: Some(router.peers().addressee(node.node, ShardId::META)),
             namespace_id: namespace.0,
         };
-        let answer = peer.client().write_cache_back(request).await;
-        answer.map_err(|status| silent(status.message().to_owned()))?;
-        Ok::<_, Fault>(())
+        let Ok(peer) = router.peers().get(node.node, &node.peer_address) else {
+            return false;
+        };
+        peer.client().write_cache_back(request).await.is_ok()
     });
     router.cache.agent.write_back(Some(namespace)).await?;
-    for told in join_all(told).await {
-        told?;
+    if join_all(told).await.contains(&false) {
+        sleep_until(committed).await;
     }
     Ok(())
+}
+
+/// How many of these values are read at once: a page's worth, so that a slow client pins little.
+pub(super) fn reads_at_once(rows: &[Row]) -> usize {
+    let lengths = rows.iter().filter_map(|((_, view), _)| view.body.as_ref());
+    let largest = lengths.map(|body| body.length as usize).max().unwrap_or(0);
+    (MAX_PAGE_BYTES / largest.max(1)).clamp(1, READS_AT_ONCE)
 }
 
 /// The last key of the page before.

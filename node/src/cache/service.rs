@@ -421,6 +421,7 @@ impl CacheService for CacheServer {
         request: Request<pb::WatchRequest>,
     ) -> Result<Response<Messages>, Status> {
         let messages = watch(
+            Access::of(&request)?,
             self.entry.router()?,
             request.into_inner(),
             self.stop.clone(),

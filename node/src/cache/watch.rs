@@ -37,9 +37,9 @@ use tonic::{Code, Status};
 use self::cursor::Cursor;
 use super::{
     definitions,
-    scan::{READS_AT_ONCE, Row, check_prefix, entry},
+    scan::{Row, check_prefix, entry, reads_at_once},
 };
-use crate::{api::error::Fault, router::Router};
+use crate::{access::Access, api::error::Fault, router::Router};
 
 /// How often a watch looks at a shard. The changes of a key in between make one event.
 const POLL: Duration = Duration::from_millis(100);
@@ -47,7 +47,7 @@ const POLL: Duration = Duration::from_millis(100);
 const TRUST: Duration = Duration::from_secs(3);
 /// How often a client hears from its watch at least.
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// Most watches of a node: each looks at every shard ten times a second.
+/// Most watches of a node: each looks at every shard ten times a second. One caller gets half of them.
 const MAX_WATCHES: usize = 1_024;
 /// Messages that wait for the connection: few, because they hold values.
 const MESSAGES_AHEAD: usize = 2;
@@ -69,12 +69,14 @@ struct Watch {
 
 /// Begins a watch. It ends with its client, or when `stop` is cancelled.
 pub(super) async fn watch(
+    access: Access,
     router: Arc<Router>,
     request: pb::WatchRequest,
     stop: CancellationToken,
 ) -> Result<Messages, Fault> {
     check_prefix(&request.prefix)?;
     let resumed = Cursor::parse(&request.cursor)?;
+    let share = access.cache_watch(MAX_WATCHES / 2)?;
     let permit = WATCHES.try_acquire().map_err(|_| {
         let words = "this node serves too many watches of the cache: use another node";
         Fault::new(Code::ResourceExhausted, "OVERLOADED", words).retriable()
@@ -104,7 +106,7 @@ pub(super) async fn watch(
         .await;
     tokio::spawn(async move {
         watch.serve(stop).await;
-        drop(permit);
+        drop((permit, share));
     });
     Ok(ReceiverStream::new(outgoing))
 }
@@ -231,7 +233,7 @@ impl Watch {
         let reads = rows
             .iter()
             .map(|row| entry(&self.router, row, false).boxed());
-        let mut entries = stream::iter(reads.collect::<Vec<_>>()).buffered(READS_AT_ONCE);
+        let mut entries = stream::iter(reads.collect::<Vec<_>>()).buffered(reads_at_once(&rows));
         let mut bytes = 0;
         for ((key, _), _) in &rows {
             let entry = entries.next().await.transpose()?.flatten();

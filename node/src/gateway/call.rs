@@ -27,6 +27,8 @@ type ClientService = Seen<Routes>;
 
 /// Largest answer: the largest value. A page of 1,000 locks with 100 holders each would be larger, and is refused.
 const MAX_ANSWER_BYTES: usize = 17 << 20;
+/// Values in a request, each of which takes some hundred bytes once it is parsed: more than a full publish has.
+const MAX_VALUES: usize = 100_000;
 /// As protobuf's JSON has it, with all fields, so that pages need not know the defaults.
 const WRITTEN: SerializeOptions = SerializeOptions::new().skip_default_fields(false);
 
@@ -125,10 +127,30 @@ fn parse(method: &MethodDescriptor, text: &[u8]) -> Result<DynamicMessage, Refus
     } else {
         text
     };
+    if values_in(text) > MAX_VALUES {
+        let words = format!("must have at most {MAX_VALUES} values: send less at a time");
+        return Err(Fault::invalid("body", words).into());
+    }
     let mut text = Deserializer::from_slice(text);
     let message = DynamicMessage::deserialize(method.input(), &mut text);
     let message = message.and_then(|message| text.end().map(|()| message));
     message.map_err(|error| Fault::invalid("body", error.to_string()).into())
+}
+
+/// About how many values a JSON text has: each follows a bracket or a comma outside of a string.
+fn values_in(text: &[u8]) -> usize {
+    let (mut values, mut is_quoted, mut bytes) = (0, false, text.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_quoted = !is_quoted,
+            b'\\' if is_quoted => {
+                bytes.next();
+            }
+            b'{' | b'[' | b',' if !is_quoted => values += 1,
+            _ => {}
+        }
+    }
+    values
 }
 
 fn written(message: &DynamicMessage) -> Result<Vec<u8>, Refusal> {
@@ -156,6 +178,16 @@ mod tests {
         assert_eq!(answer, br#"{"status":"SERVING"}"#);
         // A refusal comes as one.
         assert!(check(r#"{"service":"none"}"#).await.is_err());
+    }
+
+    #[test]
+    fn too_many_values_are_refused_and_long_texts_are_not() {
+        let types = DescriptorPool::decode(lockstep_proto::FILE_DESCRIPTOR_SET).unwrap();
+        let publish = method_of(&types, "lockstep.queue.v1.QueueService", "Publish").unwrap();
+        let many = "{},".repeat(MAX_VALUES);
+        let values = format!(r#"{{"queue":"\\","messages":[{many}{{}}]}}"#);
+        assert!(parse(&publish, values.as_bytes()).is_err());
+        assert!(parse(&publish, format!(r#"{{"queue":"\"{many}"}}"#).as_bytes()).is_ok());
     }
 
     #[test]

@@ -240,6 +240,9 @@ impl Session<'_> {
         match request.request {
             Some(Request::Credit(to)) => self.consumer.resize(credit("credit", to.credit)?),
             Some(Request::Settle(request)) => {
+                // A settlement may ask for no answer, and only answers make the stream check its right.
+                let name = self.consumer.queue.record.name.as_str();
+                self.access.may(Verb::Use, [name])?;
                 let visibility = self.consumer.queue.record.definition.visibility;
                 let all = settlements(request.settlements, visibility)?;
                 // The client has room from now on: the credit for it reaches the partition with the settlement,

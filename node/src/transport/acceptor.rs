@@ -1,8 +1,8 @@
 //! Accepts connections, up to the listener's share.
 //!
 //! Invariant: a listener uses at most its share of descriptors, and [`LEAVING`] more for a moment.
-//! When it is full, a new connection replaces the one that has been silent for longest; it is
-//! turned away only if none is silent. So idle connections never keep out active ones. A failure to
+//! When it is full, a new connection replaces the one that has been silent, or a stranger, for longest; it is
+//! turned away only if there is none. So neither idle connections nor strangers keep callers out. A failure to
 //! accept causes a pause and a log line, never a busy loop. A handshake of TLS holds up no other connection: there is no
 //! bound on those that are under way but the listener's share, because whoever was slow on purpose could use it up.
 
@@ -107,7 +107,8 @@ impl Room {
             if present.count >= self.most + LEAVING {
                 return None;
             }
-            let (_, silent) = present.silent.pop_first()?;
+            let mut oldest = std::iter::from_fn(|| present.silent.pop_first());
+            let (_, silent) = oldest.find(|(_, order)| !order.stays())?;
             silent.go();
             metrics::get().connections.crowded_out(self.manners.name);
         }

@@ -1,7 +1,8 @@
 //! An accepted connection, for as long as it behaves.
 //!
 //! Invariant: it fails, and so is closed, if its first request does not come in time, if it has to
-//! make room, or if it falls silent where that is not allowed. The handshake of TLS is part of that time.
+//! make room, or if it falls silent where that is not allowed. The handshake of TLS is part of that time. Where TLS is
+//! on, it may have to make room until its caller has proven who it is.
 
 use std::{
     future::poll_fn,
@@ -34,6 +35,7 @@ use crate::metrics;
 #[derive(Debug, Default)]
 pub(super) struct Order {
     go: AtomicBool,
+    stays: AtomicBool,
     task: AtomicWaker,
 }
 
@@ -41,6 +43,15 @@ impl Order {
     pub(super) fn go(&self) {
         self.go.store(true, Ordering::Release);
         self.task.wake();
+    }
+
+    /// From now on it does not have to make room.
+    pub(super) fn let_stay(&self) {
+        self.stays.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn stays(&self) -> bool {
+        self.stays.load(Ordering::Relaxed)
     }
 
     /// Fails once the connection was told to close, and has the task woken when it is.
@@ -77,7 +88,10 @@ pub(super) struct Seat {
 /// The state of a connection that may be told to close.
 struct Silence {
     order: Arc<Order>,
-    deadline: Pin<Box<Sleep>>,
+    /// None once HTTP/2's pings check it.
+    deadline: Option<Pin<Box<Sleep>>>,
+    /// Nobody has proven who is at the other end.
+    is_stranger: bool,
     head: Head,
 }
 
@@ -115,7 +129,8 @@ impl Seat {
             place,
             silence: Some(Silence {
                 order,
-                deadline: Box::pin(sleep(room.manners.first)),
+                deadline: Some(Box::pin(sleep(room.manners.first))),
+                is_stranger: true,
                 head: Head::default(),
             }),
         })
@@ -153,12 +168,15 @@ impl Seat {
             return;
         }
         match self.room.manners.idle {
+            None if silence.is_stranger && !silence.order.stays() => silence.deadline = None,
             None => {
                 self.room.stays(self.place);
                 self.silence = None;
             }
             Some(idle) => {
-                silence.deadline.as_mut().reset(Instant::now() + idle);
+                if let Some(deadline) = &mut silence.deadline {
+                    deadline.as_mut().reset(Instant::now() + idle);
+                }
                 self.room.heard(&mut self.place, &silence.order);
             }
         }
@@ -166,10 +184,11 @@ impl Seat {
 
     /// Ready once it has been silent for too long.
     fn late(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
-        let Some(silence) = &mut self.silence else {
+        let silence = self.silence.as_mut();
+        let Some(deadline) = silence.and_then(|silence| silence.deadline.as_mut()) else {
             return Poll::Pending;
         };
-        std::task::ready!(silence.deadline.as_mut().poll(cx));
+        std::task::ready!(deadline.as_mut().poll(cx));
         metrics::get().connections.timed_out(self.room.manners.name);
         Poll::Ready(io::Error::new(
             io::ErrorKind::TimedOut,
@@ -189,14 +208,20 @@ impl Connection {
         stream: Wire,
         origin: Origin,
         from: std::net::SocketAddr,
-        seat: Seat,
+        mut seat: Seat,
     ) -> Self {
+        let is_pinged = seat.room.manners.idle.is_none();
+        let order = seat.silence.as_mut().filter(|_| is_pinged).map(|silence| {
+            silence.is_stranger = !matches!(origin, Origin::Unasked | Origin::Certified(_));
+            Arc::clone(&silence.order)
+        });
         Self {
             stream,
             remote: Remote {
                 origin,
                 address: Some(from),
                 budget: Arc::default(),
+                order,
             },
             seat,
         }
@@ -325,17 +350,16 @@ mod tests {
 
         /// The two ends of a new connection; the server's is none if there is no place.
         async fn connect(&self) -> (TcpStream, Option<Connection>) {
+            self.connect_as(Origin::Unasked).await
+        }
+
+        async fn connect_as(&self, origin: Origin) -> (TcpStream, Option<Connection>) {
             let address = self.listener.local_addr().unwrap();
             let (theirs, ours) = tokio::join!(TcpStream::connect(address), self.listener.accept());
             let (ours, _) = ours.unwrap();
             let seat = Seat::take(&self.room);
             let ours = seat.map(|seat| {
-                Connection::new(
-                    Wire::Plain(ours),
-                    Origin::Unasked,
-                    ([127, 0, 0, 1], 1).into(),
-                    seat,
-                )
+                Connection::new(Wire::Plain(ours), origin, ([127, 0, 0, 1], 1).into(), seat)
             });
             (theirs.unwrap(), ours)
         }
@@ -391,6 +415,26 @@ mod tests {
         assert!(stage.connect().await.1.is_none());
         drop(also);
         assert!(stage.connect().await.1.is_some());
+    }
+
+    #[tokio::test]
+    async fn a_stranger_makes_room_until_a_call_has_proven_who_it_is() {
+        const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+        let stage = Stage::new(FOR_EVER, None, 2).await;
+        let (mut known, known_here) = stage.connect_as(Origin::Anonymous).await;
+        let mut known_here = known_here.unwrap();
+        says(&mut known, &mut known_here, PREFACE).await;
+        known_here.remote().let_stay();
+        let (mut stranger, stranger_here) = stage.connect_as(Origin::Anonymous).await;
+        let mut stranger_here = stranger_here.unwrap();
+        says(&mut stranger, &mut stranger_here, PREFACE).await;
+
+        assert!(stage.connect().await.1.is_some());
+        assert_eq!(
+            fails(&mut stranger_here).await,
+            io::ErrorKind::ConnectionAborted
+        );
+        says(&mut known, &mut known_here, b"more").await;
     }
 
     #[tokio::test]

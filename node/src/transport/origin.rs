@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::tls::subject_of;
+use super::{connection::Order, tls::subject_of};
 use crate::api::error::Fault;
 
 /// The other end of a connection.
@@ -21,15 +21,19 @@ pub struct Remote {
     pub address: Option<SocketAddr>,
     /// What it has left for streams inside of its streams.
     pub budget: Arc<Budget>,
+    /// Of a connection that keeps its place once its caller is known.
+    pub(super) order: Option<Arc<Order>>,
 }
 
-/// Bounds for what HTTP/2 cannot see: streams that travel inside another stream.
+/// Bounds for what HTTP/2 cannot see: streams that travel inside another stream, and calls that need no identity.
 #[derive(Debug)]
 pub struct Budget {
     /// Permits for such streams.
     pub streams: Arc<Semaphore>,
     /// Permits for bytes that they have not read yet.
     pub unread: Arc<Semaphore>,
+    /// Permits for calls that anyone may make: health and reflection.
+    pub open_calls: Arc<Semaphore>,
 }
 
 impl Budget {
@@ -37,6 +41,8 @@ impl Budget {
     const STREAMS: usize = 32_768;
     /// As much as a connection's window.
     const UNREAD_BYTES: usize = 16 << 20;
+    /// A watch of each service's health and some checks: together they cost about what the connection does.
+    const OPEN_CALLS: usize = 16;
 }
 
 impl Default for Budget {
@@ -44,6 +50,7 @@ impl Default for Budget {
         Self {
             streams: Arc::new(Semaphore::new(Self::STREAMS)),
             unread: Arc::new(Semaphore::new(Self::UNREAD_BYTES)),
+            open_calls: Arc::new(Semaphore::new(Self::OPEN_CALLS)),
         }
     }
 }
@@ -56,7 +63,15 @@ impl Remote {
             origin: Origin::Anonymous,
             budget: Arc::default(),
             address: None,
+            order: None,
         })
+    }
+
+    /// A call has proven who is there: the connection no longer has to make room for others.
+    pub fn let_stay(&self) {
+        if let Some(order) = &self.order {
+            order.let_stay();
+        }
     }
 }
 
