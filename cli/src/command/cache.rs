@@ -173,7 +173,7 @@ fn told(key: &str, how: &str, written: Written, output: &Output) -> Result<(), F
     match written {
         Written::Yes(_) => Ok(()),
         Written::No(version) => Err(Failure::NotObtained(format!(
-            "{shown} is not {how}: it has no value, or not what was named (version {version})"
+            "{shown} is not {how}: it is not as the command expects it (version {version}); `cache get` shows it"
         ))),
     }
 }

@@ -196,9 +196,20 @@ impl Line {
     /// True if something was acknowledged and waits for [`LineEvent::Flush`].
     #[must_use]
     pub fn has_unsent(&self) -> bool {
+        self.writes().is_some_and(Writes::has_unsent)
+    }
+
+    /// True if something was acknowledged and is not committed, sent or not.
+    #[must_use]
+    pub fn has_acknowledged(&self) -> bool {
+        let written = self.writes().into_iter().flat_map(Writes::tasks);
+        written.chain(&self.calls).any(|task| task.is_answered)
+    }
+
+    fn writes(&self) -> Option<&Writes> {
         match &self.state {
-            State::Owned { writes, .. } => writes.as_ref().is_some_and(|it| it.has_unsent()),
-            State::Free | State::Asked { .. } | State::Shared { .. } => false,
+            State::Owned { writes, .. } => writes.as_deref(),
+            State::Free | State::Asked { .. } | State::Shared { .. } => None,
         }
     }
 
@@ -208,13 +219,15 @@ impl Line {
         self.content.as_ref().map(|content| content.version)
     }
 
-    /// Bytes of the value that it keeps, and of what its writers were told.
+    /// Bytes of the values that it keeps, and of what its writers were told.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.content.as_ref().map_or(0, |content| {
-            let value = content.value.as_ref();
-            value.map_or(0, |value| value.as_bytes().len()) + content.answers.bytes()
-        })
+        let overwritten = self.writes().map_or(0, Writes::bytes);
+        overwritten
+            + self.content.as_ref().map_or(0, |content| {
+                let value = content.value.as_ref();
+                value.map_or(0, |value| value.as_bytes().len()) + content.answers.bytes()
+            })
     }
 
     /// Nobody waits for a call any more. True if it was not carried out, and will not be.

@@ -4,6 +4,7 @@
 //! and of calls that wait, are bounded.
 
 mod calls;
+mod eviction;
 mod lending;
 mod write_back;
 
@@ -39,7 +40,7 @@ use super::{
     counts::{Counts, Holding},
     lease::{Lease, NoRoom},
     letter::Letter,
-    lines::{Policy, Room, Segment, Slot},
+    lines::{Policy, Room, Segment},
     now,
 };
 
@@ -72,6 +73,8 @@ pub struct Agent {
     segments: Box<[RwLock<Segment>]>,
     hasher: RandomState,
     room: Room,
+    /// The segment that a sweep looks at next.
+    hand: AtomicUsize,
     /// Bytes of calls that wait.
     waiting: Arc<AtomicUsize>,
     /// True once nothing is acknowledged before it is committed.
@@ -151,6 +154,7 @@ impl Agent {
             segments: (0..SEGMENTS).map(|_| RwLock::default()).collect(),
             hasher: RandomState::new(),
             room: Room::new(capacity),
+            hand: AtomicUsize::new(0),
             waiting: Arc::default(),
             is_stopping: AtomicBool::new(false),
             calls: AtomicU64::new(1),
@@ -215,6 +219,8 @@ impl Agent {
         let event = LineEvent::Receive(letter.message);
         self.step(&mut segment, hash, &letter.key, under, event);
         self.make_room(&mut segment);
+        drop(segment);
+        self.sweep();
     }
 
     /// Namespaces in which somebody waits for an answer.
@@ -315,36 +321,6 @@ impl Agent {
                 LineEffect::Send(message) => {
                     self.counts.sent(&message);
                     present.send(lease.shard, key, message);
-                }
-            }
-        }
-    }
-
-    /// Gives up lines that nobody has read lately, if all take too much.
-    fn make_room(self: &Arc<Self>, segment: &mut Segment) {
-        if !self.room.is_short() {
-            return;
-        }
-        let (mut gone, lent) = segment.make_room(&self.room, &self.hasher);
-        for key in lent {
-            self.step(segment, self.hash_of(&key), &key, None, LineEvent::Evict);
-        }
-        for slot in gone.iter_mut().filter_map(Slot::open) {
-            let Some(lease) = self.leases.get(&slot.shard) else {
-                continue;
-            };
-            Counts::count(&self.counts.evictions);
-            let present = lease.read();
-            let mut requests = lease.next_request();
-            let mut access = Access {
-                now: now(),
-                link: &present.link,
-                acknowledge: slot.policy.acknowledge(),
-                requests: &mut requests,
-            };
-            for effect in slot.line.step(&mut access, LineEvent::Evict) {
-                if let LineEffect::Send(message) = effect {
-                    present.send(slot.shard, &slot.key, message);
                 }
             }
         }

@@ -29,6 +29,18 @@ pub(super) struct Task {
 }
 
 impl Task {
+    /// The memory that it takes.
+    pub(super) fn bytes(&self) -> usize {
+        let value = match &self.call.operation {
+            Operation::Put { value, .. } => value.as_bytes().len(),
+            Operation::Get
+            | Operation::Add { .. }
+            | Operation::Delete { .. }
+            | Operation::Touch { .. } => 0,
+        };
+        size_of::<(Self, CallReply)>() + value
+    }
+
     /// What comes of it. It changes nothing once its client has given it up; nor while its client may have asked
     /// another agent, and the answer that it got there may be forgotten. A client that has its answer does not ask.
     pub(super) fn evaluate(&self, now: BootTime, content: &Content) -> Outcome {

@@ -10,6 +10,9 @@ use crate::cache::{
     operation::{Call, CallReply, Change},
 };
 
+/// Bytes of overwritten writes after which a line does not wait for its namespace's delay: a log entry's worth.
+const MAX_OVERWRITTEN_BYTES: usize = 1 << 20;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Writes {
     under_way: Option<Batch>,
@@ -25,6 +28,8 @@ struct Batch {
     write: Write,
     /// What is done when it is committed.
     tasks: Vec<(Task, CallReply)>,
+    /// Bytes of acknowledged tasks that others have followed. They are kept in case the line is lost.
+    overwritten: usize,
 }
 
 impl Writes {
@@ -74,6 +79,7 @@ impl Writes {
         let batch = self.next.get_or_insert_with(|| Batch {
             write: Write::after(base),
             tasks: Vec::new(),
+            overwritten: 0,
         });
         batch.write.add(change, answer);
         content.change(change, answer);
@@ -83,8 +89,28 @@ impl Writes {
     /// A task is done, with this answer, when all that was written so far is committed.
     pub(super) fn finish_later(&mut self, task: Task, reply: CallReply) {
         if let Some(batch) = self.next.as_mut().or(self.under_way.as_mut()) {
+            let last = batch.tasks.last().filter(|(last, _)| last.is_answered);
+            batch.overwritten += last.map_or(0, |(last, _)| last.bytes());
             batch.tasks.push((task, reply));
+            if batch.overwritten > MAX_OVERWRITTEN_BYTES {
+                self.flush();
+            }
         }
+    }
+
+    fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.under_way.iter().chain(&self.next)
+    }
+
+    /// Bytes that it keeps beside the line's value, and that no caller waits with.
+    pub(super) fn bytes(&self) -> usize {
+        self.batches().map(|batch| batch.overwritten).sum()
+    }
+
+    pub(super) fn tasks(&self) -> impl Iterator<Item = &Task> {
+        self.batches()
+            .flat_map(|batch| &batch.tasks)
+            .map(|(task, _)| task)
     }
 
     /// What is to be sent now.

@@ -114,11 +114,18 @@ impl Agent {
             waiting: Arc::clone(&self.waiting),
             bytes,
         };
-        // Lines that cannot go may take as much again as lines may.
-        let is_full = self.room.used() / 2 > self.room.capacity().max(MAX_WAITING_BYTES);
-        match waiting > MAX_WAITING_BYTES || is_full {
+        match waiting > MAX_WAITING_BYTES {
             true => Err(CallError::Busy),
             false => Ok(held),
+        }
+    }
+
+    /// Makes room for another line. Lines that cannot go may take as much again as lines may.
+    fn find_room(self: &Arc<Self>) -> Result<(), CallError> {
+        self.sweep();
+        match self.room.used() / 2 > self.room.capacity().max(MAX_WAITING_BYTES) {
+            true => Err(CallError::Busy),
+            false => Ok(()),
         }
     }
 
@@ -127,6 +134,12 @@ impl Agent {
     /// # Errors
     /// If there is no room for it.
     pub fn begin(self: &Arc<Self>, asked: Asked) -> Result<Pending, CallError> {
+        self.find_room()?;
+        self.begin_without_room(asked)
+    }
+
+    /// As [`Self::begin`], for a call that adds nothing to the lines.
+    pub(super) fn begin_without_room(self: &Arc<Self>, asked: Asked) -> Result<Pending, CallError> {
         self.enter(asked, |segment, hash, key| self.go_on(segment, hash, key))
     }
 
@@ -149,6 +162,7 @@ impl Agent {
     /// # Errors
     /// If there is no room for it.
     pub fn enqueue(self: &Arc<Self>, asked: Asked) -> Result<Pending, CallError> {
+        self.find_room()?;
         self.enter(asked, |segment, hash, key| {
             segment.settle(hash, key, &self.room);
         })

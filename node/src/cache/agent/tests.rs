@@ -227,6 +227,64 @@ async fn who_has_an_answer_gives_nothing_up() {
     assert!(letters.is_some(), "the line is not asked for");
 }
 
+fn large_put() -> Operation {
+    Operation::Put {
+        value: CacheValue::new(&vec![7; 16 << 20]).unwrap(),
+        ttl: Ttl::Unchanged,
+        condition: Condition::Always,
+    }
+}
+
+/// Each is alone in its segment, which has nothing else to give up.
+#[tokio::test]
+async fn large_values_make_room_in_other_segments() {
+    const CAPACITY: usize = 32 << 20;
+    let (agent, mut outgoing) = agent(CAPACITY);
+    for nth in 0..20 {
+        let pending = agent.begin(asked(nth, large_put())).unwrap();
+        grant(&agent, &mut outgoing).await;
+        answer(&agent, &mut outgoing).await;
+        pending.wait().await.unwrap();
+        let holding = agent.holding();
+        assert!(holding.bytes as usize <= CAPACITY * 2, "{holding:?}");
+    }
+}
+
+/// A home that commits nothing must not let one key fill the memory; and what was acknowledged is still waited for.
+#[tokio::test]
+async fn overwritten_values_count_until_they_are_committed() {
+    let (agent, mut outgoing) = agent(1 << 20);
+    acknowledged(&agent, &mut outgoing)
+        .await
+        .wait()
+        .await
+        .unwrap();
+    let put = Asked {
+        policy: Policy::Local(Millis(60_000)),
+        ..asked(1, large_put())
+    };
+    let refused = (0..20).find_map(|_| agent.begin(put.clone()).err());
+    assert_eq!(refused, Some(CallError::Busy));
+    assert!(
+        outgoing.next().now_or_never().is_some(),
+        "nothing is sent early"
+    );
+    assert_eq!(agent.write_back(None).now_or_never(), None);
+}
+
+/// A call that comes while the node stops changes its line's policy.
+#[tokio::test]
+async fn a_stop_waits_for_what_was_acknowledged_under_an_earlier_policy() {
+    let (agent, mut outgoing) = agent(1 << 20);
+    acknowledged(&agent, &mut outgoing)
+        .await
+        .wait()
+        .await
+        .unwrap();
+    let _durable = agent.begin(asked(1, Operation::Get)).unwrap();
+    assert_eq!(agent.write_back(None).now_or_never(), None);
+}
+
 /// Each scan waits until what was acknowledged before is committed, also if another one has asked for that already.
 #[tokio::test]
 async fn all_who_scan_wait_for_what_was_acknowledged() {

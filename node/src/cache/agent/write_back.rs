@@ -71,14 +71,14 @@ impl Agent {
                     sent: now(),
                     operation: Operation::Get,
                 };
-                let mut begun = self.begin(read());
+                let mut begun = self.begin_without_room(read());
                 // There may be more than can wait at once.
                 while let Err(CallError::Busy) = begun {
                     let Some(first) = pending.pop_front() else {
                         break;
                     };
                     Pending::wait(first).await?;
-                    begun = self.begin(read());
+                    begun = self.begin_without_room(read());
                 }
                 pending.push_back(begun?);
             }
@@ -89,16 +89,14 @@ impl Agent {
         Ok(())
     }
 
-    /// The lines of a segment that may have something to commit.
+    /// The lines of a segment that have something to commit.
     fn dirty(&self, segment: &Segment, namespace: Option<NamespaceId>) -> Vec<(CacheKey, ShardId)> {
         let busy = segment.busy.iter();
         let busy = busy
             .filter(|key| namespace.is_none_or(|namespace| key.namespace() == namespace))
             .filter_map(|key| segment.get(self.hash_of(key), key.namespace(), key.name()))
             .filter_map(Slot::as_open);
-        // Who asked for the same before has made the line's writes durable, but they may be under way.
-        let dirty =
-            busy.filter(|slot| namespace.is_some() || matches!(slot.policy, Policy::Local(_)));
+        let dirty = busy.filter(|slot| slot.line.has_acknowledged());
         dirty.map(|slot| (slot.key.clone(), slot.shard)).collect()
     }
 }
