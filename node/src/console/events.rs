@@ -17,13 +17,21 @@ use axum::{
 };
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
-use tokio::{sync::Mutex, time::sleep};
+use tokio::{
+    sync::{Mutex, Semaphore},
+    time::sleep,
+};
 
 use super::{Console, offer::CLUSTER, parse};
-use crate::{gateway::refusal::Refusal, transport::origin::Remote};
+use crate::{api::error::Fault, gateway::refusal::Refusal, transport::origin::Remote};
 
 /// The time between two events.
 const PERIOD: Duration = Duration::from_secs(1);
+
+/// Streams at once: each compares two statuses a second. Pages beyond that ask with plain calls.
+const MAX_VIEWERS: usize = 64;
+
+static VIEWERS: Semaphore = Semaphore::const_new(MAX_VIEWERS);
 
 /// The status that was gathered last, and when.
 pub(super) type Latest = Mutex<Option<(Instant, Arc<Value>)>>;
@@ -33,6 +41,10 @@ pub(super) async fn serve(
     head: Parts,
 ) -> Result<impl IntoResponse, Refusal> {
     let first = status(&console, &head).await?;
+    let seat = VIEWERS.try_acquire().map_err(|_| {
+        let words = format!("{MAX_VIEWERS} viewers follow this node: use another");
+        Fault::unavailable("OVERLOADED", words)
+    })?;
     let whole = event("status", &first);
     let stopped = console.stop.clone().cancelled_owned();
     let changes = stream::unfold(Some((console, head, first)), |viewer| async {
@@ -47,6 +59,9 @@ pub(super) async fn serve(
         })
     });
     let events = stream::iter([whole]).chain(changes).take_until(stopped);
+    let events = events.inspect(move |_| {
+        let _held = &seat;
+    });
     let headers = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (header::CACHE_CONTROL, "no-store"),

@@ -27,6 +27,8 @@ use crate::router::{RouteError, Router};
 const FRESH: Duration = Duration::from_millis(1_500);
 /// How much longer than making a table the pause after it is.
 const REST: u32 = 100;
+/// The most that a queue adds to that pause: waiting for a leader is no work, and must not freeze the table.
+const REST_PER_ROW: Duration = Duration::from_millis(1);
 /// How long a shard may take to tell of its queues.
 const SHARD_LIMIT: Duration = Duration::from_secs(2);
 /// Most rows of a page.
@@ -121,7 +123,7 @@ impl Holdings {
     pub(super) async fn table(&self, router: &Router) -> Result<Arc<Table>, RouteError> {
         let mut last = self.0.lock().await;
         if let Some(table) = &*last
-            && table.at.elapsed() < FRESH.max(table.took * REST)
+            && table.at.elapsed() < table.life()
         {
             return Ok(Arc::clone(table));
         }
@@ -132,6 +134,12 @@ impl Holdings {
 }
 
 impl Table {
+    /// For how long it is shown.
+    fn life(&self) -> Duration {
+        let rows = u32::try_from(self.rows.len()).unwrap_or(u32::MAX);
+        (self.took * REST).min(REST_PER_ROW * rows).max(FRESH)
+    }
+
     async fn make(router: &Router) -> Result<Self, RouteError> {
         let began = Instant::now();
         let rows = Mutex::new(names(router).await?);
@@ -209,6 +217,13 @@ impl Holding {
         }
     }
 
+    /// A consumer attaches to every partition, and counts once.
+    fn add_partition(&mut self, partition: &Self) {
+        let consumers = self.consumers.max(partition.consumers);
+        self.add(partition);
+        self.consumers = consumers;
+    }
+
     fn add(&mut self, other: &Self) {
         self.ready += other.ready;
         self.in_flight += other.in_flight;
@@ -275,7 +290,7 @@ async fn add_shard(
                 continue;
             };
             for partition in &view.partitions {
-                row.holding.add(&Holding::of(partition, view.now));
+                row.holding.add_partition(&Holding::of(partition, view.now));
             }
         }
     }
@@ -301,6 +316,25 @@ mod tests {
             rows: rows.collect(),
             silent_shards: Vec::new(),
         }
+    }
+
+    #[test]
+    fn a_wait_for_a_leader_does_not_freeze_the_table() {
+        let mut table = table(&[("orders", 1, 0)]);
+        table.took = SHARD_LIMIT;
+        assert_eq!(table.life(), FRESH);
+    }
+
+    #[test]
+    fn a_consumer_of_all_partitions_counts_once() {
+        let partition = Holding {
+            consumers: 1,
+            ready: 2,
+            ..Holding::default()
+        };
+        let mut queue = partition;
+        queue.add_partition(&partition);
+        assert_eq!((queue.consumers, queue.ready), (1, 4));
     }
 
     #[test]
