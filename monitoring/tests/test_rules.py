@@ -82,6 +82,16 @@ CASES = [
             'lockstep_queue_messages state="dead",shard="2"': ("0x60", "0x60"),
         },
     ),
+    (
+        "QueueBehind",
+        {
+            "lockstep_queue_oldest_age_seconds": ("4000x60", "3000x60"),
+            'lockstep_queue_messages state="ready"': ("5x60", "5x60"),
+            "lockstep_queue_acknowledged_total": ("9+1x60", "9+1x60"),
+        },
+    ),
+    ("CacheWritesLost", {"lockstep_cache_lost_writes": ("0x55 3x4", "0x30 3x29")}),
+    ("CacheDirtyOld", {"lockstep_cache_dirty_bytes": ("9x60", "9x60"), "lockstep_cache_write_backs": ("5x60", "5+1x60")}),
     ("RedisDown", {"lockstep_cache_redis_up": ("1x50 0x9", "1x57 0x2")}),
     ("OperatorDown", {"lockstep_operator_leads": ("1x50 stale", "1x60")}),
     (

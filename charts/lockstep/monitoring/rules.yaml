@@ -168,12 +168,38 @@ groups:
           summary: "Queue {{ $labels.queue }} of {{ $labels.job }} has messages, and none is acknowledged."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepqueuestalled
 
+      - alert: LockstepQueueBehind
+        expr: |-
+          max by (namespace, job, queue) (lockstep_queue_oldest_age_seconds) > 3600
+          and on (job, queue) queue:lockstep_queue_messages:sum{state="ready"} > 0
+          and on (job, queue) rate(lockstep_queue_acknowledged_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The consumers of queue {{ $labels.queue }} of {{ $labels.job }} are over an hour behind."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepqueuebehind
+
       - alert: LockstepMessagesDying
         expr: delta(queue:lockstep_queue_messages:sum{state="dead"}[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} of {{ $labels.job }} gives up messages."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepmessagesdying
+
+      - alert: LockstepCacheWritesLost
+        expr: sum by (namespace, job) (increase(lockstep_cache_lost_writes[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The cache of {{ $labels.job }} has dropped acknowledged writes."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcachewriteslost
+
+      - alert: LockstepCacheDirtyOld
+        expr: lockstep_cache_dirty_bytes > 0 and increase(lockstep_cache_write_backs[3m]) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} does not commit its cache's writes."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcachedirtyold
 
       - alert: LockstepRedisDown
         expr: min by (namespace, job, exported_namespace) (lockstep_cache_redis_up) == 0
