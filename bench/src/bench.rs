@@ -35,9 +35,9 @@ impl Plan {
 /// All runs of one scenario against one peer.
 #[derive(Clone, Debug)]
 pub struct Runs {
-    /// Which peer.
+    /// The peer.
     pub peer: &'static str,
-    /// Which scenario.
+    /// The scenario.
     pub scenario: Scenario,
     /// Round after round.
     pub runs: Vec<Measured>,

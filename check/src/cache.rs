@@ -38,7 +38,7 @@ use crate::run::Subject;
 /// A setting that is explored.
 #[derive(Clone, Debug)]
 pub struct Coherence {
-    /// Which.
+    /// The setting.
     pub setting: Setting,
     keys: Vec<CacheKey>,
     calm: Arc<Calm>,

@@ -41,7 +41,7 @@ pub enum BackupPartKind {
     },
     /// Some bytes of a shard's state.
     Chunk {
-        /// How many.
+        /// The number of bytes.
         bytes: u64,
     },
     /// The last.

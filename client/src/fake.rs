@@ -72,7 +72,7 @@ pub enum Fault {
 pub struct Seen {
     /// To which node, from 1.
     pub node: u64,
-    /// Of which session.
+    /// The session.
     pub session: u64,
     /// Its number.
     pub serial: u64,

@@ -63,7 +63,7 @@ pub enum SecurityError {
     Misfit {
         /// Of the certificate.
         path: PathBuf,
-        /// Why not.
+        /// The reason.
         why: String,
     },
     /// No connection came about.

@@ -48,7 +48,7 @@ pub enum DecodeError {
     /// There is more after the value.
     #[error("{count} bytes follow the end of the value")]
     TrailingBytes {
-        /// How many.
+        /// Their number.
         count: usize,
     },
     /// An integer that does not fit its type, or is not written in its shortest form.
@@ -63,7 +63,7 @@ pub enum DecodeError {
     /// A number or length is outside its bounds.
     #[error("{what} is {value}, outside {min}..={max}")]
     OutOfBounds {
-        /// What.
+        /// The part that is wrong.
         what: &'static str,
         /// What was found.
         value: u64,

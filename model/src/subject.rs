@@ -28,7 +28,7 @@ pub enum Role {
 /// Whom a certificate speaks for. As text: `spiffe://<domain>/lockstep/<cluster>/<node|client>/<name>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
-    /// Of which cluster.
+    /// The cluster.
     pub realm: Realm,
     /// Node or client.
     pub role: Role,

@@ -90,7 +90,7 @@ pub enum FormationError {
         own: ClusterId,
         /// By the peer.
         other: String,
-        /// Which peer.
+        /// The peer.
         peer: String,
     },
 }

@@ -68,7 +68,7 @@ pub type Group = Raft<TypeConfig, MachineStore>;
 
 /// One shard's copy on this node.
 pub struct Replica {
-    /// Which shard.
+    /// The shard.
     pub shard: ShardId,
     /// The group member.
     pub raft: Group,

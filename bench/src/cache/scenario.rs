@@ -24,7 +24,7 @@ const SKEW: f64 = 0.99;
 pub struct Scenario {
     /// What they ask for.
     pub mix: Mix,
-    /// How many.
+    /// The number of clients.
     pub clients: usize,
     /// Over how many nodes, and so connections, they spread.
     pub nodes: usize,

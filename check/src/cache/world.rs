@@ -48,7 +48,7 @@ pub enum Message {
     ToAgent {
         /// Of this term.
         term: Term,
-        /// To whom.
+        /// The recipient.
         to: AgentId,
         /// Under which lease.
         lease: LeaseNumber,

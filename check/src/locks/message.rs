@@ -17,7 +17,7 @@ use crate::locks::action::told;
 /// A command on its way.
 #[derive(Clone)]
 pub struct Message {
-    /// Where to.
+    /// The target.
     pub to: ShardId,
     /// The command.
     pub command: Arc<Command>,

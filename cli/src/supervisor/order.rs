@@ -43,7 +43,7 @@ pub(crate) enum Report {
     },
     /// Nothing was started.
     NotStarted {
-        /// Why not.
+        /// The reason.
         words: String,
     },
 }

@@ -36,7 +36,7 @@ pub enum Violation {
     /// Two conflicting holds at one time.
     #[error("lock {}: two holds exclude each other, yet both were held at {at}:\n  {first}\n  {second}", lock.0)]
     Overlap {
-        /// Which lock.
+        /// The lock.
         lock: LockId,
         /// A moment at which both were held.
         at: Moment,
@@ -48,7 +48,7 @@ pub enum Violation {
     /// A later grant has a lower token than an earlier one.
     #[error("lock {}: a later grant has no higher token:\n  {earlier}\n  {later}", lock.0)]
     TokenWentBack {
-        /// Which lock.
+        /// The lock.
         lock: LockId,
         /// The one that was certainly granted first.
         earlier: Hold,
@@ -58,7 +58,7 @@ pub enum Violation {
     /// A grant has no higher token than one of an earlier round.
     #[error("lock {}: token {} was reached before this grant was asked for:\n  {later}", lock.0, floor.0)]
     TokenBelowFloor {
-        /// Which lock.
+        /// The lock.
         lock: LockId,
         /// The highest token before.
         floor: Token,
@@ -68,7 +68,7 @@ pub enum Violation {
     /// Two grants have one token.
     #[error("lock {}: two grants have one token:\n  {first}\n  {second}", lock.0)]
     TokenReused {
-        /// Which lock.
+        /// The lock.
         lock: LockId,
         /// One.
         first: Hold,
@@ -78,7 +78,7 @@ pub enum Violation {
     /// Someone was served before one who had waited longer.
     #[error("lock {}: a waiter was overtaken:\n  waiting {waiting}\n  served  {served}", lock.0)]
     Overtaken {
-        /// Which lock.
+        /// The lock.
         lock: LockId,
         /// Who had been in the queue.
         waiting: Witness,
@@ -88,7 +88,7 @@ pub enum Violation {
     /// A hold that nobody gave back was gone.
     #[error("lock {}: an acknowledged grant was undone:\n  {hold}\n  {seen}", lock.0)]
     GrantUndone {
-        /// Which lock.
+        /// The lock.
         lock: LockId,
         /// What was granted.
         hold: Hold,
@@ -98,7 +98,7 @@ pub enum Violation {
     /// A hold that was given back was there again.
     #[error("lock {}: an acknowledged release was undone:\n  {hold}\n  {seen}", lock.0)]
     ReleaseUndone {
-        /// Which lock.
+        /// The lock.
         lock: LockId,
         /// What had been released.
         hold: Hold,
@@ -108,7 +108,7 @@ pub enum Violation {
     /// The guarded resource had served a later holder while this one still held the lock.
     #[error("lock {}: the guarded resource refused a holder:\n  {hold}\n  {access}", lock.0)]
     HolderRefused {
-        /// Which lock.
+        /// The lock.
         lock: LockId,
         /// What was held.
         hold: Hold,
@@ -118,7 +118,7 @@ pub enum Violation {
     /// Others passed a barrier than the parties that had come.
     #[error("barrier {}: {passed} passed in generation {}, and {came} had come when the first one did, of {PARTIES}:\n  {first}", lock.0, generation.0)]
     PassedEarly {
-        /// Which barrier.
+        /// The barrier.
         lock: LockId,
         /// What those who passed together were told.
         generation: Token,
@@ -142,7 +142,7 @@ pub enum Violation {
     /// An operation was never answered.
     #[error("lock {}: an operation was never answered:\n  {operation}", lock.0)]
     Forgotten {
-        /// Which lock.
+        /// The lock.
         lock: LockId,
         /// The operation.
         operation: Witness,

@@ -47,7 +47,7 @@ pub struct ClusterOptions {
     pub dir: Option<PathBuf>,
     /// How it is protected.
     pub protection: Protection,
-    /// Which ports.
+    /// The ports.
     pub ports: Ports,
     /// Whether the nodes are a process group of their own, so that Ctrl-C reaches this program alone,
     /// which must then end them.

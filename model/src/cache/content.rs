@@ -33,7 +33,7 @@ pub struct Content {
 /// What a client was told that wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Answer {
-    /// Which client.
+    /// The client.
     pub client: ClientId,
     /// Which of its operations.
     pub serial: Serial,

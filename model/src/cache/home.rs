@@ -41,7 +41,7 @@ pub enum HomeEvent {
     Receive {
         /// The sender.
         from: AgentId,
-        /// Which lease.
+        /// The lease.
         lease: LeaseNumber,
         /// The message.
         message: ToHome,
@@ -112,7 +112,7 @@ pub enum Proposal {
 /// Who holds a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HolderView {
-    /// Which agent.
+    /// The agent.
     pub agent: AgentId,
     /// Under which grant.
     pub grant: GrantNumber,

@@ -61,9 +61,9 @@ enum State {
 /// A request for a lease, or for more of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Renewal {
-    /// Of which home.
+    /// The home.
     pub term: Term,
-    /// Which lease.
+    /// The lease.
     pub lease: LeaseNumber,
     /// When it was sent, by the agent's clock. The answer repeats it.
     pub sent: BootTime,

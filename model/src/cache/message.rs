@@ -57,7 +57,7 @@ pub enum LineToHome {
     Write {
         /// Under which grant.
         grant: GrantNumber,
-        /// What.
+        /// The write.
         write: Write,
     },
 }
@@ -96,7 +96,7 @@ pub enum LineToAgent {
     Written {
         /// Under which grant.
         grant: GrantNumber,
-        /// Which version.
+        /// The version.
         version: Version,
     },
 }

@@ -40,7 +40,7 @@ pub enum Operation {
     Get,
     /// It gets a value.
     Put {
-        /// Which.
+        /// The value.
         value: CacheValue,
         /// For how long.
         ttl: Ttl,
@@ -113,7 +113,7 @@ pub enum CallReply {
     },
     /// The number after it grew.
     Number {
-        /// Which.
+        /// The number.
         number: i64,
         /// Its version.
         version: Version,

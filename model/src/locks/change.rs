@@ -17,7 +17,7 @@ pub struct Change {
     pub revision: Revision,
     /// When it happened.
     pub at: Timestamp,
-    /// Of which lock.
+    /// The lock.
     pub name: LockName,
     /// The kind of change.
     pub kind: ChangeKind,

@@ -79,7 +79,7 @@ pub enum LockCommand {
     },
     /// Ends the wait of an acquisition or upgrade.
     CancelWait {
-        /// Whose.
+        /// The session.
         session: SessionId,
         /// The serial of the acquisition or upgrade.
         serial: Serial,
@@ -89,7 +89,7 @@ pub enum LockCommand {
     },
     /// Fails one wait that is part of a cycle. Changes nothing if exactly this wait is over.
     AbortWait {
-        /// Whose.
+        /// The session.
         session: SessionId,
         /// The acquisition's or upgrade's serial.
         serial: Serial,

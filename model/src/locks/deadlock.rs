@@ -97,7 +97,7 @@ pub struct Edge {
 /// A circle that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deadlock {
-    /// When.
+    /// The time of it.
     pub at: Timestamp,
     /// Whose wait was ended.
     pub victim: Party,

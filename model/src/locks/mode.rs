@@ -40,12 +40,12 @@ pub enum Usage {
     Lock,
     /// A semaphore of so many permits.
     Semaphore {
-        /// How many.
+        /// The number of permits.
         of: u32,
     },
     /// A barrier of so many parties.
     Barrier {
-        /// How many.
+        /// The number of parties.
         parties: u32,
     },
     /// An election: apart from locks, so that nobody comes to lead by a lock of the same name.

@@ -39,9 +39,9 @@ pub enum LockQuery {
     },
     /// Is this token that of a present holder?
     Validate {
-        /// Of which lock.
+        /// The lock.
         name: LockName,
-        /// Which token.
+        /// The token.
         token: FencingToken,
         /// Only if this session holds it, where given.
         session: Option<SessionId>,

@@ -101,7 +101,7 @@ pub enum LockRefusal {
         "this owner already holds a different number of permits of {name:?}: release them first, or use another owner"
     )]
     OtherPermits {
-        /// Of which semaphore.
+        /// The semaphore.
         name: String,
     },
     /// The owner holds it shared and asked for it exclusively.

@@ -53,23 +53,23 @@ pub enum MetaCommand {
     },
     /// Sets what a node should become.
     SetLifecycle {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// What.
+        /// Its new state.
         lifecycle: Lifecycle,
         /// The revision of the tables that the decision is based on; `None`: any.
         expected: Option<u64>,
     },
     /// Removes an empty node from the registry.
     RemoveNode {
-        /// Which.
+        /// The node.
         node: NodeId,
         /// As for [`MetaCommand::SetLifecycle`].
         expected: Option<u64>,
     },
     /// Records who holds a shard, or is about to, by the report of its leader.
     SetReplicas {
-        /// Which shard.
+        /// The shard.
         shard: ShardId,
         /// Its voters.
         voters: Vec<NodeId>,
@@ -94,21 +94,21 @@ pub enum MetaCommand {
     },
     /// Deletes a queue, and all that it holds.
     DeleteQueue {
-        /// Which.
+        /// The queue.
         queue: QueueId,
         /// Who asks.
         manager: String,
     },
     /// Has a queue take no more messages, to be deleted if it is empty.
     CloseQueue {
-        /// Which.
+        /// The queue.
         queue: QueueId,
         /// Who asks.
         manager: String,
     },
     /// Says what becomes of a queue that was closed: it is deleted, or takes messages again.
     ConcludeQueue {
-        /// Which.
+        /// The queue.
         queue: QueueId,
         /// The revision that closed it, which all shards had heard of before they were asked.
         closed_by: u64,
@@ -117,7 +117,7 @@ pub enum MetaCommand {
     },
     /// Every shard has heard of a queue's definition, or of its end.
     QueueTold {
-        /// Which.
+        /// The queue.
         queue: QueueId,
         /// The definition's revision; after its end, [`ENDED`](super::ENDED).
         revision: u64,
@@ -135,14 +135,14 @@ pub enum MetaCommand {
     },
     /// Deletes a namespace, and all its keys.
     DeleteNamespace {
-        /// Which.
+        /// The namespace.
         namespace: NamespaceId,
         /// Who asks.
         manager: String,
     },
     /// Every shard has heard of a namespace's definition, or of its end.
     NamespaceTold {
-        /// Which.
+        /// The namespace.
         namespace: NamespaceId,
         /// The definition's revision; after its end, [`ENDED`](super::ENDED).
         revision: u64,

@@ -73,7 +73,7 @@ impl Defined for NamespaceRecord {
 /// A change that not every shard is known to have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UntoldNamespace {
-    /// Which namespace.
+    /// The namespace.
     pub namespace: NamespaceId,
     /// Its record; none if it was deleted.
     pub record: Option<NamespaceRecord>,

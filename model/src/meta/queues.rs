@@ -73,7 +73,7 @@ impl Defined for QueueRecord {
 /// A change that not every shard is known to have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Untold {
-    /// Which queue.
+    /// The queue.
     pub queue: QueueId,
     /// Its record; none if it was deleted.
     pub record: Option<QueueRecord>,

@@ -66,7 +66,7 @@ pub enum MetaRefusal {
         "without node {node} there are {left} active nodes, and each shard needs {needed}: add nodes first"
     )]
     TooFewNodes {
-        /// Which.
+        /// The node.
         node: NodeId,
         /// How many active nodes would be left.
         left: usize,
@@ -78,29 +78,29 @@ pub enum MetaRefusal {
         "shard {shard} would lose its majority without node {node}: bring other nodes back first"
     )]
     NoMajorityWithout {
-        /// Which node.
+        /// The node.
         node: NodeId,
-        /// Which shard.
+        /// The shard.
         shard: ShardId,
     },
     /// The node should be removed, but still holds something.
     #[error("node {node} still holds {replicas} replicas: drain it, and wait until it is empty")]
     NodeNotEmpty {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// How many.
+        /// The number of its replicas.
         replicas: usize,
     },
     /// The node should be removed, but could still get new replicas.
     #[error("node {node} is active: drain it first")]
     NodeActive {
-        /// Which.
+        /// The node.
         node: NodeId,
     },
     /// Another node has taken the node's name.
     #[error("node {node} was replaced by node {by} of the same name: it stays lost; remove it")]
     NodeReplaced {
-        /// Which.
+        /// The node.
         node: NodeId,
         /// By which.
         by: NodeId,
@@ -108,7 +108,7 @@ pub enum MetaRefusal {
     /// The node is not in the registry.
     #[error("node {node} is not known to the cluster")]
     NoSuchNode {
-        /// Which.
+        /// The node.
         node: NodeId,
     },
     /// The queue to be changed does not exist.
@@ -146,7 +146,7 @@ pub enum MetaRefusal {
     /// The number of partitions of a queue does not change.
     #[error("the queue has {partitions} partitions, which cannot be changed: make another queue")]
     FixedPartitions {
-        /// How many.
+        /// The number of partitions.
         partitions: u32,
     },
     /// The queue for messages that are given up does not exist.

@@ -30,42 +30,42 @@ use crate::id::{NodeId, ShardId};
 pub enum Step {
     /// Start a replica that follows the log without a vote.
     AddLearner {
-        /// Of which shard.
+        /// The shard.
         shard: ShardId,
         /// The node.
         node: NodeId,
     },
     /// Make a learner a voter, where voters are missing.
     Promote {
-        /// Of which shard.
+        /// The shard.
         shard: ShardId,
-        /// Which learner.
+        /// The learner.
         node: NodeId,
     },
     /// Make a learner a voter in place of another one, in one joint change.
     PromoteAndRemove {
-        /// Of which shard.
+        /// The shard.
         shard: ShardId,
-        /// Which learner.
+        /// The learner.
         add: NodeId,
-        /// Which voter.
+        /// The voter.
         remove: NodeId,
     },
     /// Remove a useless learner, or a surplus voter.
     RemoveReplica {
-        /// Of which shard.
+        /// The shard.
         shard: ShardId,
         /// The node.
         node: NodeId,
     },
     /// Complete a joint change that was left half done.
     FinishJoint {
-        /// Of which shard.
+        /// The shard.
         shard: ShardId,
     },
     /// Hand the leadership over.
     TransferLeader {
-        /// Of which shard.
+        /// The shard.
         shard: ShardId,
         /// To which voter.
         to: NodeId,
@@ -108,7 +108,7 @@ pub enum Obstacle {
     VoterAway {
         /// The shard.
         shard: ShardId,
-        /// Which voter.
+        /// The voter.
         node: NodeId,
     },
     /// There is no node that could take a replica.

@@ -101,9 +101,9 @@ pub enum QueueCommand {
     ExpireDue,
     /// Messages that were moved here out of another partition.
     ReceiveMoved {
-        /// Where to.
+        /// The target.
         partition: PartitionId,
-        /// Where from.
+        /// The source.
         source: PartitionId,
         /// The source keeps no message whose move has a lower number.
         confirmed_below: MoveNumber,
@@ -112,14 +112,14 @@ pub enum QueueCommand {
     },
     /// Where messages moved to has them: they are dropped here.
     ConfirmMoves {
-        /// Where from.
+        /// The source.
         partition: PartitionId,
         /// 1..=[`MAX_MESSAGES`].
         moves: Vec<MoveNumber>,
     },
     /// Where messages were to go does not take them, and never will: they stay here as dead ones.
     AbandonMoves {
-        /// Where from.
+        /// The source.
         partition: PartitionId,
         /// 1..=[`MAX_MESSAGES`].
         moves: Vec<MoveNumber>,

@@ -25,7 +25,7 @@ pub enum QueueEffect {
     Deliver {
         /// The partition.
         partition: PartitionId,
-        /// To whom.
+        /// The consumer.
         consumer: ConsumerEpoch,
         /// By ascending numbers. Those of a resend leave out what was settled.
         deliveries: Vec<Delivery>,
@@ -36,7 +36,7 @@ pub enum QueueEffect {
         partition: PartitionId,
         /// The consumer.
         consumer: ConsumerEpoch,
-        /// Which.
+        /// The delivery.
         number: DeliveryNumber,
     },
     /// A consumer is forgotten: it has to attach anew.
@@ -106,13 +106,13 @@ fields!(Origin {
 /// A message that is to go to another queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveOrder {
-    /// Where from.
+    /// The source.
     pub source: PartitionId,
     /// Its place there.
     pub sequence: Sequence,
     /// Of the move.
     pub number: MoveNumber,
-    /// Where to.
+    /// The target.
     pub to: QueueId,
     /// The cause.
     pub cause: MoveCause,

@@ -70,9 +70,9 @@ number! {
 /// A partition of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionId {
-    /// Of which queue.
+    /// The queue.
     pub queue: QueueId,
-    /// Which.
+    /// Its number in the queue.
     pub number: PartitionNumber,
 }
 

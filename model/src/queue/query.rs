@@ -43,7 +43,7 @@ pub enum QueueQuery {
         partition: PartitionId,
         /// The consumer.
         consumer: ConsumerEpoch,
-        /// Which.
+        /// The delivery.
         number: DeliveryNumber,
     },
     /// The consumers of a partition, by epoch.
@@ -132,7 +132,7 @@ pub enum MessageState {
     Ready,
     /// It is to be delivered later.
     Delayed {
-        /// When.
+        /// The time at which it is due.
         due: ShardTime,
     },
     /// A consumer has it.
@@ -151,7 +151,7 @@ pub enum MessageState {
     },
     /// It is on its way to another queue.
     Moving {
-        /// Where to.
+        /// The target.
         to: QueueId,
     },
 }

@@ -36,7 +36,7 @@ pub enum QueueReply {
     Settled(Vec<u32>),
     /// So many were handled.
     Handled {
-        /// How many.
+        /// Their number.
         count: u32,
         /// True if there are more: again.
         more: bool,
@@ -75,31 +75,31 @@ pub enum QueueRefusal {
     /// The shard was not told of the queue.
     #[error("queue {queue} is not known to this shard (yet): try again")]
     NoQueue {
-        /// Which.
+        /// The queue.
         queue: QueueId,
     },
     /// The queue was deleted.
     #[error("queue {queue} was deleted, with all that it held")]
     QueueGone {
-        /// Which.
+        /// The queue.
         queue: QueueId,
     },
     /// The queue takes no messages: it is deleted now if it is empty, and takes them again if not.
     #[error("queue {queue} is being deleted if it is empty: try again in a moment")]
     QueueClosed {
-        /// Which.
+        /// The queue.
         queue: QueueId,
     },
     /// The partition lives elsewhere, or does not exist.
     #[error("partition {partition} does not live in this shard: look up where it does")]
     NotHosted {
-        /// Which.
+        /// The partition.
         partition: PartitionId,
     },
     /// The number of partitions of a queue does not change.
     #[error("the queue has {partitions} partitions, which cannot be changed: make another queue")]
     FixedPartitions {
-        /// How many.
+        /// The number of partitions.
         partitions: u32,
     },
     /// The message is over the queue's bound.

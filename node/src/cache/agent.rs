@@ -88,7 +88,7 @@ pub struct Agent {
 /// By what a client has its operation carried out once.
 #[derive(Clone, Copy, Debug)]
 pub struct Identity {
-    /// Which client.
+    /// The client.
     pub client: ClientId,
     /// Its number of the operation.
     pub serial: Serial,
@@ -101,7 +101,7 @@ pub struct Identity {
 /// What is asked of a key.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    /// Which key.
+    /// The key.
     pub key: CacheKey,
     /// Its shard.
     pub shard: ShardId,
@@ -111,7 +111,7 @@ pub struct Asked {
     pub identity: Option<Identity>,
     /// When it was sent, as far as is known.
     pub sent: BootTime,
-    /// What.
+    /// The operation.
     pub operation: Operation,
 }
 

@@ -39,11 +39,11 @@ const MAX_TTL: Millis = Millis(365 * 24 * 3_600 * 1_000);
 /// What a request says of a key, checked.
 #[derive(Clone, Debug)]
 pub struct Checked {
-    /// Which key.
+    /// The key.
     pub key: CacheKey,
     /// By what it is carried out once.
     pub identity: Option<Identity>,
-    /// What.
+    /// The operation.
     pub operation: Operation,
 }
 

@@ -21,7 +21,7 @@ use super::{letter::Letter, outbox::Outbox};
 
 /// See the module.
 pub struct Lease {
-    /// Which shard.
+    /// The shard.
     pub shard: ShardId,
     state: RwLock<Present>,
     /// How many requests for lines were made.

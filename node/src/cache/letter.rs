@@ -24,7 +24,7 @@ pub struct Letter<M> {
     pub term: Term,
     /// The agent's lease from it.
     pub lease: LeaseNumber,
-    /// Which line.
+    /// The line.
     pub key: CacheKey,
     /// What is said.
     pub message: M,

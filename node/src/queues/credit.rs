@@ -30,7 +30,7 @@ struct Lent {
 /// Credit for a partition, by its place among the queue's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Loan {
-    /// Which partition.
+    /// The partition.
     pub partition: usize,
     /// How much more.
     pub credit: u32,

@@ -21,9 +21,9 @@ pub enum Part {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the {part:?} of shard {shard} is open: shut its replica down first")]
 pub struct AlreadyOpen {
-    /// Which shard.
+    /// The shard.
     pub shard: ShardId,
-    /// Which part.
+    /// The part.
     pub part: Part,
 }
 

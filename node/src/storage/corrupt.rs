@@ -19,7 +19,7 @@ use super::{family::Family, record::Problem, snapshot_record::Generation};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{record} in {path} (column family {family:?}) cannot be trusted: {problem}. {}", .record.remedy())]
 pub struct CorruptRecord {
-    /// Which record.
+    /// The record.
     pub record: RecordId,
     /// What is wrong with it.
     pub problem: Problem,
@@ -57,7 +57,7 @@ pub enum RecordId {
     LogEntry {
         /// The shard.
         shard: ShardId,
-        /// Which.
+        /// The index of the entry.
         index: u64,
     },
     /// Something in a shard's log that is not under any entry's key.
@@ -101,9 +101,9 @@ pub enum RecordId {
     SnapshotChunk {
         /// The shard.
         shard: ShardId,
-        /// Of which snapshot.
+        /// The snapshot.
         generation: u64,
-        /// Which piece.
+        /// The piece.
         chunk: u32,
     },
     /// A snapshot with intact records but broken content.
@@ -111,7 +111,7 @@ pub enum RecordId {
     Snapshot {
         /// The shard.
         shard: ShardId,
-        /// Which.
+        /// The generation of the snapshot.
         generation: u64,
     },
     /// A record of the node.

@@ -78,7 +78,7 @@ pub struct UnreadableBatch {
     pub shard: ShardId,
     /// The entry.
     pub index: u64,
-    /// Why.
+    /// The cause.
     pub what: String,
 }
 

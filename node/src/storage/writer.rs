@@ -62,7 +62,7 @@ pub(crate) struct Request {
     pub(crate) ops: Vec<Op>,
     /// When it may be acknowledged.
     pub(crate) durability: Durability,
-    /// To whom.
+    /// Is told the outcome.
     pub(crate) done: Done,
 }
 

@@ -55,9 +55,9 @@ pub enum TlsError {
     /// A file cannot be read.
     #[error("tls_dir: {} cannot be read: {source}; it must have tls.crt, tls.key and ca.crt", path.display())]
     Unreadable {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// The node's own keys cannot be read.
@@ -69,9 +69,9 @@ pub enum TlsError {
     /// The files are there, but not what they should be.
     #[error("tls_dir: the files in {} cannot be used: {source}", dir.display())]
     Unusable {
-        /// Where.
+        /// The directory.
         dir: PathBuf,
-        /// Why.
+        /// The cause.
         source: Unusable,
     },
 }

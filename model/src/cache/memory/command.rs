@@ -48,9 +48,9 @@ pub enum CacheCommand {
     },
     /// A value's time is over. Nothing happens if the key was written since and got more time.
     Expire {
-        /// Of which key.
+        /// The key.
         key: CacheKey,
-        /// Which value.
+        /// The value.
         version: Version,
         /// The key's version without it.
         then: Version,
@@ -77,7 +77,7 @@ pub enum CacheCommand {
     },
     /// The Redis behind a namespace surely has all changes up to one. At most [`MAX_FORGOTTEN`] are taken off the list.
     Saved {
-        /// Which namespace.
+        /// The namespace.
         namespace: NamespaceId,
         /// The last of them.
         to: Change,
@@ -87,7 +87,7 @@ pub enum CacheCommand {
     Release {
         /// The key.
         key: CacheKey,
-        /// Which value.
+        /// The value.
         version: Version,
     },
 }

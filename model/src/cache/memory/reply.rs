@@ -13,7 +13,7 @@ pub enum CacheReply {
     Done,
     /// So many things were forgotten.
     Forgotten {
-        /// How many.
+        /// Their number.
         count: u32,
         /// True if there are more: again.
         more: bool,

@@ -39,7 +39,7 @@ enum Form {
 
 /// A line that can take steps, and what the agent knows beside it.
 pub struct OpenLine {
-    /// Which key.
+    /// The key.
     pub key: CacheKey,
     /// The key's shard.
     pub shard: ShardId,

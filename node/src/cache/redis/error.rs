@@ -20,9 +20,9 @@ pub enum RedisError {
         "the Redis at {address} does not answer ({source}): is it up, and can the nodes reach it?"
     )]
     Unreachable {
-        /// Where.
+        /// The server's address.
         address: String,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// It wants another user or password.
@@ -30,7 +30,7 @@ pub enum RedisError {
         "the Redis at {address} refuses the user or the password: give the namespace those that it knows"
     )]
     Login {
-        /// Where.
+        /// The server's address.
         address: String,
     },
     /// It may drop what it has.
@@ -38,7 +38,7 @@ pub enum RedisError {
         "the Redis at {address} evicts keys when its memory is full ({policy}): set its maxmemory-policy to noeviction"
     )]
     Evicts {
-        /// Where.
+        /// The server's address.
         address: String,
         /// By which policy.
         policy: String,
@@ -46,9 +46,9 @@ pub enum RedisError {
     /// It says something else.
     #[error("the Redis at {address} says: {words}")]
     Refuses {
-        /// Where.
+        /// The server's address.
         address: String,
-        /// What.
+        /// The reason.
         words: String,
     },
     /// A later connection writes now.
@@ -56,7 +56,7 @@ pub enum RedisError {
         "somebody else writes this namespace's keys to the Redis at {address}: two clusters need two databases"
     )]
     FencedOff {
-        /// Where.
+        /// The server's address.
         address: String,
     },
     /// It is this node that is not ready.
