@@ -5,10 +5,8 @@
 
 mod activity;
 mod entry;
-mod error;
 mod namespaces;
 mod near;
-pub(crate) mod pipe;
 mod typed;
 mod watch;
 mod write;
@@ -26,7 +24,6 @@ use tonic::Status;
 pub use self::{
     activity::CacheActivity,
     entry::{CacheEntry, CacheKeyInfo, CacheLine, CacheRow, LineState, Written},
-    error::CacheError,
     namespaces::{
         Namespace, NamespaceInfo, NamespaceSettings, Namespaces, Redis, RedisStatus, WritePolicy,
     },
@@ -35,8 +32,12 @@ pub use self::{
     watch::{CacheEvent, CacheWatch},
     write::{Delete, Increment, Put},
 };
-use self::{near::Near, pipe::odd_answer, write::operation};
-use crate::{channels::Way, client::Client, error::RequestError, placement::Key, view::Page};
+use self::{near::Near, write::operation};
+pub use crate::error::cache::CacheError;
+use crate::{
+    cache_pipe::odd_answer, channels::Way, client::Client, error::RequestError, placement::Key,
+    view::Page,
+};
 
 /// The keys of one namespace; created by [`Client::cache`]. Cheap to clone.
 ///

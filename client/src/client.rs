@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use crate::{
     address::Address,
-    cache::pipe::Pipe,
+    cache_pipe::Pipe,
     channels::Channels,
     cluster::Cluster,
     config::ClientConfig,

@@ -4,6 +4,7 @@
 
 mod acquire;
 mod backup;
+pub(crate) mod cache;
 mod hold;
 mod loss;
 mod reason;

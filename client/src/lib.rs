@@ -54,6 +54,7 @@ mod backoff;
 mod backup;
 mod barrier;
 mod cache;
+mod cache_pipe;
 mod channels;
 mod client;
 mod cluster;

@@ -23,7 +23,7 @@ use lockstep_model::{
 };
 use lockstep_node::{
     boot_time,
-    cache::{
+    coherence::{
         agent::{Agent, Asked},
         letter::Letter,
         lines::Policy,

@@ -8,7 +8,6 @@ mod audit;
 mod bounded;
 mod caller;
 mod checked;
-pub mod following;
 mod gate;
 mod issuers;
 mod limits;
@@ -42,7 +41,7 @@ use self::{
     rules::{Files, Rules},
     tokens::TokensError,
 };
-use crate::{api::error::Fault, config::AuthConfig, reload, transport::origin::Remote};
+use crate::{config::AuthConfig, fault::Fault, reload, transport::origin::Remote};
 
 /// Why a node cannot judge calls.
 #[derive(Debug, thiserror::Error)]
@@ -128,7 +127,7 @@ impl Authorizer {
     }
 
     /// The revision of the users and roles in use; none before the first have come.
-    fn revision(&self) -> Option<u64> {
+    pub(crate) fn revision(&self) -> Option<u64> {
         Some(
             self.gate
                 .as_ref()?
@@ -141,7 +140,7 @@ impl Authorizer {
     }
 
     /// Goes by these users and roles, unless newer ones are in use.
-    fn adopt(&self, accounts: Accounts) {
+    pub(crate) fn adopt(&self, accounts: Accounts) {
         let Some(gate) = &self.gate else { return };
         gate.rules.send_if_modified(|rules| {
             let is_newer = rules

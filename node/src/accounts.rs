@@ -3,4 +3,5 @@
 //! Invariant: a change is answered once the meta shard has committed it and every node that answers goes by it.
 
 mod convert;
+pub mod following;
 pub mod service;

@@ -5,12 +5,9 @@
 
 pub mod backup;
 pub mod cluster;
-pub mod error;
-pub mod everywhere;
 pub mod layer;
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "a command has its kinds of reply; every other one is a peer's mistake"
 )]
 pub mod nodes;
-pub mod served;

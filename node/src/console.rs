@@ -32,8 +32,8 @@ use self::{
 };
 use crate::{
     access::{Audited, Authorizer},
-    api::error::Fault,
     entry::Entry,
+    fault::Fault,
     gateway::{
         Calls,
         door::{self, Door},

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use lockstep_proto::cluster::v1::NodeLifecycle;
 
-use crate::{api::error::Fault, formation::Lobby, router::Router, status};
+use crate::{fault::Fault, formation::Lobby, router::Router, status};
 
 /// The way in. Cheap to clone.
 #[derive(Clone)]

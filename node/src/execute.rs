@@ -12,9 +12,9 @@ use lockstep_proto::raft::v1 as pb;
 use tonic::{Status, Streaming};
 
 use crate::{
-    api::served::Served,
     request::{Request, RequestError, Response},
     router::Router,
+    served::Served,
 };
 
 /// Answers that wait for the connection.

@@ -31,8 +31,8 @@ pub use self::call::Calls;
 use self::{door::Door, refusal::Refusal};
 use crate::{
     access::{Authorizer, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
-    api::error::Fault,
     entry::Entry,
+    fault::Fault,
     transport::origin::Remote,
 };
 

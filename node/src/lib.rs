@@ -14,12 +14,15 @@ pub mod api;
 pub mod boot_time;
 pub mod cache;
 pub mod clock;
+pub mod coherence;
 pub mod config;
 pub mod console;
 pub mod crash;
 pub mod directory;
 pub mod entry;
+pub mod everywhere;
 pub mod execute;
+pub mod fault;
 pub mod follow;
 pub mod formation;
 pub mod gateway;
@@ -33,23 +36,29 @@ pub mod metrics;
 pub mod neighbours;
 pub mod node;
 pub mod peer;
+pub mod peer_service;
 pub mod placement;
+pub mod placement_progress;
 pub mod queues;
 pub mod raft;
 pub mod recover;
 pub mod reload;
 pub mod replica;
 pub mod replica_host;
+pub mod replication;
 pub mod request;
+pub mod route_error;
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "a command has its kinds of reply; every other one is a peer's mistake"
 )]
 pub mod router;
 pub mod scrape;
+pub mod served;
 pub mod session_ends;
 pub mod shard_state;
 pub mod signals;
+pub mod state_turns;
 pub mod status;
 pub mod storage;
 pub mod telling;

@@ -28,11 +28,12 @@ use tonic_health::server::HealthReporter;
 use tower::Layer as _;
 
 use crate::{
-    access::{Authorizer, following},
-    accounts::service::AuthServer,
+    access::Authorizer,
+    accounts::{following, service::AuthServer},
     api::{cluster::ClusterServer, layer::CallLayer},
-    cache::{Cache, renewal, service::CacheServer, uplink},
+    cache::{renewal, service::CacheServer, uplink},
     clock,
+    coherence::Cache,
     config::Config,
     directory::Directory,
     entry::Entry,
@@ -43,7 +44,8 @@ use crate::{
     identity::Identity,
     locks::{chase, owner::Owners, service::LockServer},
     memory::{self, Memory},
-    peer::{Peers, service::PeerServer},
+    peer::Peers,
+    peer_service::PeerServer,
     placement,
     queues::service::QueueServer,
     raft::snapshot_pace::Pace,

@@ -23,8 +23,7 @@ use crate::{
 pub mod execute;
 pub mod heartbeat;
 pub mod liveness;
-mod sender;
-pub mod service;
+pub(crate) mod sender;
 
 /// Snapshots sent to a peer at once: one takes a quarter of the connection's window, which leaves
 /// room for Raft's messages.

@@ -11,13 +11,13 @@
 
 mod carry_out;
 mod observe;
-pub mod progress;
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
+use crate::placement_progress::ROUND;
 use futures::future::join_all;
 use lockstep_model::{
     MetaCommand, NodeId, Reply, ShardId,
@@ -25,7 +25,6 @@ use lockstep_model::{
     placement::planner::{Plan, Step, plan},
 };
 use observe::{Observation, Witness};
-use progress::ROUND;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 

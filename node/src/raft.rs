@@ -1,21 +1,18 @@
-//! openraft and what surrounds it: types, messages, network.
+//! openraft and what surrounds it: types and messages.
 //!
-//! Invariant: only this folder, `replica`, `storage`, `replica_host` and code that reads a group's
+//! Invariant: only this folder, `replication`, `replica`, `storage`, `replica_host` and code that reads a group's
 //! state name openraft.
 
 pub mod batch_bytes;
 pub mod config;
 pub mod confirmations;
-pub mod kept_entries;
 pub mod log_floor;
-pub mod network;
 pub mod responder;
 pub mod runtime;
 pub mod snapshot_content;
 pub mod snapshot_pace;
 pub mod snapshot_partial;
 pub mod snapshot_receive;
-pub mod snapshot_send;
 pub mod together;
 pub mod types;
 pub mod wire;

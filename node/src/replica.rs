@@ -24,6 +24,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::{history::History, staleness::LeaderProgress};
 use crate::{
     boot_time::BootTime,
     memory::Memory,
@@ -33,7 +34,6 @@ use crate::{
     },
     request::{Request, RequestError, Response},
     storage::{BodyStore, EffectSink, Level, MachineStore, Space},
-    watch::{history::History, staleness::LeaderProgress},
 };
 
 pub mod clock;
@@ -41,12 +41,12 @@ pub mod closed;
 pub mod consumers;
 pub mod eligibility;
 pub mod handover;
+pub mod history;
 pub mod log_keeper;
 pub mod members;
 pub mod proposer;
-pub mod reaper;
 pub mod shard_clock;
-pub mod tend;
+pub mod staleness;
 pub mod waiters;
 
 use clock::{KeepAlive, SessionClock};

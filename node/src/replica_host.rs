@@ -7,6 +7,8 @@
 
 mod older_copy;
 mod opener;
+pub mod reaper;
+pub mod tend;
 
 use std::{
     collections::BTreeMap,
@@ -28,13 +30,13 @@ use tokio_util::sync::CancellationToken;
 
 use self::opener::Opener;
 use crate::{
-    cache::home,
+    coherence::home,
     config::Config,
     identity::Identity,
     metrics,
     queues::chores,
     raft::types::PeerAddress,
-    replica::{Replica, tend},
+    replica::Replica,
     router::Router,
     storage::{DropShardError, Storage},
 };

@@ -5,7 +5,6 @@
 //!
 //! Each request allocates and copies a future as large as its largest branch, so rare branches are boxed.
 
-pub mod error;
 mod tries;
 
 use std::{
@@ -25,16 +24,16 @@ use parking_lot::{Mutex, RwLock};
 use rand::{Rng as _, seq::IndexedRandom as _};
 use tokio::{sync::watch, time::sleep};
 
-pub use self::error::RouteError;
+pub use crate::route_error::RouteError;
 use crate::{
-    cache::Cache,
+    coherence::Cache,
     directory::Directory,
     memory::Memory,
     peer::Peers,
-    placement::progress::Progress,
+    placement_progress::Progress,
     replica::{Replica, Replicas, closed::Closed},
     request::{Request, RequestError, Response},
-    shard_state::turns::Turns,
+    state_turns::Turns,
     storage::Storage,
 };
 use tries::{Next, Tries};

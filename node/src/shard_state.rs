@@ -5,8 +5,6 @@
 //! the state itself. A node has such states in memory only while it has [`turns`] for them, and none
 //! for longer than its reader makes progress.
 
-pub mod turns;
-
 use std::{
     pin::Pin,
     sync::Arc,
@@ -25,12 +23,13 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
-use self::turns::Turns;
 use crate::{
-    raft::{snapshot_send::CHUNK_BYTES, wire},
+    raft::wire,
     replica::Replica,
+    replication::snapshot_send::CHUNK_BYTES,
     request::RequestError,
     router::{RouteError, Router},
+    state_turns::Turns,
 };
 
 /// How long the reader may take to accept the next part: enough for 8 KiB a second, the slowest

@@ -9,7 +9,7 @@ use lockstep_model::{Answer, Machine, MetaAnswer, MetaQuery, Query, ShardId};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 /// How often the meta shard's leader looks for changes that some shard has not heard of.
 const PERIOD: Duration = Duration::from_secs(1);

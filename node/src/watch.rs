@@ -8,11 +8,9 @@
 //! began, and with each part the changes until then of the locks already read. So a replica is never
 //! held up by a copy of all, and a watch begins however busy its locks are.
 
-pub mod history;
 mod present;
 pub mod relay;
 mod revision;
-pub mod staleness;
 pub mod target;
 
 use std::{
@@ -29,9 +27,9 @@ use tokio::{
 };
 
 use crate::{
-    replica::Replica,
+    replica::{Replica, history::Compacted, staleness::Health},
     router::{RouteError, Router},
-    watch::{history::Compacted, staleness::Health, target::Target},
+    watch::target::Target,
 };
 
 /// Most changes in one message.

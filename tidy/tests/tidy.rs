@@ -456,12 +456,13 @@ fn the_reasons_of_errors_are_documented() {
             "node/src/access/issuers.rs",
             "node/src/access/limits.rs",
             "node/src/api/",
+            "node/src/fault.rs",
             "node/src/locks/",
             "node/src/queues/consumer/",
             "node/src/queues/deletion.rs",
             "node/src/cache/borrow.rs",
             "node/src/cache/convert.rs",
-            "node/src/cache/redis/error.rs",
+            "node/src/coherence/redis/error.rs",
             "node/src/entry.rs",
         ]
         .iter()

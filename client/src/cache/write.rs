@@ -12,10 +12,8 @@ use lockstep_proto::cache::v1::{self as wire, condition, lifetime, operation, op
 use super::{
     Cache,
     entry::{Written, to_wire},
-    error::CacheError,
-    pipe::odd_answer,
 };
-use crate::millis::to_millis;
+use crate::{cache_pipe::odd_answer, error::cache::CacheError, millis::to_millis};
 
 /// Longest time to live that a write may name.
 const MAX_TTL: Duration = Duration::from_secs(365 * 24 * 3_600);

@@ -32,7 +32,7 @@ use super::{
     rules::Rules,
     unsent::Unsent,
 };
-use crate::api::error::Fault;
+use crate::fault::Fault;
 
 /// How much of a refused request is read. Few messages are larger.
 const MAX_DISCARDED_BYTES: usize = 1 << 20;

@@ -19,7 +19,7 @@ use super::{
     limits::{Allowance, Charge, SessionSlot},
     rules::Rules,
 };
-use crate::api::error::Fault;
+use crate::fault::Fault;
 
 /// Whoever makes a call.
 #[derive(Clone)]

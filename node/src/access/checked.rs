@@ -14,7 +14,7 @@ use lockstep_model::rule::{Verb, What};
 use tonic::{Status, body::Body};
 
 use super::{caller::Known, limits::Charge, redaction::MAX_SHOWN_BYTES, rpcs::Rpc, scan::scan};
-use crate::{api::error::Fault, transport::MAX_CACHE_MESSAGE_BYTES};
+use crate::{fault::Fault, transport::MAX_CACHE_MESSAGE_BYTES};
 
 /// Before each message: whether it is compressed, and its length.
 pub(super) const HEAD_BYTES: usize = 5;

@@ -19,7 +19,7 @@ use super::{
     rules::{NEVER, Rules},
     tokens,
 };
-use crate::{api::error::Fault, clock, config::AuthConfig, metrics, transport::origin::Origin};
+use crate::{clock, config::AuthConfig, fault::Fault, metrics, transport::origin::Origin};
 
 /// Who a caller is.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -25,7 +25,7 @@ use tonic::Code;
 
 use self::{jwt::Jwt, oidc::Oidc, service_accounts::ServiceAccounts};
 use super::{AccessError, gate::Identity, limits::pace};
-use crate::{api::error::Fault, config::AuthConfig};
+use crate::{config::AuthConfig, fault::Fault};
 
 /// How long a valid token is not verified again: for so long a deleted pod's token still opens calls.
 const VALID_FOR: Duration = Duration::from_secs(60);

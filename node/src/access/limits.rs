@@ -17,7 +17,7 @@ use lockstep_model::SessionId;
 use parking_lot::Mutex;
 use tonic::Code;
 
-use crate::{api::error::Fault, config::CallerLimits};
+use crate::{config::CallerLimits, fault::Fault};
 
 /// Callers that are remembered while they have no call open: a few hundred bytes each.
 const MAX_IDLE_CALLERS: usize = 16_384;

@@ -14,7 +14,7 @@ use http_body::Frame;
 use tonic::{Code, Status, body::Body};
 
 use super::limits::Allowance;
-use crate::api::error::Fault;
+use crate::fault::Fault;
 
 /// Smaller answers are never dropped: a caller at its limit still hears of its locks and sessions.
 pub const LARGE_ANSWER_BYTES: usize = 64 << 10;

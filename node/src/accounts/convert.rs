@@ -11,7 +11,7 @@ use lockstep_model::{
 };
 use lockstep_proto::auth::v1 as pb;
 
-use crate::api::error::Fault;
+use crate::fault::Fault;
 
 /// Longest name in bytes, as in certificates.
 const MAX_NAME_BYTES: usize = 253;

@@ -9,11 +9,14 @@ use lockstep_model::{
 use lockstep_proto::auth::v1::{self as pb, auth_service_server::AuthService};
 use tonic::{Request, Response, Status};
 
-use super::convert::{self, manager, name, rules};
+use super::{
+    convert::{self, manager, name, rules},
+    following,
+};
 use crate::{
-    access::{Access, Authorizer, following},
-    api::error::Fault,
+    access::{Access, Authorizer},
     entry::Entry,
+    fault::Fault,
     router::unexpected,
 };
 

@@ -25,9 +25,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::error::Fault;
 use crate::{
     VERSION, clock,
+    fault::Fault,
     raft::snapshot_partial::MAX_SNAPSHOT_BYTES,
     router::{Router, unexpected},
     shard_state::{self, PROGRESS},

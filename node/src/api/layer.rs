@@ -18,10 +18,10 @@ use http_body_util::BodyExt as _;
 use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
 
-use super::error::Fault;
 use crate::{
     access::{Access, Admitted, Authorizer},
     entry::Entry,
+    fault::Fault,
     traces::Span,
     transport::origin::Remote,
 };

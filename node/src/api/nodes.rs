@@ -9,8 +9,8 @@ use lockstep_model::{
 use lockstep_proto::{cluster::v1 as pb, raft::v1 as raft_pb};
 use tonic::Status;
 
-use super::error::Fault;
 use crate::{
+    fault::Fault,
     replica::handover::{HandedOver, hand_over},
     router::{Router, unexpected},
 };

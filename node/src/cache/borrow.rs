@@ -21,7 +21,7 @@ use tonic::{Code, Status, Streaming};
 use super::{convert, definitions};
 use crate::{
     access::{Access, Verb},
-    api::error::Fault,
+    fault::Fault,
     router::Router,
 };
 

@@ -26,12 +26,16 @@ use lockstep_model::{
 use lockstep_proto::cache::v1 as pb;
 use tonic::Code;
 
-use super::{
-    agent::{CallError, Identity, PATIENCE},
-    lease::NoRoom,
-    redis::Address,
+use crate::{
+    coherence::{
+        agent::{CallError, Identity, PATIENCE},
+        lease::NoRoom,
+        redis::Address,
+    },
+    fault::Fault,
+    router::RouteError,
+    transport::tls,
 };
-use crate::{api::error::Fault, router::RouteError, transport::tls};
 
 /// Longest that a value may live whose writer says for how long: a year.
 const MAX_TTL: Millis = Millis(365 * 24 * 3_600 * 1_000);

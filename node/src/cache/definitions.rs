@@ -11,9 +11,9 @@ use lockstep_model::{
     meta::{NamespaceRecord, UntoldNamespace},
 };
 
-use super::namespaces::Namespace;
 use crate::{
-    api::error::Fault,
+    coherence::namespaces::Namespace,
+    fault::Fault,
     router::Router,
     telling::{MAX_AT_ONCE, Told},
 };

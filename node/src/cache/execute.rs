@@ -9,15 +9,16 @@ use lockstep_model::cache::{id::BootTime, memory::WritePolicy};
 use lockstep_proto::cache::v1::{self as pb, operation_result::Result as Outcome};
 
 use super::{
-    agent::CallError,
     convert::{self, failure},
     definitions,
     here::carry_out_here,
-    latency,
-    namespaces::Namespace,
-    now, through,
+    through,
 };
-use crate::{api::error::Fault, router::Router};
+use crate::{
+    coherence::{agent::CallError, latency, namespaces::Namespace, now},
+    fault::Fault,
+    router::Router,
+};
 
 /// Most operations of one request.
 pub const MAX_OPERATIONS: usize = 1_000;

@@ -7,13 +7,16 @@ use lockstep_model::cache::{id::BootTime, operation::CallReply};
 use lockstep_proto::cache::v1::operation_result::Result as Outcome;
 use tokio::task::yield_now;
 
-use super::{
-    agent::{self, CallError, Pending},
-    convert::{self, Asked, Checked},
-    lines::Policy,
-    namespaces::Namespace,
+use super::convert::{self, Asked, Checked};
+use crate::{
+    coherence::{
+        agent::{self, CallError, Pending},
+        lines::Policy,
+        namespaces::Namespace,
+    },
+    fault::Fault,
+    router::Router,
 };
-use crate::{api::error::Fault, router::Router};
 
 /// An operation that the agent has taken.
 enum Placed {

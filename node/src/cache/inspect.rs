@@ -18,7 +18,7 @@ use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
 use tokio::time::timeout;
 
 use super::convert;
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 /// How long a node may take to say what it has; it is left out then.
 const PATIENCE: Duration = Duration::from_secs(1);

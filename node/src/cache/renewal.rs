@@ -16,8 +16,11 @@ use lockstep_proto::raft::v1 as pb;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::{downlink::agent_of, home::Renewed, lease::NoRoom};
-use crate::{peer::PeerClient, router::Router};
+use crate::{
+    coherence::{downlink::agent_of, home::Renewed, lease::NoRoom},
+    peer::PeerClient,
+    router::Router,
+};
 
 /// How long a home may wait until it can give a lease: less than the lease would last.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);

@@ -18,7 +18,7 @@ use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
 use tokio::time::{Instant, sleep_until};
 
 use super::{convert, definitions};
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 /// Small values that are read at once.
 const READS_AT_ONCE: usize = 32;

@@ -33,15 +33,14 @@ use super::{
     definitions,
     execute::{execute, execute_one},
     inspect::{activity, inspect},
-    latency, now,
-    redis::Session,
     scan::scan,
     watch::{Messages, watch},
 };
 use crate::{
     access::{Access, Verb},
-    api::error::Fault,
+    coherence::{latency, now, redis::Session},
     entry::Entry,
+    fault::Fault,
     router::{Router, unexpected},
     telling::Told as _,
 };

@@ -19,15 +19,13 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::{
-    agent::CALL_TIMEOUT,
     convert::{self, Asked, Checked, failure},
     definitions,
     here::carry_out_here,
-    namespaces::Namespace,
-    now,
 };
 use crate::{
-    api::error::Fault,
+    coherence::{agent::CALL_TIMEOUT, namespaces::Namespace, now},
+    fault::Fault,
     router::{RouteError, Router},
 };
 

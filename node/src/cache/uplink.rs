@@ -33,16 +33,18 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{
-    downlink,
-    home::Renewed,
-    lease::Lease,
-    letter::Letter,
-    now,
-    outbox::{Outbox, Outgoing, outbox},
-    renewal::{Leases, PATIENCE},
+use super::renewal::{Leases, PATIENCE};
+use crate::{
+    coherence::{
+        downlink,
+        home::Renewed,
+        lease::Lease,
+        letter::Letter,
+        now,
+        outbox::{Outbox, Outgoing, outbox},
+    },
+    router::Router,
 };
-use crate::router::Router;
 
 /// Pause before a node is connected with again; half of it at least.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -39,7 +39,7 @@ use super::{
     definitions,
     scan::{Row, check_prefix, entry, reads_at_once},
 };
-use crate::{access::Access, api::error::Fault, router::Router};
+use crate::{access::Access, fault::Fault, router::Router};
 
 /// How often a watch looks at a shard. The changes of a key in between make one event.
 const POLL: Duration = Duration::from_millis(100);

@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use super::{Console, offer::CLUSTER, parse};
-use crate::{api::error::Fault, gateway::refusal::Refusal, transport::origin::Remote};
+use crate::{fault::Fault, gateway::refusal::Refusal, transport::origin::Remote};
 
 /// The time between two events.
 const PERIOD: Duration = Duration::from_secs(1);

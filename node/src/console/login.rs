@@ -19,7 +19,7 @@ use serde::Deserialize;
 
 use super::Console;
 use crate::{
-    api::error::Fault,
+    fault::Fault,
     gateway::{is_json, json, refusal::Refusal},
     transport::origin::{Origin, Remote},
 };

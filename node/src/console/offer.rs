@@ -4,7 +4,7 @@
 
 use tonic::Code;
 
-use crate::api::error::Fault;
+use crate::fault::Fault;
 
 const AUTH: &str = "lockstep.auth.v1.AuthService";
 pub(super) const CLUSTER: &str = "lockstep.cluster.v1.ClusterService";

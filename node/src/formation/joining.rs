@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::{ANSWER, FormationError, Lobby};
 use crate::{
-    api::error::Fault,
+    fault::Fault,
     identity::{Founding, Identity},
     peer::PeerClient,
     router::{Router, unexpected},

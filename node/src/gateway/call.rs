@@ -16,10 +16,8 @@ use tower::Service;
 use super::{codec::Answering, refusal::Refusal};
 use crate::{
     access::rpcs::PEERS,
-    api::{
-        error::Fault,
-        layer::{CLUSTER_ID, Seen},
-    },
+    api::layer::{CLUSTER_ID, Seen},
+    fault::Fault,
 };
 
 /// The services for clients, with all that guards them.

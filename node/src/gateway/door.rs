@@ -16,7 +16,7 @@ use axum::{
 use tonic::Code;
 
 use super::refusal::Refusal;
-use crate::{api::error::Fault, entry::Entry};
+use crate::{entry::Entry, fault::Fault};
 
 /// On every answer. Forms are handled by the pages, so none is ever sent.
 const HEADERS: [(HeaderName, &str); 5] = [

@@ -12,7 +12,7 @@ use serde::Serialize;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use crate::{api::error::Fault, router::RouteError};
+use crate::{fault::Fault, router::RouteError};
 
 /// A refusal.
 #[derive(Clone, Debug, Serialize)]

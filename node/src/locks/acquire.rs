@@ -28,8 +28,10 @@ use lockstep_model::{
 };
 use tokio::time::timeout_at;
 
-use crate::api::error::Fault;
-use crate::router::{RouteError, Router, unexpected};
+use crate::{
+    fault::Fault,
+    router::{RouteError, Router, unexpected},
+};
 
 /// A checked acquisition.
 #[derive(Clone, Debug)]

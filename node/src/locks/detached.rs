@@ -22,9 +22,7 @@ use super::{
     acquire::{Acquisition, Failed, Undo, acquire, undo, undo_of},
     operation,
 };
-use crate::api::error::Fault;
-use crate::router::Router;
-use crate::traces::Span;
+use crate::{fault::Fault, router::Router, traces::Span};
 
 /// Most acquisitions that wait for a shard's leader in order to be undone. Any others end with
 /// their sessions.

@@ -28,7 +28,7 @@ use super::{
     service::LockServer,
     stream::{serve, stopping, undecodable},
 };
-use crate::{access::Access, api::error::Fault, router::Router, transport::origin::Budget};
+use crate::{access::Access, fault::Fault, router::Router, transport::origin::Budget};
 
 /// Open lanes: as many as a connection may have streams.
 const MAX_LANES: usize = 16_384;

@@ -11,7 +11,7 @@ use lockstep_model::{
 use lockstep_proto::lock::v1 as pb;
 
 use super::convert;
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 /// A session, and its locks.
 ///

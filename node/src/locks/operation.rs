@@ -15,8 +15,10 @@ use super::{
     acquire::{Acquisition, Undo, acquire, undo},
     convert,
 };
-use crate::api::error::Fault;
-use crate::router::{RouteError, Router, unexpected};
+use crate::{
+    fault::Fault,
+    router::{RouteError, Router, unexpected},
+};
 
 /// Checks an acquisition.
 ///

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
 use super::look;
-use crate::{access::Access, api::error::Fault, router::Router};
+use crate::{access::Access, fault::Fault, router::Router};
 
 /// The label that names it. Clients cannot choose it.
 pub const OWNER: &str = "lockstep.dev/owner";

@@ -26,8 +26,9 @@ use super::{
 };
 use crate::{
     access::Access,
-    api::{error::Fault, everywhere::everywhere},
     entry::Entry,
+    everywhere::everywhere,
+    fault::Fault,
     router::{RouteError, Router},
     session_ends::SessionEnds,
     transport::origin::Remote,

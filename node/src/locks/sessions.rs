@@ -11,11 +11,7 @@ use lockstep_proto::session::v1::{self as pb, session_service_server::SessionSer
 use tonic::{Request, Response, Status};
 
 use super::{convert, look, owner, service::LockServer, stream::session_id};
-use crate::{
-    access::Access,
-    api::{error::Fault, everywhere::everywhere},
-    router::unexpected,
-};
+use crate::{access::Access, everywhere::everywhere, fault::Fault, router::unexpected};
 
 #[tonic::async_trait]
 impl SessionService for LockServer {

@@ -30,7 +30,7 @@ use tonic::Status;
 use super::{operation, owner::Owners};
 use crate::{
     access::{Access, Verb},
-    api::error::Fault,
+    fault::Fault,
     router::{RouteError, Router, unexpected},
     session_ends::SessionEnds,
     traces::Span,

@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use super::convert;
-use crate::api::error::Fault;
 use crate::{
+    fault::Fault,
     router::Router,
     watch::{self, Broken, News, target::Target},
 };

@@ -14,16 +14,16 @@ use crate::{
 
 /// The node at the other end.
 #[derive(Clone)]
-pub(super) struct Sender(Origin);
+pub(crate) struct Sender(Origin);
 
 impl Sender {
     /// Of a request.
-    pub(super) fn of<T>(request: &Request<T>) -> Self {
+    pub(crate) fn of<T>(request: &Request<T>) -> Self {
         Self(Remote::of(request.extensions()).origin)
     }
 
     /// Refuses him if he is another node than this one.
-    pub(super) fn is(&self, node: u64, directory: &Directory) -> Result<(), Status> {
+    pub(crate) fn is(&self, node: u64, directory: &Directory) -> Result<(), Status> {
         if self.0 == Origin::Unasked {
             return Ok(());
         }
@@ -35,7 +35,7 @@ impl Sender {
 
     /// Refuses him if he is another node than the one that votes, or was voted for. A message without a vote is
     /// refused by whoever reads it.
-    pub(super) fn votes(
+    pub(crate) fn votes(
         &self,
         vote: Option<&pb::RaftVote>,
         directory: &Directory,

@@ -30,7 +30,7 @@ use super::{
     receipt::Receipt,
     telling,
 };
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 mod link;
 

@@ -20,7 +20,7 @@ use lockstep_model::{
 };
 use lockstep_proto::queue::v1 as pb;
 
-use crate::{api::error::Fault, config::QueueDefaults};
+use crate::{config::QueueDefaults, fault::Fault};
 
 /// What a message may have beside its data without counting: so a message of the largest size fits with a content type
 /// and a few headers.

@@ -20,7 +20,7 @@ use lockstep_model::{
 };
 use parking_lot::Mutex;
 
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 /// How long a queue is remembered before the meta shard is asked again.
 const LIFE: Duration = Duration::from_secs(10);

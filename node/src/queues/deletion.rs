@@ -12,7 +12,7 @@ use super::{
     definitions::{self, is_gone},
     telling::{answered, conclude, tell_end},
 };
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 /// Deletes a queue, with all that it holds or only if that is nothing. Repeated, it finishes what was begun.
 ///

@@ -22,7 +22,7 @@ use lockstep_model::{
 };
 
 use super::{definitions, telling};
-use crate::{api::error::Fault, replica::Replica, router::Router};
+use crate::{fault::Fault, replica::Replica, router::Router};
 
 /// Messages that are looked at in one round. Those of queues that are not tried are only passed over.
 const MAX_LOOKED_AT: usize = 4_096;

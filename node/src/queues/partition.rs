@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use crate::{
-    api::error::Fault,
+    fault::Fault,
     raft::batch_bytes::BatchBytes,
     replica::{
         Replica,

@@ -18,7 +18,7 @@ use super::{
     partition::moved_from,
     receive::ENOUGH,
 };
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 /// A look at the messages of one partition.
 pub(super) struct Peek<'a> {

@@ -32,7 +32,7 @@ use super::{
     telling::{self, is_unknown, queue_reply},
 };
 use crate::{
-    api::error::Fault,
+    fault::Fault,
     metrics,
     router::Router,
     traces::{Span, TRACEPARENT},

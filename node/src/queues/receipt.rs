@@ -8,7 +8,7 @@ use lockstep_model::{
     queue::id::{ConsumerEpoch, DeliveryNumber, PartitionId, QueueId},
 };
 
-use crate::api::error::Fault;
+use crate::fault::Fault;
 
 /// See the module. Opaque to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

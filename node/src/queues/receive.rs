@@ -28,7 +28,7 @@ use super::{
     definitions::Queue,
     settle::settle,
 };
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 /// Longest wait for a first message, as in Amazon SQS: below the idle limits of proxies.
 pub const MAX_WAIT: Millis = Millis(20_000);

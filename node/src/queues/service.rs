@@ -35,9 +35,9 @@ use super::{
 };
 use crate::{
     access::{Access, Verb},
-    api::error::Fault,
     config::QueueDefaults,
     entry::Entry,
+    fault::Fault,
     router::{Router, unexpected},
 };
 

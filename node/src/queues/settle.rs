@@ -18,7 +18,7 @@ use super::{
     receipt::Receipt,
     telling::{self, queue_reply},
 };
-use crate::{api::error::Fault, router::Router};
+use crate::{fault::Fault, router::Router};
 
 /// One for each settlement.
 pub type Settled = Vec<Result<(), Fault>>;

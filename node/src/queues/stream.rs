@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     access::{Access, Verb},
-    api::error::Fault,
+    fault::Fault,
     router::Router,
 };
 

@@ -20,7 +20,7 @@ use lockstep_model::{
 
 use super::definitions::{self, Queue};
 use crate::{
-    api::error::Fault,
+    fault::Fault,
     router::{RouteError, Router, unexpected},
     telling::{MAX_AT_ONCE, Told},
 };

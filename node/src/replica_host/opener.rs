@@ -10,12 +10,13 @@ use openraft::{Raft, RaftLogReader as _, storage::RaftLogStorage as _};
 use crate::{
     config::Config,
     metrics,
-    raft::{config as raft_config, log_floor::LogFloor, network::Network},
+    raft::{config as raft_config, log_floor::LogFloor},
     replica::{
         Effects, Leading, Replica, Storing,
         eligibility::{Eligibility, Promise},
         log_keeper::LogKeeper,
     },
+    replication::network::Network,
     router::Router,
     storage::{MachineStore, Storage},
 };

@@ -87,7 +87,8 @@ fn host_at(storage: &Arc<Storage>, node: u64, holders: usize, revision: u64) -> 
     let dialer = Dialer::new(BTreeMap::new(), Tls::OFF);
     let peers = Peers::new(Arc::clone(&directory), dialer, pace, stop.clone());
     let memory = Arc::new(Memory::new(None));
-    let cache = crate::cache::Cache::new(identity.node, directory.data_shards(), Duration::ZERO, 0);
+    let cache =
+        crate::coherence::Cache::new(identity.node, directory.data_shards(), Duration::ZERO, 0);
     let cache = Arc::new(cache);
     let router = Router::new(
         directory,

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::{connection::Order, tls::subject_of};
-use crate::api::error::Fault;
+use crate::fault::Fault;
 
 /// The other end of a connection.
 #[derive(Clone, Debug)]

@@ -7,8 +7,10 @@ use std::{sync::Arc, time::Duration};
 use lockstep_model::{Answer, LockAnswer, LockQuery, Query, Revision, ShardId};
 use tokio::time::sleep;
 
-use super::staleness::Reports;
-use crate::router::{RouteError, Router};
+use crate::{
+    replica::staleness::Reports,
+    router::{RouteError, Router},
+};
 
 /// Pause between two queries. Longer than what a replica may lag by more than the time between two
 /// checks of a watch.

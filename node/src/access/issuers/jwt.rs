@@ -8,7 +8,7 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{api::error::Fault, clock};
+use crate::{clock, fault::Fault};
 
 /// By how much the issuer's clock may be ahead, in milliseconds.
 const LEEWAY_MS: u64 = 60_000;

@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{
     access::gate::{Identity, Proof},
-    api::error::Fault,
     config::OidcConfig,
+    fault::Fault,
 };
 
 /// How long keys are used before they are read again: for so long a withdrawn key still counts.

@@ -12,7 +12,7 @@ use tokio::fs;
 use super::{https, jwt::Jwt, unreachable};
 use crate::{
     access::gate::{Identity, Proof},
-    api::error::Fault,
+    fault::Fault,
 };
 
 /// Where a pod has its own token and the API server's authority.

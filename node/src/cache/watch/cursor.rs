@@ -11,7 +11,7 @@ use lockstep_model::{
     codec::{decode_versioned, encode_versioned},
 };
 
-use crate::api::error::Fault;
+use crate::fault::Fault;
 
 /// See the module. Clients see only its bytes.
 pub(super) struct Cursor {

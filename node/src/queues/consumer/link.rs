@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use crate::{
-    api::error::Fault,
+    fault::Fault,
     queues::{definitions::Queue, partition, telling},
     router::Router,
 };

@@ -25,13 +25,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use self::outbox::{Outbox, Submission, WINDOW};
-use super::error::CacheError;
 use crate::{
     address::Address,
     backoff,
     cluster::Cluster,
     config::ATTEMPTS_PER_TIMEOUT,
-    error::{Disposition, ServerError},
+    error::{Disposition, ServerError, cache::CacheError},
     lease_time::LeaseTime,
     placement::Key,
 };

@@ -8,7 +8,7 @@ use std::sync::{Arc, atomic::Ordering};
 use lockstep_model::cache::line::{Access, LineEffect, LineEvent};
 
 use super::{Agent, SEGMENTS};
-use crate::cache::{
+use crate::coherence::{
     counts::Counts,
     lines::{Segment, Slot},
     now,

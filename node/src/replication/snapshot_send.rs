@@ -17,16 +17,16 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
-use super::{
-    kept_entries,
-    snapshot_content::SnapshotContent,
-    snapshot_pace::Pace,
-    types::{Snapshot, TypeConfig, Vote},
-    wire,
-};
+use super::kept_entries;
 use crate::{
     metrics,
     peer::{Peer, PeerClient},
+    raft::{
+        snapshot_content::SnapshotContent,
+        snapshot_pace::Pace,
+        types::{Snapshot, TypeConfig, Vote},
+        wire,
+    },
     storage::BodyStore,
 };
 

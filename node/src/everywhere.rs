@@ -6,8 +6,10 @@
 use futures::future::join_all;
 use lockstep_model::{Answer, Query, ShardId};
 
-use super::error::Fault;
-use crate::router::{RouteError, Router};
+use crate::{
+    fault::Fault,
+    router::{RouteError, Router},
+};
 
 /// The shards' answers.
 ///

@@ -19,7 +19,7 @@ use lockstep_model::{
 use tokio::time::sleep;
 
 use super::{Agent, Asked, CallError, Pending};
-use crate::cache::{
+use crate::coherence::{
     lines::{Policy, Segment, Slot},
     now,
 };

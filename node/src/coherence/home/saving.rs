@@ -35,7 +35,7 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::ShardHome;
-use crate::cache::{
+use crate::coherence::{
     now,
     redis::{Change, Durability, Fence, Found, RedisError, Session},
 };

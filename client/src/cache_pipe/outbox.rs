@@ -20,8 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::node_clock::NodeClock;
 use crate::{
     backoff,
-    cache::error::CacheError,
-    error::{Reason, ServerError},
+    error::{Reason, ServerError, cache::CacheError},
     lease_time::LeaseTime,
     millis::to_millis,
 };

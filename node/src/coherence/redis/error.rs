@@ -7,7 +7,7 @@ use std::io;
 use tonic::Code;
 
 use super::BadAddress;
-use crate::api::error::Fault;
+use crate::fault::Fault;
 
 /// See the module.
 #[derive(Debug, thiserror::Error)]

@@ -8,7 +8,7 @@ use lockstep_model::cache::{flush::KEPT_AFTER, id::Change};
 use tokio::time::{Instant, sleep};
 
 use super::{CHECK, MAX_LOADS, Work};
-use crate::cache::redis::{Durability, Fence, RedisError, Session};
+use crate::coherence::redis::{Durability, Fence, RedisError, Session};
 
 /// Pause after a failure: Redis may forbid the command for good.
 const RETRY: Duration = Duration::from_secs(10);

@@ -22,15 +22,18 @@ use openraft::{
 };
 use tokio::time::timeout;
 
-use super::{
-    confirmations::Confirmations,
-    log_floor::{LogFloor, Watched},
-    snapshot_content::SnapshotContent,
-    snapshot_send,
-    types::{PeerAddress, Snapshot, TypeConfig, Vote},
-    wire,
+use super::snapshot_send;
+use crate::{
+    peer::Peer,
+    raft::{
+        confirmations::Confirmations,
+        log_floor::{LogFloor, Watched},
+        snapshot_content::SnapshotContent,
+        types::{PeerAddress, Snapshot, TypeConfig, Vote},
+        wire,
+    },
+    router::Router,
 };
-use crate::{peer::Peer, router::Router};
 
 /// Least time for an append stream to open, because it may need a new connection.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use lockstep_model::{
 };
 
 use super::*;
-use crate::cache::outbox::{Outgoing, outbox};
+use crate::coherence::outbox::{Outgoing, outbox};
 
 const SHARD: ShardId = ShardId(1);
 const TIMING: Timing = Timing {

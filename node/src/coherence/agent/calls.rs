@@ -25,7 +25,7 @@ use super::{
     Agent, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, Identity,
     MAX_WAITING_BYTES, PATIENCE,
 };
-use crate::cache::{
+use crate::coherence::{
     counts::Counts,
     lease::Lease,
     lines::{Policy, Segment},

@@ -21,9 +21,14 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Replica, clock, reaper::Reaper};
+use super::reaper::Reaper;
 use crate::{
-    boot_time::BootTime, crash, directory::Directory, raft::types::LeaderId, request::Request,
+    boot_time::BootTime,
+    crash,
+    directory::Directory,
+    raft::types::LeaderId,
+    replica::{Replica, clock},
+    request::Request,
     router::Router,
 };
 

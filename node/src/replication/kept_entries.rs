@@ -13,9 +13,9 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{snapshot_pace::Pace, types::Entry, wire};
 use crate::{
     peer::PeerClient,
+    raft::{snapshot_pace::Pace, types::Entry, wire},
     storage::{BodyStore, Storage},
 };
 

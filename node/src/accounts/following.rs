@@ -11,8 +11,10 @@ use lockstep_proto::raft::v1::RefreshAccountsRequest;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Authorizer;
-use crate::router::{RouteError, Router};
+use crate::{
+    access::Authorizer,
+    router::{RouteError, Router},
+};
 
 /// How often a node asks, in case it has missed the news of a change; and how long a change waits for a silent node.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use lockstep_model::cache::{
 use tokio::time::sleep;
 
 use super::Agent;
-use crate::cache::{lines::OpenLine, now};
+use crate::coherence::{lines::OpenLine, now};
 
 impl Agent {
     /// Lends a child a copy of a line, if that is possible now.

@@ -48,12 +48,12 @@ impl Namespace {
     }
 
     /// True for the one who is to look at it again.
-    pub(super) fn begin_check(&self) -> bool {
+    pub(crate) fn begin_check(&self) -> bool {
         self.since.elapsed() > LIFE && !self.is_checked.swap(true, Ordering::Relaxed)
     }
 
     /// That did not succeed: it is tried again.
-    pub(super) fn fail_check(&self) {
+    pub(crate) fn fail_check(&self) {
         self.is_checked.store(false, Ordering::Relaxed);
     }
 }

@@ -16,26 +16,31 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::append::append;
-use super::sender::Sender;
 use crate::{
-    access::{Authorizer, following},
-    api::{error::Fault, nodes, served::Served},
+    access::Authorizer,
+    accounts::following,
+    api::nodes,
     boot_time::BootTime,
-    cache::{convert, downlink, inspect, renewal, through},
+    cache::{convert, inspect, renewal, through},
+    coherence::downlink,
     entry::Entry,
-    execute, follow,
+    execute,
+    fault::Fault,
+    follow,
     formation::{Lobby, joining},
+    peer::sender::Sender,
     queues::partition,
     raft::{
-        kept_entries,
         snapshot_partial::{LIFE, Partials},
         snapshot_receive,
         together::together,
         wire,
     },
     replica::{Replica, eligibility::Withheld, members},
+    replication::kept_entries,
     request::RequestError,
     router::Router,
+    served::Served,
     shard_state, status,
     transport::origin::Remote,
     watch::{relay, target::Target},

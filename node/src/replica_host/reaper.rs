@@ -13,8 +13,8 @@ use futures::{StreamExt as _, stream};
 use lockstep_model::{Command, Machine, Reply, SessionCommand, ShardId, kernel::EndingSession};
 use parking_lot::Mutex;
 
-use super::Replica;
 use crate::{
+    replica::Replica,
     request::{Request, Response},
     router::Router,
 };

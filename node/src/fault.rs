@@ -14,7 +14,7 @@ use lockstep_proto::lock::v1 as pb;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use crate::router::error::RouteError;
+use crate::route_error::RouteError;
 
 /// The domain of all reasons.
 pub const DOMAIN: &str = "lockstep.dev";

@@ -1,0 +1,7 @@
+//! What a leader sends to its followers: entries, votes, snapshots and the bodies that these refer to.
+//!
+//! Invariant: nothing here blocks Raft for longer than it asked for.
+
+pub mod kept_entries;
+pub mod network;
+pub mod snapshot_send;
