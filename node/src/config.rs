@@ -187,7 +187,7 @@ pub fn load(flags: &Flags) -> Result<Config, ConfigError> {
 
 /// Where a node's health is asked for.
 #[derive(Clone, Debug)]
-pub struct HealthDoor {
+pub struct HealthTarget {
     /// The address that it listens at.
     pub listen: SocketAddr,
     /// The node's name, but for placeholders.
@@ -203,12 +203,12 @@ pub struct HealthDoor {
 ///
 /// # Errors
 /// If a source cannot be read, or the address is none.
-pub fn health_door(flags: &Flags) -> Result<HealthDoor, ConfigError> {
+pub fn health_target(flags: &Flags) -> Result<HealthTarget, ConfigError> {
     let mut checker = Checker::default();
     let raw = read(flags)?;
     let listen = checker.listen("http_listen", &raw.http_listen);
     if checker.problems.is_empty() {
-        Ok(HealthDoor {
+        Ok(HealthTarget {
             listen,
             name: raw.name,
             tls_dir: raw.tls_dir,

@@ -32,11 +32,11 @@ use self::{
 };
 use crate::{
     access::{Audited, Authorizer},
-    entry::Entry,
+    entry::EntryPoint,
     fault::Fault,
     gateway::{
         Calls,
-        door::{self, Door},
+        host_check::{self, HostCheck},
         is_json, json,
         refusal::Refusal,
     },
@@ -52,7 +52,7 @@ const PATIENCE: Duration = Duration::from_secs(12);
 /// Serves the pages and their calls. Cheap to clone.
 #[derive(Clone)]
 pub struct Console {
-    entry: Entry,
+    entry: EntryPoint,
     calls: Arc<Calls>,
     holdings: Arc<Holdings>,
     room: Arc<Semaphore>,
@@ -65,7 +65,7 @@ impl Console {
     /// A console that makes these calls. Its streams of events end with `stop`.
     #[must_use]
     pub fn new(
-        entry: Entry,
+        entry: EntryPoint,
         calls: Arc<Calls>,
         authorizer: Authorizer,
         stop: CancellationToken,
@@ -83,7 +83,7 @@ impl Console {
 
     /// What the port for HTTP answers.
     pub fn routes(self) -> Routes {
-        let door = Door::new(self.entry.clone(), self.authorizer.authenticates());
+        let host_check = HostCheck::new(self.entry.clone(), self.authorizer.authenticates());
         Routes::new()
             .route("/api/queues", post(queues))
             .route("/api/{service}/{method}", post(call))
@@ -94,7 +94,7 @@ impl Console {
             .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
             .with_state(self)
             .merge(files::routes())
-            .layer(from_fn_with_state(door, door::guard))
+            .layer(from_fn_with_state(host_check, host_check::guard))
     }
 
     /// The JSON of an answer, if there is room for another call and it comes in time.
@@ -120,7 +120,7 @@ pub fn waiting(reason: &str) -> Routes {
     Routes::new()
         .route("/api/{*call}", any(refuse))
         .merge(files::routes())
-        .layer(map_response(door::protect))
+        .layer(map_response(host_check::protect))
 }
 
 /// A call of a client, in JSON.

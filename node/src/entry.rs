@@ -10,13 +10,13 @@ use crate::{fault::Fault, formation::Lobby, router::Router, status};
 
 /// The way in. Cheap to clone.
 #[derive(Clone)]
-pub struct Entry {
+pub struct EntryPoint {
     lobby: Arc<Lobby>,
     router: Arc<OnceLock<Arc<Router>>>,
 }
 
-impl Entry {
-    /// Closed until [`Entry::open`].
+impl EntryPoint {
+    /// Closed until [`EntryPoint::open`].
     #[must_use]
     pub fn new(lobby: Arc<Lobby>) -> Self {
         Self {

@@ -5,7 +5,7 @@
 
 mod call;
 mod codec;
-pub(crate) mod door;
+pub(crate) mod host_check;
 mod openapi;
 pub(crate) mod refusal;
 
@@ -28,10 +28,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 pub use self::call::Calls;
-use self::{door::Door, refusal::Refusal};
+use self::{host_check::HostCheck, refusal::Refusal};
 use crate::{
     access::{Authorizer, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
-    entry::Entry,
+    entry::EntryPoint,
     fault::Fault,
     transport::origin::Remote,
 };
@@ -95,12 +95,12 @@ impl Gateway {
 
 /// What the port for HTTP answers for the gateway. Calls that wait end with `stop`.
 pub fn routes(
-    entry: Entry,
+    entry: EntryPoint,
     calls: Arc<Calls>,
     authorizer: Authorizer,
     stop: CancellationToken,
 ) -> Routes {
-    let door = Door::new(entry, authorizer.authenticates());
+    let host_check = HostCheck::new(entry, authorizer.authenticates());
     let methods = calls.methods();
     let described = bytes::Bytes::from(openapi::describe(&methods).to_string());
     let room = Arc::new(Semaphore::new(ROOM_BYTES));
@@ -117,7 +117,7 @@ pub fn routes(
             room,
             stop,
         }))
-        .route_layer(from_fn_with_state(door, door::guard))
+        .route_layer(from_fn_with_state(host_check, host_check::guard))
 }
 
 async fn call(

@@ -20,7 +20,7 @@ use tonic::Code;
 use crate::{
     access::Authorizer,
     console::{self, Console},
-    entry::Entry,
+    entry::EntryPoint,
     gateway::{self, Calls},
     metrics, scrape,
     storage::{STORAGE_STOPPED, Storage},
@@ -29,7 +29,7 @@ use crate::{
 
 #[derive(Clone)]
 struct Sources {
-    entry: Entry,
+    entry: EntryPoint,
     storage: Arc<Storage>,
     authorizer: Authorizer,
 }
@@ -40,7 +40,7 @@ struct Sources {
 /// If the listener fails.
 pub async fn serve(
     listener: Acceptor,
-    entry: Entry,
+    entry: EntryPoint,
     storage: Arc<Storage>,
     authorizer: Authorizer,
     calls: Calls,

@@ -107,17 +107,17 @@ async fn recover(asked: &Asked) -> anyhow::Result<()> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn health(flags: &Flags) -> anyhow::Result<()> {
-    let door = config::health_door(flags)?;
-    let mut address = door.listen;
+    let target = config::health_target(flags)?;
+    let mut address = target.listen;
     if address.ip().is_unspecified() {
         address.set_ip(std::net::Ipv4Addr::LOCALHOST.into());
     }
     let ask = async {
         let stream = TcpStream::connect(address).await?;
-        match &door.tls_dir {
+        match &target.tls_dir {
             Some(dir) => {
-                let keys = door.tls_key_file.as_deref();
-                ask_ready(connect_to_self(dir, keys, &door.name, stream).await?).await
+                let keys = target.tls_key_file.as_deref();
+                ask_ready(connect_to_self(dir, keys, &target.name, stream).await?).await
             }
             None => ask_ready(stream).await,
         }

@@ -36,7 +36,7 @@ use crate::{
     coherence::Cache,
     config::Config,
     directory::Directory,
-    entry::Entry,
+    entry::EntryPoint,
     follow,
     formation::Lobby,
     gateway::Calls,
@@ -115,21 +115,21 @@ async fn serve(
     let dialer = Dialer::new(config.dial.clone(), security.tls.clone());
     let lobby = Lobby::open(config.clone(), dialer.clone(), Arc::clone(&storage))?;
     let lobby = Arc::new(lobby.recovered_from(mark.map(|mark| mark.old)));
-    let entry = Entry::new(Arc::clone(&lobby));
+    let entry = EntryPoint::new(Arc::clone(&lobby));
     let peer_server = PeerServer::new(
         Arc::clone(&lobby),
         entry.clone(),
         security.authorizer.clone(),
     );
-    let doors = CancellationToken::new();
-    let mut tasks = open_doors(
+    let listening = CancellationToken::new();
+    let mut tasks = open_listeners(
         config,
         shares,
         security,
         &entry,
         &peer_server,
         &storage,
-        &doors,
+        &listening,
     )
     .await?;
     let identity = tokio::select! {
@@ -162,7 +162,7 @@ async fn serve(
         ended = components.join_next() => ended,
     };
     tracing::info!("stopping");
-    let halting = halt(&router, &doors, &tending, tasks, components);
+    let halting = halt(&router, &listening, &tending, tasks, components);
     if timeout(STOP_TIMEOUT, halting).await.is_err() {
         tracing::warn!("not everything stopped in time");
     }
@@ -188,7 +188,7 @@ async fn outwait_sessions(lobby: &Lobby, mark: Option<Mark>) {
 
 async fn halt(
     router: &Router,
-    doors: &CancellationToken,
+    listening: &CancellationToken,
     tending: &CancellationToken,
     mut tasks: JoinSet<anyhow::Result<()>>,
     mut components: JoinSet<anyhow::Result<()>>,
@@ -201,7 +201,7 @@ async fn halt(
     }
     let replicas = router.replicas();
     hand_over(&replicas, None).await;
-    doors.cancel();
+    listening.cancel();
     while tasks.join_next().await.is_some() {}
     tending.cancel();
     while components.join_next().await.is_some() {}
@@ -212,11 +212,11 @@ async fn halt(
 }
 
 /// Opens the three listeners. They answer before there is a cluster.
-async fn open_doors(
+async fn open_listeners(
     config: &Config,
     shares: Shares,
     security: &Security,
-    entry: &Entry,
+    entry: &EntryPoint,
     peer_server: &PeerServer,
     storage: &Arc<Storage>,
     stop: &CancellationToken,
@@ -302,7 +302,7 @@ async fn serve_clients(
 /// What clients can call, and who keeps the health service up to date.
 fn client_services(
     config: &Config,
-    entry: &Entry,
+    entry: &EntryPoint,
     authorizer: &Authorizer,
     stop: &CancellationToken,
 ) -> anyhow::Result<(HealthReporter, Routes)> {
@@ -354,7 +354,7 @@ fn client_services(
 }
 
 /// Keeps the standard health service in step with readiness.
-async fn report_health(reporter: HealthReporter, entry: Entry, stop: CancellationToken) {
+async fn report_health(reporter: HealthReporter, entry: EntryPoint, stop: CancellationToken) {
     /// How often readiness is looked at.
     const PERIOD: Duration = Duration::from_millis(250);
     loop {
@@ -404,7 +404,7 @@ async fn start(
     identity: &Identity,
     storage: &Arc<Storage>,
     dialer: Dialer,
-    entry: &Entry,
+    entry: &EntryPoint,
     stop: &CancellationToken,
 ) -> (Arc<Router>, JoinSet<anyhow::Result<()>>) {
     let directory = Arc::new(Directory::new(identity.node, identity.plan.clone()));

@@ -23,7 +23,7 @@ use crate::{
     boot_time::BootTime,
     cache::{convert, inspect, renewal, through},
     coherence::downlink,
-    entry::Entry,
+    entry::EntryPoint,
     execute,
     fault::Fault,
     follow,
@@ -59,7 +59,7 @@ type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[derive(Clone)]
 pub struct PeerServer {
     lobby: Arc<Lobby>,
-    entry: Entry,
+    entry: EntryPoint,
     partials: Arc<Partials>,
     authorizer: Authorizer,
 }
@@ -67,7 +67,7 @@ pub struct PeerServer {
 impl PeerServer {
     /// A server at this way in.
     #[must_use]
-    pub fn new(lobby: Arc<Lobby>, entry: Entry, authorizer: Authorizer) -> Self {
+    pub fn new(lobby: Arc<Lobby>, entry: EntryPoint, authorizer: Authorizer) -> Self {
         Self {
             authorizer,
             lobby,

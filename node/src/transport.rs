@@ -23,7 +23,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 use tonic::transport::Server;
 
-use self::tls::{Door, Tls};
+use self::tls::{Port, Tls};
 pub use self::{
     acceptor::{Acceptor, Manners, incoming},
     connection::Connection,
@@ -71,21 +71,21 @@ const HTTP_IDLE: Duration = Duration::from_secs(120);
 /// Connections of clients. Once they speak HTTP/2, pings show whether they live.
 pub const CLIENTS: Manners = Manners {
     name: "clients",
-    door: Door::Clients,
+    port: Port::Clients,
     first: FIRST_REQUEST,
     idle: None,
 };
 /// Connections of peers.
 pub const PEERS: Manners = Manners {
     name: "peers",
-    door: Door::Peers,
+    port: Port::Peers,
     first: FIRST_REQUEST,
     idle: None,
 };
 /// Connections for health checks and metrics.
 pub const HTTP: Manners = Manners {
     name: "http",
-    door: Door::Http,
+    port: Port::Http,
     first: FIRST_REQUEST,
     idle: Some(HTTP_IDLE),
 };

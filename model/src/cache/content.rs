@@ -32,7 +32,7 @@ pub struct Content {
 
 /// What a client was told that wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Answer {
+pub struct KeptAnswer {
     /// The client.
     pub client: ClientId,
     /// Which of its operations.
@@ -63,7 +63,7 @@ pub enum Told {
 /// not carried out, unless a later one of the same client was dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Answers {
-    kept: Vec<Answer>,
+    kept: Vec<KeptAnswer>,
     /// Up to [`MAX_DROPPED`] clients, the one first of which nothing was dropped for longest.
     dropped: Vec<Dropped>,
     /// The highest of all clients that had no room among these.
@@ -80,8 +80,8 @@ struct Dropped {
 impl Answers {
     /// The answer to an operation.
     #[must_use]
-    pub fn find(&self, client: ClientId, serial: Serial) -> Option<&Answer> {
-        let is_it = |answer: &&Answer| answer.client == client && answer.serial == serial;
+    pub fn find(&self, client: ClientId, serial: Serial) -> Option<&KeptAnswer> {
+        let is_it = |answer: &&KeptAnswer| answer.client == client && answer.serial == serial;
         self.kept.iter().rev().find(is_it)
     }
 
@@ -101,7 +101,7 @@ impl Answers {
 
     /// All of them, oldest first.
     #[must_use]
-    pub fn kept(&self) -> &[Answer] {
+    pub fn kept(&self) -> &[KeptAnswer] {
         &self.kept
     }
 
@@ -112,7 +112,7 @@ impl Answers {
     }
 
     /// Keeps one more, and drops the oldest where they are too many.
-    pub fn keep(&mut self, answer: Answer) {
+    pub fn keep(&mut self, answer: KeptAnswer) {
         if self.kept.len() >= MAX_ANSWERS {
             // First, so that it takes no more room than that.
             let oldest = self.kept.remove(0);
@@ -124,7 +124,8 @@ impl Answers {
     /// Bytes that they take in memory.
     #[must_use]
     pub const fn bytes(&self) -> usize {
-        self.kept.capacity() * size_of::<Answer>() + self.dropped.capacity() * size_of::<Dropped>()
+        self.kept.capacity() * size_of::<KeptAnswer>()
+            + self.dropped.capacity() * size_of::<Dropped>()
     }
 
     /// Keeps those of a later write too.
@@ -133,7 +134,7 @@ impl Answers {
         self.kept.reserve_exact(later.kept.len());
         self.kept.extend_from_slice(&later.kept);
         let over = self.kept.len().saturating_sub(MAX_ANSWERS);
-        let oldest: Vec<Answer> = self.kept.drain(..over).collect();
+        let oldest: Vec<KeptAnswer> = self.kept.drain(..over).collect();
         for answer in oldest {
             self.drop_one(answer.client, answer.serial);
         }
@@ -190,7 +191,7 @@ impl Write {
     }
 
     /// Takes one more change in.
-    pub(crate) fn add(&mut self, change: &Change, answer: Answer) {
+    pub(crate) fn add(&mut self, change: &Change, answer: KeptAnswer) {
         match &change.store {
             Store::Keep => {}
             Store::Put(_) | Store::Remove => self.store = change.store.clone(),
@@ -208,7 +209,7 @@ impl Write {
 
 impl Content {
     /// Takes a change in.
-    pub(crate) fn change(&mut self, change: &Change, answer: Answer) {
+    pub(crate) fn change(&mut self, change: &Change, answer: KeptAnswer) {
         match &change.store {
             Store::Keep => {}
             Store::Put(value) => self.value = Some(value.clone()),
@@ -219,7 +220,7 @@ impl Content {
     }
 }
 
-fields!(Answer {
+fields!(KeptAnswer {
     client,
     serial,
     version,

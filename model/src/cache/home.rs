@@ -21,14 +21,14 @@ use super::{
 };
 use crate::id::Millis;
 use agents::Agents;
-use entry::{Entry, Holder, Request};
+use entry::{DirectoryEntry, Holder, Request};
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Home {
     agents: Agents,
     /// Keys with something under way.
-    busy: BTreeMap<CacheKey, Entry>,
+    busy: BTreeMap<CacheKey, DirectoryEntry>,
     /// The holders of all other keys. Nearly all keys are here, at a fraction of an entry's memory.
     idle: BTreeMap<CacheKey, Vec<(AgentId, Holder)>>,
     last_grant: GrantNumber,
@@ -153,7 +153,11 @@ impl Home {
 
     /// Who holds a line, under a lease that lasts.
     pub fn holders(&self, now: BootTime, key: &CacheKey) -> impl Iterator<Item = HolderView> {
-        let busy = self.busy.get(key).into_iter().flat_map(Entry::holders);
+        let busy = self
+            .busy
+            .get(key)
+            .into_iter()
+            .flat_map(DirectoryEntry::holders);
         let idle = self.idle.get(key).into_iter().flatten();
         let holders = busy.chain(idle.map(|(agent, holder)| (agent, holder)));
         holders.filter_map(move |(agent, holder)| {
@@ -254,8 +258,8 @@ impl Home {
     }
 
     /// The entry of a key. [`Self::go_on`] has to follow: it moves the key back if nothing is under way.
-    fn wake(&mut self, key: &CacheKey) -> &mut Entry {
-        let held = || Entry::held_by(self.idle.remove(key).unwrap_or_default());
+    fn wake(&mut self, key: &CacheKey) -> &mut DirectoryEntry {
+        let held = || DirectoryEntry::held_by(self.idle.remove(key).unwrap_or_default());
         self.busy.entry(key.clone()).or_insert_with(held)
     }
 

@@ -5,7 +5,7 @@
 //! answer it, unless it is repeated ([`Told::Unchanged`]).
 
 use super::{
-    content::{Answer, Content, Told},
+    content::{Content, KeptAnswer, Told},
     id::{CacheValue, CallId, ClientId, Version},
 };
 use crate::{
@@ -161,7 +161,7 @@ pub(crate) enum Outcome {
     Changes(Change),
 }
 
-impl Answer {
+impl KeptAnswer {
     /// What its client is told, as often as it asks.
     pub(crate) const fn reply(&self) -> CallReply {
         self.told.reply(self.version)

@@ -5,7 +5,7 @@ use lockstep_model::{
     LogIndex, Millis, NodeId, Serial, ShardTime,
     body::Body,
     cache::{
-        content::{Answer, Answers, Told},
+        content::{Answers, KeptAnswer, Told},
         id::{AgentId, CacheKey, ClientId, GrantNumber, NamespaceId, Term, Version},
         memory::{
             CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, CacheReply, Definition, Memory,
@@ -246,7 +246,7 @@ impl Run {
         let mut answers = Answers::default();
         for _ in 0..count {
             self.serials += 1;
-            answers.keep(Answer {
+            answers.keep(KeptAnswer {
                 client: ClientId(1),
                 serial: Serial(self.serials),
                 version,

@@ -6,7 +6,7 @@ use lockstep_model::{
     LogIndex, Millis, ShardTime,
     body::BodyRef,
     cache::{
-        content::{Answer, MAX_ANSWERS},
+        content::{KeptAnswer, MAX_ANSWERS},
         id::{AgentId, CacheKey, NamespaceId, Version},
         memory::{
             CacheCommand, CacheRefusal, CacheReply, Definition, REPEAT_LIFE,
@@ -22,7 +22,7 @@ pub(crate) struct Row {
     pub(crate) version: Version,
     pub(crate) body: Option<BodyRef>,
     pub(crate) expires: Option<ShardTime>,
-    pub(crate) answers: Vec<Answer>,
+    pub(crate) answers: Vec<KeptAnswer>,
     pub(crate) is_incomplete: bool,
     until: Option<ShardTime>,
 }

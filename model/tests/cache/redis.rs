@@ -6,7 +6,7 @@ use lockstep_model::{
     LogIndex, Millis, Serial, ShardTime,
     body::Body,
     cache::{
-        content::{Answer, Answers, Told},
+        content::{Answers, KeptAnswer, Told},
         flush::{Flush, KEPT_AFTER},
         id::{BootTime, CacheKey, Change, ClientId, GrantNumber, NamespaceId, Term, Version},
         memory::{
@@ -255,7 +255,7 @@ impl World {
         let version = self.next_version(1);
         let length = u32::try_from(self.grants).unwrap();
         let mut answers = Answers::default();
-        answers.keep(Answer {
+        answers.keep(KeptAnswer {
             client: ClientId(1),
             serial: Serial(self.grants),
             version,

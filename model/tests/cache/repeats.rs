@@ -3,7 +3,7 @@
 use lockstep_model::{
     Millis, Serial,
     cache::{
-        content::{Answer, Answers, Content, MAX_ANSWERS, Told},
+        content::{Answers, Content, KeptAnswer, MAX_ANSWERS, Told},
         id::{
             BootTime, CacheValue, CallId, ClientId, GrantNumber, LeaseNumber, RequestNumber, Term,
             Version,
@@ -158,8 +158,8 @@ fn what_could_not_be_added_to_is_not_added_to_later() {
     assert_eq!(owner.call(call(1, false, add)), refused);
 }
 
-fn answer(client: u64, serial: u64) -> Answer {
-    Answer {
+fn answer(client: u64, serial: u64) -> KeptAnswer {
+    KeptAnswer {
         client: ClientId(client),
         serial: Serial(serial),
         version: Version::NONE,
@@ -296,7 +296,7 @@ fn what_was_acknowledged_does_not_come_over_what_is_newer() {
             ..Version::NONE
         };
         let mut answers = Answers::default();
-        answers.keep(Answer {
+        answers.keep(KeptAnswer {
             version,
             ..answer(2, 1)
         });
@@ -405,6 +405,6 @@ fn answers_take_room_and_no_more_than_they_may() {
     for client in 0..3 * MAX_ANSWERS as u64 {
         owner.call(call(client, false, put(b"new", Condition::Always)));
     }
-    let (bytes, answers) = (owner.line.bytes(), MAX_ANSWERS * size_of::<Answer>());
+    let (bytes, answers) = (owner.line.bytes(), MAX_ANSWERS * size_of::<KeptAnswer>());
     assert!((answers..2 * answers).contains(&bytes), "{bytes}");
 }

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     access::{Access, Authorizer},
-    entry::Entry,
+    entry::EntryPoint,
     fault::Fault,
     router::unexpected,
 };
@@ -24,7 +24,7 @@ use crate::{
 #[derive(Clone)]
 pub struct AuthServer {
     /// The way to the running node.
-    pub entry: Entry,
+    pub entry: EntryPoint,
     /// Goes by them.
     pub authorizer: Authorizer,
 }

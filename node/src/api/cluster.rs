@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{backup, nodes};
-use crate::{directory::Directory, entry::Entry, router::Router, status};
+use crate::{directory::Directory, entry::EntryPoint, router::Router, status};
 
 /// Placements queued for a slow reader, which gets the newest when it continues.
 const AHEAD: usize = 1;
@@ -22,7 +22,7 @@ const AHEAD: usize = 1;
 #[derive(Clone)]
 pub struct ClusterServer {
     /// The way to the running node.
-    pub entry: Entry,
+    pub entry: EntryPoint,
     /// Cancelled when the node stops.
     pub stop: CancellationToken,
     /// For backups and restores.
@@ -173,7 +173,7 @@ impl ClusterServer {
 const STATUS_PERIOD: Duration = Duration::from_millis(500);
 
 async fn watch_status(
-    entry: Entry,
+    entry: EntryPoint,
     router: Arc<Router>,
     statuses: mpsc::Sender<Result<pb::WatchStatusResponse, Status>>,
 ) {

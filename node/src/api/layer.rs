@@ -20,7 +20,7 @@ use tower::{Layer, Service};
 
 use crate::{
     access::{Access, Admitted, Authorizer},
-    entry::Entry,
+    entry::EntryPoint,
     fault::Fault,
     traces::Span,
     transport::origin::Remote,
@@ -29,13 +29,13 @@ use crate::{
 /// Metadata with the id of the cluster that a call is meant for, as 32 hexadecimal digits. Optional.
 pub const CLUSTER_ID: &str = "lockstep-cluster-id";
 /// Calls that may wait for their answer at once on a node: each costs memory. Streams count until
-/// they are open; how many of those a connection may have is bounded at the door.
+/// they are open; how many of those a connection may have is bounded by the transport.
 pub const MAX_CALLS: usize = 65_536;
 
 /// Makes [`Seen`] services.
 #[derive(Clone)]
 pub struct CallLayer {
-    entry: Entry,
+    entry: EntryPoint,
     authorizer: Authorizer,
     running: Arc<AtomicUsize>,
 }
@@ -43,7 +43,7 @@ pub struct CallLayer {
 impl CallLayer {
     /// For the calls to this node.
     #[must_use]
-    pub fn new(entry: Entry, authorizer: Authorizer) -> Self {
+    pub fn new(entry: EntryPoint, authorizer: Authorizer) -> Self {
         Self {
             entry,
             authorizer,
@@ -69,7 +69,7 @@ impl<S> Layer<S> for CallLayer {
 #[derive(Clone)]
 pub struct Seen<S> {
     inner: S,
-    entry: Entry,
+    entry: EntryPoint,
     authorizer: Authorizer,
     running: Arc<AtomicUsize>,
 }
@@ -187,7 +187,7 @@ fn count(method: &str, response: &http::Response<Body>, began: Instant) -> Code 
 }
 
 async fn admit(
-    entry: &Entry,
+    entry: &EntryPoint,
     authorizer: &Authorizer,
     request: http::Request<Body>,
 ) -> Result<(http::Request<Body>, Admitted), Fault> {
@@ -206,7 +206,7 @@ fn refuse_unless_refused(response: http::Response<Body>, fault: Fault) -> http::
 }
 
 /// Refuses a call that is meant for another cluster: the address may have changed hands since the caller looked.
-fn check_addressee(entry: &Entry, headers: &HeaderMap) -> Result<(), Fault> {
+fn check_addressee(entry: &EntryPoint, headers: &HeaderMap) -> Result<(), Fault> {
     let Some(meant) = headers.get(CLUSTER_ID) else {
         return Ok(());
     };

@@ -39,7 +39,7 @@ use super::{
 use crate::{
     access::{Access, Verb},
     coherence::{latency, now, redis::Session},
-    entry::Entry,
+    entry::EntryPoint,
     fault::Fault,
     router::{Router, unexpected},
     telling::Told as _,
@@ -53,7 +53,7 @@ const MAX_EXECUTING: usize = 1_024;
 /// Serves clients' caches.
 #[derive(Clone)]
 pub struct CacheServer {
-    entry: Entry,
+    entry: EntryPoint,
     /// For namespaces that name none.
     write_policy: pb::WritePolicy,
     stop: CancellationToken,
@@ -62,7 +62,11 @@ pub struct CacheServer {
 impl CacheServer {
     /// A server at this way in; `stop` is cancelled when the node stops.
     #[must_use]
-    pub const fn new(entry: Entry, write_policy: pb::WritePolicy, stop: CancellationToken) -> Self {
+    pub const fn new(
+        entry: EntryPoint,
+        write_policy: pb::WritePolicy,
+        stop: CancellationToken,
+    ) -> Self {
         Self {
             entry,
             write_policy,

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     access::Access,
-    entry::Entry,
+    entry::EntryPoint,
     everywhere::everywhere,
     fault::Fault,
     router::{RouteError, Router},
@@ -38,7 +38,7 @@ use crate::{
 #[derive(Clone)]
 pub struct LockServer {
     /// The way to the running node.
-    pub entry: Entry,
+    pub entry: EntryPoint,
     /// Tells streams that their sessions are over.
     pub ends: SessionEnds,
     /// Whose they are.

@@ -36,7 +36,7 @@ use super::{
 use crate::{
     access::{Access, Verb},
     config::QueueDefaults,
-    entry::Entry,
+    entry::EntryPoint,
     fault::Fault,
     router::{Router, unexpected},
 };
@@ -49,7 +49,7 @@ const MAX_PUBLISHING: usize = 256;
 /// Serves clients' queues.
 #[derive(Clone)]
 pub struct QueueServer {
-    entry: Entry,
+    entry: EntryPoint,
     defaults: QueueDefaults,
     stop: CancellationToken,
     queues: Arc<Definitions>,
@@ -60,7 +60,7 @@ pub struct QueueServer {
 impl QueueServer {
     /// A server at this way in; `stop` is cancelled when the node stops.
     #[must_use]
-    pub fn new(entry: Entry, defaults: QueueDefaults, stop: CancellationToken) -> Self {
+    pub fn new(entry: EntryPoint, defaults: QueueDefaults, stop: CancellationToken) -> Self {
         Self {
             entry,
             defaults,

@@ -21,7 +21,7 @@ use super::{
     gathered::Gathered,
     handshake::greet,
     origin::Origin,
-    tls::{Door, Tls},
+    tls::{Port, Tls},
 };
 use crate::{metrics, throttle::Throttle};
 
@@ -37,7 +37,7 @@ pub struct Manners {
     /// In metrics and logs.
     pub name: &'static str,
     /// What is spoken in TLS.
-    pub door: Door,
+    pub port: Port,
     /// How long a new connection may take until its first request, or HTTP/2's preface, is there.
     pub first: Duration,
     /// How long it may be silent after that; `None` if HTTP/2 pings check it.

@@ -323,7 +323,7 @@ mod tests {
     };
 
     use super::{
-        super::{acceptor::Manners, tls::Door},
+        super::{acceptor::Manners, tls::Port},
         *,
     };
 
@@ -338,7 +338,7 @@ mod tests {
         async fn new(first: Duration, idle: Option<Duration>, most: usize) -> Self {
             let manners = Manners {
                 name: "test",
-                door: Door::Clients,
+                port: Port::Clients,
                 first,
                 idle,
             };

@@ -76,7 +76,7 @@ async fn shake_hands(
         };
         return Ok(Connection::new(Wire::Plain(stream), origin, from, seat));
     }
-    let config = credentials.server(seat.room.manners.door);
+    let config = credentials.server(seat.room.manners.port);
     let shaking = async {
         let shaken = TlsAcceptor::from(config).accept(stream).into_fallible();
         match shaken.await {

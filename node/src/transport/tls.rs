@@ -37,7 +37,7 @@ pub(super) use self::{
     proof::{Proven, Shown},
 };
 pub use self::{
-    credentials::{Door, Unusable},
+    credentials::{Port, Unusable},
     outside::authorities,
 };
 use super::gathered::Gathered;
@@ -312,7 +312,7 @@ pub(super) fn connector(
             let credentials = tls.now().ok_or("TLS is off")?;
             let peer = to.authority().map(ToString::to_string);
             let stream = tcp.oneshot(to).await?.into_inner();
-            let stream = credentials.connect(stream, Door::Peers, expected()).await;
+            let stream = credentials.connect(stream, Port::Peers, expected()).await;
             if let Err(error) = &stream
                 && let Some(times) = refused.happened()
             {
@@ -334,10 +334,10 @@ impl Credentials {
     pub(super) async fn connect(
         &self,
         stream: TcpStream,
-        door: Door,
+        port: Port,
         expected: Option<String>,
     ) -> io::Result<TlsStream<TcpStream>> {
-        let config = self.client(door, expected).map_err(io::Error::other)?;
+        let config = self.client(port, expected).map_err(io::Error::other)?;
         // Who it is stands in the certificate's URI; addresses may change.
         let anywhere = ServerName::from(Ipv4Addr::UNSPECIFIED);
         TlsConnector::from(Arc::new(config))
@@ -366,7 +366,7 @@ pub async fn connect_to_self(
         None,
     )?;
     let own = any.is_none().then(|| credentials.subject.name().to_owned());
-    Ok(credentials.connect(stream, Door::Http, own).await?)
+    Ok(credentials.connect(stream, Port::Http, own).await?)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::cache::{
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Entry {
+pub(super) struct DirectoryEntry {
     holders: BTreeMap<AgentId, Holder>,
     requests: VecDeque<Request>,
     /// What the next request waits for.
@@ -82,7 +82,7 @@ impl Request {
     }
 }
 
-impl Entry {
+impl DirectoryEntry {
     pub(super) fn held_by(holders: Vec<(AgentId, Holder)>) -> Self {
         Self {
             holders: holders.into_iter().collect(),

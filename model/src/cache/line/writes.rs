@@ -5,7 +5,7 @@
 
 use super::{LineEffect, Task};
 use crate::cache::{
-    content::{Answer, Content, Write},
+    content::{Content, KeptAnswer, Write},
     id::{GrantNumber, Term, Version},
     operation::{Call, CallReply, Change},
 };
@@ -63,10 +63,10 @@ impl Writes {
         (term, grant): (Term, GrantNumber),
         call: &Call,
         change: &Change,
-    ) -> Answer {
+    ) -> KeptAnswer {
         let base = content.version;
         let is_first = (base.term, base.grant) != (term, grant);
-        let answer = Answer {
+        let answer = KeptAnswer {
             client: call.client,
             serial: call.serial,
             version: Version {

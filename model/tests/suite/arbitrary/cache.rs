@@ -84,7 +84,7 @@ pub(crate) fn answers() -> impl Strategy<Value = Answers> {
     vec(answer, 0..4).prop_map(|all| {
         let mut answers = Answers::default();
         for (client, serial, version, told) in all {
-            answers.keep(content::Answer {
+            answers.keep(content::KeptAnswer {
                 client: ClientId(client),
                 serial: Serial(serial),
                 version,

@@ -29,7 +29,7 @@ use super::{
 
 /// What is spoken behind a listener, and who must show a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
+pub enum Port {
     /// gRPC. A certificate is read if there is one.
     Clients,
     /// gRPC between nodes: without a certificate there is no connection.
@@ -138,11 +138,11 @@ impl Credentials {
                 name: name.unwrap_or_default().to_owned(),
             });
         }
-        let server = |door, verifier| server(door, verifier, chain.clone(), key.clone_key());
+        let server = |port, verifier| server(port, verifier, chain.clone(), key.clone_key());
         Ok(Self {
-            clients: server(Door::Clients, Arc::clone(&optional))?,
-            peers: server(Door::Peers, Arc::clone(&mandatory))?,
-            http: server(Door::Http, optional)?,
+            clients: server(Port::Clients, Arc::clone(&optional))?,
+            peers: server(Port::Peers, Arc::clone(&mandatory))?,
+            http: server(Port::Http, optional)?,
             callers: mandatory,
             files,
             subject,
@@ -153,18 +153,18 @@ impl Credentials {
     }
 
     /// For connections that are accepted.
-    pub(in crate::transport) fn server(&self, door: Door) -> Arc<ServerConfig> {
-        Arc::clone(match door {
-            Door::Clients => &self.clients,
-            Door::Peers => &self.peers,
-            Door::Http => &self.http,
+    pub(in crate::transport) fn server(&self, port: Port) -> Arc<ServerConfig> {
+        Arc::clone(match port {
+            Port::Clients => &self.clients,
+            Port::Peers => &self.peers,
+            Port::Http => &self.http,
         })
     }
 
     /// For a connection to a node of the same cluster, or to the one with this name.
     pub(super) fn client(
         &self,
-        door: Door,
+        port: Port,
         expected: Option<String>,
     ) -> Result<ClientConfig, rustls::Error> {
         let verifier = self.verifier(expected);
@@ -173,7 +173,7 @@ impl Credentials {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key())?;
-        config.alpn_protocols = protocols(door);
+        config.alpn_protocols = protocols(port);
         config.resumption = Resumption::disabled();
         config.enable_sni = false;
         Ok(config)
@@ -217,7 +217,7 @@ fn revocations(pem: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>,
 }
 
 fn server(
-    door: Door,
+    port: Port,
     verifier: Arc<dyn ClientCertVerifier>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -226,16 +226,16 @@ fn server(
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain, key)?;
-    config.alpn_protocols = protocols(door);
+    config.alpn_protocols = protocols(port);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }
 
-fn protocols(door: Door) -> Vec<Vec<u8>> {
-    let protocol: &[u8] = match door {
-        Door::Clients | Door::Peers => b"h2",
-        Door::Http => b"http/1.1",
+fn protocols(port: Port) -> Vec<Vec<u8>> {
+    let protocol: &[u8] = match port {
+        Port::Clients | Port::Peers => b"h2",
+        Port::Http => b"http/1.1",
     };
     vec![protocol.to_owned()]
 }

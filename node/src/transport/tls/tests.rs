@@ -67,7 +67,7 @@ async fn call(from: &Tls, to: &Tls, expected: Option<&str>) -> Result<Origin, St
     let expected = expected.map(str::to_owned);
     let calling = async {
         let stream = TcpStream::connect(address).await.unwrap();
-        let mut stream = credentials.connect(stream, Door::Peers, expected).await?;
+        let mut stream = credentials.connect(stream, Port::Peers, expected).await?;
         stream.write_all(b"PRI").await?;
         Ok::<_, io::Error>(stream)
     };
@@ -242,7 +242,7 @@ async fn slow_handshakes_hold_up_no_other() {
             slow.push(stream);
         }
         let stream = TcpStream::connect(address).await.unwrap();
-        let shaking = credentials.connect(stream, Door::Clients, None);
+        let shaking = credentials.connect(stream, Port::Clients, None);
         let shaken = timeout(AT_ONCE, shaking).await;
         assert!(shaken.is_ok_and(|shaken| shaken.is_ok()), "it has to wait");
     };

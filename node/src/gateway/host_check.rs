@@ -16,7 +16,7 @@ use axum::{
 use tonic::Code;
 
 use super::refusal::Refusal;
-use crate::{entry::Entry, fault::Fault};
+use crate::{entry::EntryPoint, fault::Fault};
 
 /// On every answer. Forms are handled by the pages, so none is ever sent.
 const HEADERS: [(HeaderName, &str); 5] = [
@@ -35,13 +35,13 @@ const HEADERS: [(HeaderName, &str); 5] = [
 
 /// Knows by which names the console may be reached.
 #[derive(Clone)]
-pub(crate) struct Door {
-    entry: Entry,
+pub(crate) struct HostCheck {
+    entry: EntryPoint,
     asks_who_calls: bool,
 }
 
-impl Door {
-    pub(crate) fn new(entry: Entry, asks_who_calls: bool) -> Self {
+impl HostCheck {
+    pub(crate) fn new(entry: EntryPoint, asks_who_calls: bool) -> Self {
         Self {
             entry,
             asks_who_calls,
@@ -95,8 +95,12 @@ fn is_private(host: &str) -> bool {
 }
 
 /// Refuses requests that came by a stranger's name.
-pub(crate) async fn guard(State(door): State<Door>, request: Request, next: Next) -> Response {
-    let answer = match door.admit(request.headers().get(header::HOST)) {
+pub(crate) async fn guard(
+    State(host_check): State<HostCheck>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let answer = match host_check.admit(request.headers().get(header::HOST)) {
         Ok(()) => next.run(request).await,
         Err(fault) => Refusal::from(fault).into_response(),
     };
