@@ -33,7 +33,7 @@ use crate::{
         types::{TypeConfig, Vote},
     },
     request::{Request, RequestError, Response},
-    storage::{BodyStore, EffectSink, Level, MachineStore, Space},
+    storage::{Beat, BodyStore, EffectSink, Level, MachineStore, Space},
 };
 
 pub mod clock;
@@ -121,7 +121,7 @@ impl Replica {
     ) -> Self {
         Self {
             shard,
-            proposer: Proposer::start(shard, raft.clone(), leading),
+            proposer: Proposer::start(shard, raft.clone(), leading, storing.beat),
             raft,
             machine: storing.machine,
             keeper: storing.keeper,
@@ -431,6 +431,8 @@ pub struct Storing {
     pub keeper: LogKeeper,
     /// The room on its node's volume.
     pub space: Arc<Space>,
+    /// The pace of its node's syncs.
+    pub beat: Arc<Beat>,
     /// The bodies of its messages.
     pub bodies: BodyStore,
     /// What its node uses of its memory.

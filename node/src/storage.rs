@@ -19,6 +19,7 @@
 //! skipped to make a start possible; one process uses a directory at a time.
 
 mod ballast;
+mod beat;
 mod body_store;
 mod budget;
 mod cipher;
@@ -74,6 +75,7 @@ use lockstep_model::ShardId;
 use parking_lot::Mutex;
 
 pub use self::{
+    beat::Beat,
     body_store::BodyStore,
     budget::Budget,
     cipher::KeyMismatch,
@@ -232,6 +234,12 @@ impl Storage {
     #[must_use]
     pub fn space(&self) -> Arc<Space> {
         Arc::clone(&self.shared.space)
+    }
+
+    /// The pace of its syncs.
+    #[must_use]
+    pub fn beat(&self) -> Arc<Beat> {
+        Arc::clone(&self.shared.writer.beat)
     }
 
     /// Why nothing can be written, and what to do; none while it can.

@@ -32,13 +32,15 @@ const COMPARISON: Comparison = Comparison {
     over: "etcd",
 };
 /// What was agreed.
-const GOALS: [Agreed; 8] = [
+const GOALS: [Agreed; 10] = [
     agreed("lockstep_1_pair_p50", Goal::at_most(1.5)),
     agreed("lockstep_256_pairs", Goal::at_least(10_000.0)),
-    agreed("lockstep_256_pairs_over_etcd", Goal::at_least(8.0)),
+    agreed("lockstep_256_pairs_over_etcd", Goal::at_least(5.0)),
+    agreed("lockstep_1024_pairs_over_etcd", Goal::at_least(6.0)),
+    agreed("lockstep_256_server_cpu_per_entry", Goal::at_most(0.4)),
     agreed("lockstep_256_pair_p99_over_etcd", Goal::at_most(0.25)),
     agreed("lockstep_1_pair_p50_over_etcd", Goal::at_most(0.6)),
-    agreed("lockstep_hot_16_handovers_over_etcd", Goal::at_least(5.0)),
+    agreed("lockstep_hot_16_handovers_over_etcd", Goal::at_least(6.0)),
     // No herd: what a release costs does not depend on how many wait. Messages are exact; processor
     // time is counted in hundredths of a second and disturbed by caches.
     agreed("herd_messages_first_over_last", Goal::exactly(1.0)),

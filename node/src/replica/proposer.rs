@@ -34,6 +34,7 @@ use crate::{
         types::{BatchBytes, TypeConfig},
     },
     request::RequestError,
+    storage::Beat,
     traces::Span,
 };
 use in_flight::{Fill, InFlight};
@@ -122,7 +123,7 @@ impl Callers {
 impl Proposer {
     /// Starts the worker; it ends when the last handle is dropped.
     #[must_use]
-    pub fn start(shard: ShardId, raft: Group, leading: &Leading) -> Self {
+    pub fn start(shard: ShardId, raft: Group, leading: &Leading, beat: Arc<Beat>) -> Self {
         let (queue, queued) = mpsc::channel(MAX_QUEUED);
         tokio::spawn(
             Worker {
@@ -132,6 +133,7 @@ impl Proposer {
                 waiters: Arc::clone(&leading.waiters),
                 consumers: Arc::clone(&leading.consumers),
                 queued,
+                beat,
             }
             .run(),
         );
@@ -210,6 +212,7 @@ struct Worker {
     waiters: Arc<Waiters>,
     consumers: Arc<Consumers>,
     queued: mpsc::Receiver<Proposal>,
+    beat: Arc<Beat>,
 }
 
 impl Worker {
@@ -219,6 +222,7 @@ impl Worker {
         let mut looks = interval(LOOK);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut gathered = Gathered::default();
+        let mut last = Fill::Few;
         loop {
             let next = async {
                 in_flight.room().await;
@@ -241,7 +245,12 @@ impl Worker {
             if !more {
                 return;
             }
+            // Only a busy shard: a single caller would pay with its latency, and a full batch gains nothing.
+            if last == Fill::Many {
+                self.beat.next().await;
+            }
             gathered.top_up(&mut self.queued);
+            last = gathered.fill();
             metrics::get().batch(gathered.proposals.len());
             self.propose(std::mem::take(&mut gathered), &in_flight)
                 .await;

@@ -80,6 +80,7 @@ impl Opener {
             machine,
             keeper,
             space: self.storage.space(),
+            beat: self.storage.beat(),
             bodies,
             memory: Arc::clone(&self.router.memory),
             inert,

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
+    beat::Beat,
     cipher::Cipher,
     engine::{Engine, EngineError},
     family::Family,
@@ -123,6 +124,7 @@ enum Message {
 
 /// The handle to the writer thread. Dropping it writes what waits, and ends the thread.
 pub(crate) struct Writer {
+    pub(super) beat: Arc<Beat>,
     queue: mpsc::Sender<Message>,
     cipher: Arc<Cipher>,
     space: Arc<Space>,
@@ -152,10 +154,13 @@ impl Writer {
             garbage,
             failed: None,
         };
+        let beat = Arc::<Beat>::default();
+        let beating = Arc::clone(&beat);
         let thread = thread::Builder::new()
             .name("storage-writer".to_owned())
-            .spawn(move || writing.run(waiting))?;
+            .spawn(move || writing.run(waiting, &beating))?;
         Ok(Self {
+            beat,
             queue,
             space: closing,
             cipher: Arc::clone(&records.cipher),
@@ -256,7 +261,7 @@ struct Writing {
 }
 
 impl Writing {
-    fn run(mut self, mut waiting: mpsc::Receiver<Message>) -> Result<(), EngineError> {
+    fn run(mut self, mut waiting: mpsc::Receiver<Message>, beat: &Beat) -> Result<(), EngineError> {
         let mut messages = Vec::with_capacity(QUEUE_REQUESTS);
         while waiting.blocking_recv_many(&mut messages, QUEUE_REQUESTS) > 0 {
             crash::part("the storage writer");
@@ -283,7 +288,7 @@ impl Writing {
                     Message::Stop => waiting.close(),
                 }
             }
-            self.commit(group, size);
+            beat.during(|| self.commit(group, size));
         }
         match self.failed {
             Some(error) => Err(error),
