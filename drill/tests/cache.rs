@@ -282,6 +282,8 @@ async fn every_policy_counts_right_and_stops_in_order() -> anyhow::Result<()> {
                         "{policy:?} {key}: {found:?}"
                     );
                 }
+                let seen = clients[0].scan("key-").await.context("without a node")?;
+                ensure!(seen.len() == expected.len(), "{policy:?}: {seen:?}");
                 Ok(())
             },
         )

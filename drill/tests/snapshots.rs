@@ -10,6 +10,10 @@ use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
     poll::until,
 };
+use lockstep_proto::{
+    lock::v1::{AcquireOperation, AcquireRequest, LockMode, LockSpec},
+    session::v1::OpenSessionRequest,
+};
 
 /// For a whole scenario: several starts and elections on a busy machine.
 const LIMIT: Duration = Duration::from_secs(150);
@@ -197,6 +201,64 @@ async fn a_slow_follower_reads_the_log_and_one_far_behind_recovers() -> anyhow::
         caught_up(cluster, follower, leader).await?;
         let whole = cluster.metrics(follower).await?.sum(RECEIVED_WHOLE);
         ensure!(whole > 0.5, "it came back without a snapshot");
+        Ok(())
+    })
+    .await
+}
+
+/// A shard with many locks appends its changes to the last snapshot. The first one after a start is whole.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_dies_while_it_appends_changes_has_every_lock() -> anyhow::Result<()> {
+    /// More than a shard needs to write only its changes.
+    const LOCKS: u32 = 40_000;
+    const TOGETHER: u32 = 64;
+    let options = ClusterOptions {
+        nodes: 1,
+        founders: 1,
+        ..options("test-snapshot-links")
+    };
+    with_cluster(options, LIMIT, async |cluster| {
+        let open = OpenSessionRequest {
+            ttl_ms: 3_600_000,
+            ..OpenSessionRequest::default()
+        };
+        cluster.wait_leaders("it leads", |_| true).await?;
+        let session = cluster.sessions(0)?.open_session(open).await?.into_inner();
+        let request = |names: std::ops::Range<u32>| AcquireRequest {
+            session_id: session.session_id,
+            operation: Some(AcquireOperation {
+                locks: names
+                    .map(|name| LockSpec {
+                        name: name.to_string(),
+                        mode: LockMode::Exclusive.into(),
+                        ..LockSpec::default()
+                    })
+                    .collect(),
+                ..AcquireOperation::default()
+            }),
+            ..AcquireRequest::default()
+        };
+        let (mut node, mut held) = (cluster.locks(0)?, 0);
+        while held < LOCKS {
+            node.acquire(request(held..held + TOGETHER)).await?;
+            held += TOGETHER;
+        }
+        for point in ["snapshot-switch:3", "snapshot-switched:3"] {
+            cluster.kill(0).await?;
+            cluster.spawn_with(0, &[("LOCKSTEP_CRASH_AT", point)])?;
+            cluster.wait_ready(0).await?;
+            let mut node = cluster.locks(0)?;
+            while node.acquire(request(held..held + 1)).await.is_ok() {
+                held += 1;
+            }
+            cluster.wait_exit(0, STEP).await?;
+            cluster.restart(0).await?;
+            let found = cluster.metrics(0).await?.sum("lockstep_locks");
+            // The last one was not answered.
+            let expected = f64::from(held)..=f64::from(held + 1);
+            ensure!(expected.contains(&found), "{point}: {found} of {held}");
+            held += u32::from(found > f64::from(held));
+        }
         Ok(())
     })
     .await

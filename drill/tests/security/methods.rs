@@ -64,6 +64,34 @@ async fn every_method_answers_only_the_right_identity() -> anyhow::Result<()> {
     .await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stranger_has_few_calls_of_health_open() -> anyhow::Result<()> {
+    let options = alone("test-security-health", Protection::Tls);
+    with_cluster(options, super::STEP * 2, async |cluster| {
+        let mut grpc = Grpc::new(cluster.channel(0, super::STEP)?);
+        let mut open = Vec::new();
+        for _ in 0..100 {
+            grpc.ready().await?;
+            let path = PathAndQuery::from_static("/grpc.health.v1.Health/Watch");
+            let codec = ProstCodec::<(), ()>::default();
+            match grpc
+                .server_streaming(tonic::Request::new(()), path, codec)
+                .await
+            {
+                Ok(watch) => open.push(watch),
+                Err(status) => {
+                    ensure!(status.message().contains("too many calls"), "{status}");
+                    break;
+                }
+            }
+        }
+        ensure!(open.len() == 16, "{} are open", open.len());
+        cluster.status(0).await?;
+        Ok(())
+    })
+    .await
+}
+
 fn paths() -> anyhow::Result<Vec<String>> {
     let files = prost_types::FileDescriptorSet::decode(lockstep_proto::FILE_DESCRIPTOR_SET)?;
     let mut paths = Vec::new();

@@ -342,3 +342,37 @@ fn a_token_is_known_by_its_hash_and_its_name() {
         assert!(line.parse::<Tokens>().is_err(), "{line:?}");
     }
 }
+
+/// The audit log would not show it.
+#[tokio::test]
+async fn an_act_of_administration_cannot_be_padded() {
+    let admin = caller("admin", "admin * admin *");
+    let path = "lockstep.queue.v1.QueueService/CreateQueue";
+    let create = |manager: usize| queue::CreateQueueRequest {
+        name: "orders".to_owned(),
+        manager: " ".repeat(manager),
+        settings: None,
+    };
+    assert!(passes(&admin, path, &create(10)).await.is_ok());
+    assert!(
+        passes(&admin, path, &create(redaction::MAX_SHOWN_BYTES))
+            .await
+            .is_err()
+    );
+}
+
+#[tokio::test]
+async fn a_caller_with_too_many_waiting_calls_can_still_release() {
+    let rpcs = Rpcs::declared().unwrap();
+    let greedy = caller("greedy", "greedy lock use *");
+    let begin = async |method: &str| {
+        let rpc = rpcs.get(&format!("lockstep.lock.v1.LockService/{method}"));
+        admit(greedy.clone(), rpc.unwrap(), call(&())).await
+    };
+    // The limit is 0 here, and one call always fits.
+    let waiting = begin("Acquire").await.unwrap();
+    assert!(begin("Acquire").await.is_err());
+    assert!(begin("Release").await.is_ok());
+    drop(waiting);
+    assert!(begin("Acquire").await.is_ok());
+}
