@@ -53,7 +53,7 @@ pub struct Admitted {
     /// Counts as in flight until the answer.
     asked: Arc<Asked>,
     /// Of a call with one answer.
-    _call: Option<Charge>,
+    call: Option<Charge>,
     /// Pays for large answers.
     allowance: Option<Arc<Allowance>>,
     audited: Option<(Arc<Known>, Arc<Rpc>)>,
@@ -81,9 +81,9 @@ pub(super) async fn admit(
     let Caller::Known(known) = caller else {
         return Ok((request, admitted));
     };
-    admitted.allowance = Some(Arc::clone(&known.allowance));
+    admitted.allowance = rpc.is_paced.then(|| Arc::clone(&known.allowance));
     match charge(&known, rpc) {
-        Ok(call) => admitted._call = call,
+        Ok(call) => admitted.call = call,
         Err(fault) => {
             if !rpc.asks_in_a_stream {
                 discard(request.into_body()).await;
@@ -157,9 +157,15 @@ impl Admitted {
     pub fn watch_over(mut self, answer: http::Response<Body>) -> http::Response<Body> {
         let code = answer.headers().get(Status::GRPC_STATUS);
         self.outcome = Some(code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes())));
-        let answer = match self.allowance.take() {
-            None => answer,
-            Some(allowance) => answer.map(|inner| Body::new(Unsent { inner, allowance })),
+        let answer = match (self.allowance.take(), self.call.take()) {
+            (None, None) => answer,
+            (allowance, _call) => answer.map(|inner| {
+                Body::new(Unsent {
+                    inner,
+                    allowance,
+                    _call,
+                })
+            }),
         };
         match self.right.take() {
             None => answer,

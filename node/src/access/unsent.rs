@@ -1,6 +1,7 @@
 //! Large answers, charged to their caller until the connection has taken them.
 //!
-//! Invariant: a caller that asks for much and reads nothing pins no more than its limit of bytes in flight.
+//! Invariant: a caller that asks for much and reads nothing pins its limit of bytes in flight at most, and a small answer
+//! for each call that it may have open.
 
 use std::{
     pin::Pin,
@@ -13,11 +14,11 @@ use http::HeaderMap;
 use http_body::Frame;
 use tonic::{Code, Status, body::Body};
 
-use super::limits::Allowance;
+use super::limits::{Allowance, Charge};
 use crate::fault::Fault;
 
-/// Smaller answers are never dropped: a caller at its limit still hears of its locks and sessions.
-pub const LARGE_ANSWER_BYTES: usize = 64 << 10;
+/// Smaller answers are never dropped: they take less than their call does.
+pub const LARGE_ANSWER_BYTES: usize = 8 << 10;
 
 /// An answer that keeps `charge` for as long as any part of it lives.
 pub fn charged(answer: Bytes, charge: impl Send + 'static) -> Bytes {
@@ -46,7 +47,10 @@ pub fn answer_dropped() -> Fault {
 /// The answers of a call.
 pub(super) struct Unsent {
     pub(super) inner: Body,
-    pub(super) allowance: Arc<Allowance>,
+    /// None if no answer may be dropped: a caller at its limit still hears of its sessions.
+    pub(super) allowance: Option<Arc<Allowance>>,
+    /// A call counts until its answer has gone.
+    pub(super) _call: Option<Charge>,
 }
 
 impl http_body::Body for Unsent {
@@ -62,10 +66,11 @@ impl http_body::Body for Unsent {
             other => return Poll::Ready(other),
         };
         let length = frame.data_ref().map_or(0, Bytes::len);
-        if length < LARGE_ANSWER_BYTES {
+        let payer = self.allowance.as_ref();
+        let Some(payer) = payer.filter(|_| length >= LARGE_ANSWER_BYTES) else {
             return Poll::Ready(Some(Ok(frame)));
-        }
-        Poll::Ready(Some(match self.allowance.unsent(length) {
+        };
+        Poll::Ready(Some(match payer.unsent(length) {
             Ok(charge) => Ok(frame.map_data(|answer| charged(answer, charge))),
             Err(_) => {
                 self.inner = Body::empty();
@@ -99,7 +104,8 @@ mod tests {
         let answer = async |bytes: usize| {
             let mut body = Unsent {
                 inner: Body::new(Full::new(Bytes::from(vec![0; bytes]))),
-                allowance: limits.of(&"greedy".into()),
+                allowance: Some(limits.of(&"greedy".into())),
+                _call: None,
             };
             body.frame().await.unwrap().unwrap()
         };

@@ -24,6 +24,8 @@ use crate::{fault::Fault, router::Router};
 const READS_AT_ONCE: usize = 32;
 /// How long a node that does not answer gets to commit a write that is due: far above a commit.
 const COMMIT_TIME: Duration = Duration::from_secs(1);
+/// The longest wait for such a node: the SDK gives up an attempt after a third of its ten seconds.
+const MAX_WAIT: Duration = Duration::from_millis(2_500);
 /// How often a key is looked at again whose value was replaced while it was read.
 const MAX_TRIES: usize = 10;
 
@@ -170,7 +172,7 @@ async fn write_back(
     namespace: NamespaceId,
     delay: Millis,
 ) -> Result<(), Fault> {
-    let committed = Instant::now() + Duration::from_millis(delay.0) + COMMIT_TIME;
+    let committed = Instant::now() + (Duration::from_millis(delay.0) + COMMIT_TIME).min(MAX_WAIT);
     let directory = router.directory();
     let nodes = directory.nodes().into_iter();
     let others = nodes.filter(|node| node.node != directory.me);
