@@ -3,8 +3,9 @@
 //! Invariant: labels have few values: reasons and outcomes, never names of clusters.
 
 use std::{
-    sync::{OnceLock, atomic::AtomicU64},
-    time::Duration,
+    collections::BTreeMap,
+    sync::{Mutex, OnceLock, PoisonError, atomic::AtomicU64},
+    time::{Duration, Instant},
 };
 
 use prometheus_client::{
@@ -36,6 +37,9 @@ pub struct Metrics {
     actions: Family<Reason, Counter>,
     refusals: Family<Reason, Counter>,
     leads: Gauge<u64, AtomicU64>,
+    schedules_failing: Gauge<u64, AtomicU64>,
+    /// The schedules that it counts, by namespace and name, and until when.
+    failing: Mutex<BTreeMap<(String, String), Instant>>,
 }
 
 /// The process's metrics.
@@ -71,6 +75,12 @@ impl Metrics {
         );
         let leads = Gauge::default();
         registry.register("leads", "1 if this operator holds the lease", leads.clone());
+        let schedules_failing = Gauge::default();
+        registry.register(
+            "schedules_failing",
+            "Backup schedules that are not ready",
+            schedules_failing.clone(),
+        );
         Self {
             registry,
             reconciles,
@@ -78,6 +88,8 @@ impl Metrics {
             actions,
             refusals,
             leads,
+            schedules_failing,
+            failing: Mutex::default(),
         }
     }
 
@@ -105,6 +117,15 @@ impl Metrics {
             .inc();
     }
 
+    /// A schedule of backups counts as failing for so long from now: zero if it is ready. Not for ever, because nobody
+    /// reconciles one that was deleted.
+    pub fn schedule(&self, namespace: &str, name: &str, fails_for: Duration) {
+        let mut failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        failing.insert((namespace.to_owned(), name.to_owned()), now + fails_for);
+        failing.retain(|_, until| *until > now);
+    }
+
     /// The lease was taken or given up.
     pub fn leads(&self, leads: bool) {
         self.leads.set(u64::from(leads));
@@ -113,9 +134,31 @@ impl Metrics {
     /// All of them as OpenMetrics text.
     #[must_use]
     pub fn render(&self) -> String {
+        let failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        let count = failing.values().filter(|until| **until > now).count();
+        self.schedules_failing.set(count as u64);
         let mut out = String::new();
         // Writing to a text does not fail.
         let _ = text::encode(&mut out, &self.registry);
         out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_schedule_counts_once_until_it_recovers() {
+        let metrics = Metrics::new();
+        for (name, hours) in [("daily", 1), ("daily", 1), ("hourly", 1), ("hourly", 0)] {
+            metrics.schedule("shop", name, Duration::from_secs(hours * 3_600));
+        }
+        assert!(
+            metrics
+                .render()
+                .contains("lockstep_operator_schedules_failing 1\n")
+        );
     }
 }

@@ -23,13 +23,16 @@ use crate::{
         Condition, ConditionKind, Disposal, SyncBackup, SyncBackupSchedule, SyncBackupSpec,
         SyncCluster,
     },
-    finalizer,
+    finalizer, metrics,
 };
 
 /// On a backup: the name of its schedule. Without this label retention leaves it alone.
 pub(crate) const SCHEDULE_LABEL: &str = "lockstep.dev/schedule";
 /// And its unique id: a schedule that is created anew, perhaps for an empty cluster, must not expire the old backups.
 const UID_LABEL: &str = "lockstep.dev/schedule-uid";
+
+/// How late the next reconcile may be before a failing schedule counts as deleted.
+const LATE: Duration = Duration::from_secs(300);
 
 /// Does what is due at this time.
 ///
@@ -80,6 +83,8 @@ pub async fn reconcile(
             }
         }
     };
+    let fails_for = (pause + LATE) * u32::from(!is_ready);
+    metrics::get().schedule(namespace, name, fails_for);
     let generation = schedule.metadata.generation;
     status.observed_generation = generation;
     status.conditions = vec![Condition::after(

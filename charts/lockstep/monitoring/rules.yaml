@@ -228,3 +228,11 @@ groups:
         annotations:
           summary: "Reconciles of {{ $labels.job }} keep failing: {{ $labels.outcome }}."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepreconcilesfailing
+
+      - alert: LockstepBackupsFailing
+        expr: lockstep_operator_schedules_failing > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled backups fail, so the newest good one is getting old."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepbackupsfailing
