@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
@@ -136,7 +136,9 @@ pub(crate) async fn undisturbed<T: 'static>(
         () = sleep_until(until) => Ok(()),
         Some(ended) = clients.join_next() => {
             ended.context("a client panicked")??;
-            bail!("a client ended before its time")
+            // One that looks at the clock may notice the end before the timer does.
+            ensure!(Instant::now() >= until, "a client ended before its time");
+            Ok(())
         }
     }
 }
