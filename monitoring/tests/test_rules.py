@@ -91,7 +91,10 @@ CASES = [
         },
     ),
     ("CacheWritesLost", {"lockstep_cache_lost_writes": ("0x55 3x4", "0x30 3x29")}),
-    ("CacheDirtyOld", {"lockstep_cache_dirty_bytes": ("9x60", "9x60"), "lockstep_cache_write_backs": ("5x60", "5+1x60")}),
+    (
+        "CacheDirtyOld",
+        {"lockstep_cache_dirty_bytes": ("9x60", "9x60"), "lockstep_cache_write_backs": ("5x60", "5+1x60")},
+    ),
     ("RedisDown", {"lockstep_cache_redis_up": ("1x50 0x9", "1x57 0x2")}),
     ("BackupsFailing", {"lockstep_operator_schedules_failing": ("1x60", "0x40 1x19")}),
     ("OperatorDown", {"lockstep_operator_leads": ("1x50 stale", "1x60")}),

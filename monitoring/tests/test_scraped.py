@@ -94,6 +94,7 @@ def test_every_metric_exists(ask: Ask) -> None:
             "lockstep_operator_",
             ["leads", "reconciles_total", "actions_total", "refusals_total", "reconcile_duration_seconds_bucket"],
         ),
+        ("operator/src/metrics.rs", "lockstep_operator_", ["schedules_failing"]),
         ("node/src/scrape/cache.rs", "lockstep_", ["cache_redis_up"]),
         ("node/src/metrics.rs", "lockstep_", ["files_refused", "certificate_expires_at_seconds"]),
     ):
