@@ -159,9 +159,10 @@ pub fn append(
 /// AppendEntries, heartbeats included.
 ///
 /// # Errors
-/// If a part is missing.
+/// If a part is missing, or the entries do not follow the previous one. openraft does not check that, and would take
+/// whatever this log has in the gap for the leader's.
 pub fn to_append(request: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Missing> {
-    Ok(AppendEntriesRequest {
+    let request = AppendEntriesRequest::<TypeConfig> {
         vote: to_vote(request.vote)?,
         prev_log_id: request.prev_log_id.map(to_log_id),
         entries: request
@@ -170,7 +171,19 @@ pub fn to_append(request: pb::AppendRequest) -> Result<AppendEntriesRequest<Type
             .map(to_entry)
             .collect::<Result<_, _>>()?,
         leader_commit: request.leader_commit.map(to_log_id),
-    })
+    };
+    let first = request
+        .prev_log_id
+        .map_or(0, |prev| prev.index.saturating_add(1));
+    let mut indexes = request
+        .entries
+        .iter()
+        .map(|entry| entry.log_id.index)
+        .zip(first..=u64::MAX);
+    if !indexes.all(|(found, expected)| found == expected) {
+        return Err(Missing("sequence of entries"));
+    }
+    Ok(request)
 }
 
 /// The result of an AppendEntries.

@@ -331,12 +331,18 @@ impl RaftLogReader<TypeConfig> for LogReader {
         self.log.read(start, end, usize::MAX).await
     }
 
+    /// Nothing if `start` is purged, which can happen under a stream that Raft has already given up. openraft would send
+    /// later entries as if they followed the one before `start`; for none it sends a heartbeat.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.log.read(start, end, MAX_READ_BYTES).await
+        let entries = self.log.read(start, end, MAX_READ_BYTES).await?;
+        let follows = entries
+            .first()
+            .is_some_and(|first| first.log_id.index == start);
+        Ok(if follows { entries } else { Vec::new() })
     }
 
     /// Reads as it is consumed, [`MAX_READ_BYTES`] at a time, so the log that a restarted replica

@@ -60,6 +60,16 @@ fn append_round_trips() {
 }
 
 #[test]
+fn entries_with_a_gap_are_refused() {
+    for gone in [0, 1] {
+        let mut sent = request();
+        sent.entries.remove(gone);
+        let got = to_append(append(None, sent)).map(|_| ());
+        assert_eq!(got, Err(Missing("sequence of entries")));
+    }
+}
+
+#[test]
 fn results_round_trip() {
     for result in [
         Ok(None),

@@ -304,6 +304,18 @@ async fn assert_read_in_pieces(reader: &mut LogReader) {
     assert_eq!(indexes(&streamed), (0..40).collect::<Vec<_>>());
 }
 
+#[tokio::test]
+async fn a_follower_is_never_sent_entries_that_lie_beyond_a_purge() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let mut log = storage.log_store(SHARD).await.unwrap();
+    append(&mut log, (0..10).map(|index| blank(1, index)).collect()).await;
+    log.purge(id(1, 3)).await.unwrap();
+    let mut reader = log.get_log_reader().await;
+    assert_eq!(reader.limited_get_log_entries(3, 8).await.unwrap(), []);
+    assert_eq!(reader.limited_get_log_entries(4, 8).await.unwrap().len(), 4);
+}
+
 /// openraft takes all of a range for applied when the stream has ended.
 #[tokio::test]
 async fn what_is_to_be_applied_is_all_there_or_an_error() {
