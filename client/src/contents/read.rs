@@ -11,8 +11,8 @@ use lockstep_proto::{
         ScanRequest, condition, lifetime, operation,
     },
     queue::v1::{
-        CreateQueueRequest, ListQueuesRequest, Message, PeekRequest, PublishRequest, Queue,
-        QueueSettings, UpdateQueueRequest,
+        CreateQueueRequest, GetQueueRequest, ListQueuesRequest, Message, PeekRequest,
+        PublishRequest, Queue, QueueSettings, UpdateQueueRequest,
     },
 };
 use prost::Message as _;
@@ -103,22 +103,33 @@ impl Client {
         }
     }
 
+    /// Reads as many messages as each partition holds at first. Later ones have higher sequences, so none of the first is
+    /// missed, and busy producers cannot keep the reading from ending.
     async fn read_messages<E: From<RequestError>>(
         &self,
         queue: Queue,
         take: &mut impl FnMut(Content) -> Result<(), E>,
     ) -> Result<(), E> {
-        let settings: crate::queues::QueueSettings = queue.settings.unwrap_or_default().into();
+        let is_gone = |error: &RequestError| is(error, &[Reason::QueueNotFound, Reason::QueueGone]);
+        let found = self.call(&Key::Any, |address| {
+            let (mut service, name) = (self.channels().queues(&address), queue.name.clone());
+            async move { service.get_queue(GetQueueRequest { name }).await }
+        });
+        let partitions = match found.await {
+            Ok(found) => found.into_inner().partitions,
+            Err(error) if is_gone(&error) => return Ok(()),
+            Err(error) => return Err(error.into()),
+        };
         let mut gathered = Gathered::new(queue.name.clone());
-        for partition in 0..settings.partitions {
+        for held in partitions {
+            let mut left = held.ready + held.delayed + held.in_flight + held.dead + held.moving;
             let mut request = PeekRequest {
                 queue: queue.name.clone(),
-                partition,
-                after_sequence: 0,
-                limit: PAGE,
-                headers_only: false,
+                partition: held.partition,
+                ..PeekRequest::default()
             };
-            loop {
+            while left > 0 {
+                request.limit = u32::try_from(left).map_or(PAGE, |left| left.min(PAGE));
                 let seen = self.call(&Key::Any, |address| {
                     let mut service = self.channels().queues(&address);
                     let request = request.clone();
@@ -126,13 +137,12 @@ impl Client {
                 });
                 let seen = match seen.await {
                     Ok(seen) => seen.into_inner().messages,
-                    Err(error) if is(&error, &[Reason::QueueNotFound, Reason::QueueGone]) => {
-                        return Ok(());
-                    }
+                    Err(error) if is_gone(&error) => return Ok(()),
                     Err(error) => return Err(error.into()),
                 };
                 let Some(last) = seen.last() else { break };
                 request.after_sequence = last.sequence;
+                left = left.saturating_sub(seen.len() as u64);
                 for message in seen.into_iter().filter_map(|seen| seen.message) {
                     if let Some(full) = gathered.add(message) {
                         take(full)?;
