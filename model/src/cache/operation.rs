@@ -157,7 +157,7 @@ pub(crate) struct Change {
 pub(crate) enum Outcome {
     /// This is the answer, and nothing changes.
     Answered(CallReply),
-    /// It changes the value. The answer is that of [`Answer::reply`].
+    /// It changes the value. The answer is that of [`KeptAnswer::reply`].
     Changes(Change),
 }
 

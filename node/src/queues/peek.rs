@@ -1,6 +1,8 @@
 //! Showing messages without leasing them.
 //!
-//! Invariant: looking changes nothing, and an answer is bounded in bytes.
+//! Invariant: looking changes nothing, and an answer is bounded in bytes and in time.
+
+use std::time::{Duration, Instant};
 
 use lockstep_model::{
     Answer, Query, QueueAnswer, QueueQuery, ShardId, ShardTime,
@@ -20,6 +22,9 @@ use super::{
 };
 use crate::{fault::Fault, router::Router};
 
+/// After this, a page ends with what it has: each body may be a round trip, and clients give an attempt three seconds.
+const LONG_ENOUGH: Duration = Duration::from_secs(1);
+
 /// A look at the messages of one partition.
 pub(super) struct Peek<'a> {
     pub(super) router: &'a Router,
@@ -29,12 +34,13 @@ pub(super) struct Peek<'a> {
 }
 
 impl Peek<'_> {
-    /// Fewer than `limit` if they are large; none only if there are none.
+    /// Fewer than `limit` if they are large or slow to read; none only if there are none.
     pub(super) async fn messages(
         &self,
         mut after: Sequence,
         limit: u32,
     ) -> Result<Vec<pb::PeekedMessage>, Fault> {
+        let began = Instant::now();
         let shard = self.queue.shard_of(self.number);
         let id = self.queue.record.queue;
         let now = view(self.router, id, shard).await?.map(|view| view.now);
@@ -58,7 +64,7 @@ impl Peek<'_> {
             let Some(last) = views.last() else { break };
             after = last.sequence;
             for view in views {
-                if bytes >= ENOUGH {
+                if bytes >= ENOUGH || (!messages.is_empty() && began.elapsed() > LONG_ENOUGH) {
                     break;
                 }
                 if let Some(message) = self.message(shard, &view, now).await? {
