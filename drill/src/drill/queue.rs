@@ -225,6 +225,10 @@ async fn inflict(
             cluster.kill(victim).await?;
             cluster.wipe(victim)?;
             cluster.restart(victim).await?;
+            // Until then the next fault would be a second one, and take the majority away.
+            cluster
+                .wait_settled("the replicas are replaced", size)
+                .await?;
         }
     }
     cluster.wait_all_ready().await?;
