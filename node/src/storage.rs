@@ -18,6 +18,7 @@
 //! a damaged record stops the replica that it belongs to, and no other; nothing is cut off or
 //! skipped to make a start possible; one process uses a directory at a time.
 
+mod backlog;
 mod ballast;
 mod beat;
 mod body_store;

@@ -145,15 +145,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         ops.extend(self.commit_mark(next));
         let log = Arc::clone(&self.log);
         let done = Box::new(move |result: Result<(), _>| {
-            if result.is_ok() {
-                log.tail.lock().written(next);
-            }
             callback.io_completed(result.map_err(io::Error::from));
         });
         let request = Request {
             ops,
             durability: Durability::Synced,
             done,
+            applied: Some(Box::new(move || log.tail.lock().written(next))),
         };
         Ok(self.shared.writer.submit(request).await?)
     }
@@ -200,6 +198,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             ops,
             durability: Durability::Ordered,
             done: Box::new(|_| {}),
+            applied: None,
         };
         Ok(self.shared.writer.submit(request).await?)
     }

@@ -2,7 +2,8 @@
 //!
 //! Whatever waits is written to the journal as one group and synced once, then applied to the
 //! database and acknowledged in order. While the device syncs one group, the next gathers; so the
-//! more there is to do, the more each sync carries, and nobody waits for a timer.
+//! more there is to do, the more each sync carries, and nobody waits for a timer. Appends to logs are acknowledged
+//! before the database has them ([`super::backlog`]).
 //!
 //! Invariant: requests take effect, and are acknowledged, in the order in which they were handed
 //! in, those of different shards too; a request is acknowledged only when it is as durable as it
@@ -22,13 +23,14 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
+    backlog::{Applied, Backlog},
     beat::Beat,
     cipher::Cipher,
     engine::{Engine, EngineError},
     family::Family,
     flusher::Flusher,
     garbage::Garbage,
-    high_water::HighWater,
+    high_water::{Group, HighWater},
     journal::{Journal, Place},
     op::Op,
     place_record,
@@ -65,6 +67,8 @@ pub(crate) struct Request {
     pub(crate) durability: Durability,
     /// Is told the outcome.
     pub(crate) done: Done,
+    /// Only for an append, whose entries are read from memory until this is called: `done` may come first.
+    pub(crate) applied: Option<Applied>,
 }
 
 /// A write was not done, or is not known to have been.
@@ -152,6 +156,7 @@ impl Writer {
             high_water,
             journal,
             garbage,
+            backlog: Backlog::default(),
             failed: None,
         };
         let beat = Arc::<Beat>::default();
@@ -203,6 +208,7 @@ impl Writer {
             ops,
             durability,
             done,
+            applied: None,
         })
         .await?;
         told.await.unwrap_or(Err(WriteFailed::Stopped))
@@ -257,6 +263,7 @@ struct Writing {
     journal: Journal,
     flusher: Flusher,
     garbage: Arc<Garbage>,
+    backlog: Backlog,
     failed: Option<EngineError>,
 }
 
@@ -318,18 +325,19 @@ impl Writing {
                 ops,
                 durability,
                 done,
+                applied: None,
             }],
             size,
         );
     }
 
-    fn commit(&mut self, group: Vec<Request>, size: GroupSize) {
+    fn commit(&mut self, mut group: Vec<Request>, size: GroupSize) {
         if group.is_empty() {
             return;
         }
         let result = match &self.failed {
             Some(error) => Err(error.clone()),
-            None => self.write(&group, size),
+            None => self.write(&mut group, size),
         };
         if let Err(error) = &result {
             self.failed(error, group.len());
@@ -353,7 +361,35 @@ impl Writing {
         }
     }
 
-    fn write(&mut self, group: &[Request], size: GroupSize) -> Result<(), EngineError> {
+    fn write(&mut self, group: &mut [Request], size: GroupSize) -> Result<(), EngineError> {
+        let Some((number, places)) = self.record(group, size)? else {
+            return self.apply_backlog();
+        };
+        if group.iter().all(|request| request.applied.is_some()) {
+            let appends = group.iter_mut().filter_map(|request| {
+                Some((std::mem::take(&mut request.ops), request.applied.take()?))
+            });
+            self.backlog.add(number, appends, places);
+            return Ok(());
+        }
+        self.apply_backlog()?;
+        let ops = || group.iter().flat_map(|request| &request.ops);
+        let apply = || self.engine.apply(number, ops(), &places);
+        self.space.with_room(Writes::Group, apply)?;
+        self.garbage.applied(ops());
+        let appends = group
+            .iter_mut()
+            .filter_map(|request| request.applied.take());
+        appends.for_each(|applied| applied());
+        Ok(())
+    }
+
+    /// Writes a group to the journal, and gives its number and where its values are; none if it is only barriers.
+    fn record(
+        &mut self,
+        group: &[Request],
+        size: GroupSize,
+    ) -> Result<Option<(Group, Vec<Place>)>, EngineError> {
         let ops = || group.iter().flat_map(|request| &request.ops);
         // The collector takes what the database says of the log for durable.
         let synced = ops().any(Op::changes_log)
@@ -361,7 +397,7 @@ impl Writing {
                 .iter()
                 .any(|request| request.durability == Durability::Synced);
         if !synced && ops().next().is_none() {
-            return Ok(());
+            return Ok(None);
         }
         let begin = Instant::now();
         let places = self.journal.places(ops());
@@ -376,17 +412,22 @@ impl Writing {
             self.space.with_room(Writes::Group, note)?;
         }
         self.stats.wrote(size, synced.then(|| begin.elapsed()));
-        let apply = || self.engine.apply(number, ops(), &places);
-        self.space.with_room(Writes::Group, apply)?;
-        self.garbage.applied(ops());
         if size.entries > 0 {
             crash::point(Point::LogAppendAfterSync);
         }
-        Ok(())
+        Ok(Some((number, places)))
     }
 
-    /// Keeps the journal from growing without bound.
+    fn apply_backlog(&mut self) -> Result<(), EngineError> {
+        let apply = || self.backlog.apply(&self.engine);
+        self.space.with_room(Writes::Group, apply)
+    }
+
+    /// Keeps the backlog and the journal from growing without bound.
     fn make_room(&mut self) -> Result<(), EngineError> {
+        if self.backlog.is_full() || self.journal.is_full() {
+            self.apply_backlog()?;
+        }
         if let Some(flushed) = self.flusher.ended(self.journal.is_full()) {
             flushed?;
             self.journal.release().map_err(journal_failed)?;
