@@ -150,14 +150,14 @@ impl Router {
     ///
     /// # Errors
     /// If no leader answers in time, or the outcome is unknown and the request not repeatable.
-    pub async fn execute(&self, shard: ShardId, request: Request) -> Result<Response, RouteError> {
+    pub async fn execute(&self, shard: ShardId, request: &Request) -> Result<Response, RouteError> {
         let mut since = Instant::now();
+        let mut began = since;
         let mut pause = MIN_PAUSE;
         let mut hint = None;
-        let mut tries = Tries::new(shard, &request);
+        let mut tries = Tries::new(shard, request);
         loop {
-            let began = Instant::now();
-            let error = match self.attempt(shard, request.clone(), hint.take()).await {
+            let error = match self.attempt(shard, request, hint.take()).await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
@@ -177,6 +177,7 @@ impl Router {
                 sleep(pause.mul_f64(jitter)).await;
                 pause = (pause * 2).min(MAX_PAUSE);
             }
+            began = Instant::now();
         }
     }
 
@@ -184,7 +185,7 @@ impl Router {
     async fn attempt(
         &self,
         shard: ShardId,
-        request: Request,
+        request: &Request,
         hint: Option<NodeId>,
     ) -> Result<Response, RequestError> {
         let me = self.directory.me;
@@ -198,11 +199,11 @@ impl Router {
             .ok_or(RequestError::NotLeader { leader: None })?;
         if leader == me {
             return match self.replica(shard) {
-                Some(replica) => replica.execute(request).await,
+                Some(replica) => replica.execute(request.clone()).await,
                 None => Err(RequestError::NotLeader { leader: None }),
             };
         }
-        Box::pin(self.forward(shard, request, leader)).await
+        Box::pin(self.forward(shard, request.clone(), leader)).await
     }
 
     async fn forward(
@@ -236,7 +237,7 @@ impl Router {
     /// # Errors
     /// As [`Router::execute`].
     pub async fn command(&self, shard: ShardId, command: Command) -> Result<Reply, RouteError> {
-        match self.execute(shard, Request::Command(command)).await? {
+        match self.execute(shard, &Request::Command(command)).await? {
             Response::Reply(reply) => Ok(reply),
             other => Err(mismatch(&other)),
         }
@@ -253,7 +254,7 @@ impl Router {
         bodies: Vec<Bytes>,
     ) -> Result<Reply, RouteError> {
         match self
-            .execute(shard, Request::Store { command, bodies })
+            .execute(shard, &Request::Store { command, bodies })
             .await?
         {
             Response::Reply(reply) => Ok(reply),
@@ -270,7 +271,7 @@ impl Router {
         shard: ShardId,
         body: &BodyRef,
     ) -> Result<Option<Bytes>, RouteError> {
-        match self.execute(shard, Request::Body(*body)).await? {
+        match self.execute(shard, &Request::Body(*body)).await? {
             Response::Body(bytes) => Ok(bytes),
             other => Err(mismatch(&other)),
         }
@@ -285,7 +286,7 @@ impl Router {
         shard: ShardId,
         query: Query,
     ) -> Result<lockstep_model::Answer, RouteError> {
-        match self.execute(shard, Request::Query(query)).await? {
+        match self.execute(shard, &Request::Query(query)).await? {
             Response::Answer(answer) => Ok(answer),
             other => Err(mismatch(&other)),
         }
@@ -297,7 +298,7 @@ impl Router {
     /// As [`Router::execute`], and if there is no such session.
     pub async fn keep_alive(&self, session: SessionId) -> Result<Millis, RouteError> {
         let home = self.directory.home_of(session);
-        match self.execute(home, Request::KeepAlive(session)).await? {
+        match self.execute(home, &Request::KeepAlive(session)).await? {
             Response::KeptAlive(ttl) => Ok(ttl),
             other => Err(mismatch(&other)),
         }
@@ -309,7 +310,7 @@ impl Router {
     /// As [`Router::execute`].
     pub async fn await_end(&self, session: SessionId) -> Result<Refusal, RouteError> {
         let home = self.directory.home_of(session);
-        match self.execute(home, Request::AwaitEnd(session)).await? {
+        match self.execute(home, &Request::AwaitEnd(session)).await? {
             Response::Reply(Reply::Refused(refusal)) => Ok(refusal),
             other => Err(mismatch(&other)),
         }
@@ -325,8 +326,12 @@ impl Router {
         shard: ShardId,
         command: Command,
     ) -> Result<Reply, RouteError> {
+        let request = Request::Command(command);
         for _ in 0..MAX_ATTACHES {
-            let reply = self.command(shard, command.clone()).await?;
+            let reply = match self.execute(shard, &request).await? {
+                Response::Reply(reply) => reply,
+                other => return Err(mismatch(&other)),
+            };
             if !matches!(
                 reply,
                 Reply::Refused(Refusal::Session(SessionRefusal::NotAttached { .. }))

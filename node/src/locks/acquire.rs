@@ -66,6 +66,32 @@ pub type Undo = BTreeMap<ShardId, Vec<GiveBack>>;
 /// # Errors
 /// If one is refused, or the outcome is unknown.
 pub async fn acquire(router: &Router, acquisition: Acquisition) -> Result<Vec<Grant>, Failed> {
+    let [only] = acquisition.locks.as_slice() else {
+        return Box::pin(shard_by_shard(router, acquisition)).await;
+    };
+    // Most acquisitions are of one lock, and need none of the lists that several shards do.
+    let (shard, request) = (
+        router.directory().shard_of_lock(&only.name),
+        acquisition.request,
+    );
+    let command = Command::Lock(LockCommand::Acquire {
+        request,
+        owner: acquisition.owner,
+        locks: acquisition.locks,
+        wait: acquisition.wait,
+        value: acquisition.value,
+    });
+    match granted(
+        router
+            .session_command(request.session, shard, command)
+            .await,
+    ) {
+        Ok(grants) => Ok(grants),
+        Err(failure) => Err(Box::pin(give_up(router, request, shard, Vec::new(), failure)).await),
+    }
+}
+
+async fn shard_by_shard(router: &Router, acquisition: Acquisition) -> Result<Vec<Grant>, Failed> {
     let mut by_shard: BTreeMap<ShardId, Vec<(usize, LockSpec)>> = BTreeMap::new();
     for (position, spec) in acquisition.locks.iter().cloned().enumerate() {
         let shard = router.directory().shard_of_lock(&spec.name);
@@ -99,7 +125,7 @@ pub async fn acquire(router: &Router, acquisition: Acquisition) -> Result<Vec<Gr
                 );
             }
             Err(failure) => {
-                return Err(Box::pin(give_up(router, &acquisition, shard, held, failure)).await);
+                return Err(give_up(router, acquisition.request, shard, held, failure).await);
             }
         }
     }
@@ -110,12 +136,11 @@ pub async fn acquire(router: &Router, acquisition: Acquisition) -> Result<Vec<Gr
 /// If necessary, undoes what the earlier shards have granted, as far as that is possible at once.
 async fn give_up(
     router: &Router,
-    acquisition: &Acquisition,
+    request: RequestId,
     shard: ShardId,
     held: Vec<(ShardId, usize, Grant)>,
     failure: Failure,
 ) -> Failed {
-    let request = acquisition.request;
     let Some(refusal) = failure.undoes(request) else {
         let is_kept = !held.is_empty();
         let mut fault = Fault::from(failure);

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the results are within their bounds; a refusal names the field.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use lockstep_model::{
     FencingToken, LockName, Millis, Owner, Value,
@@ -118,12 +118,12 @@ pub fn lock_specs(specs: &[pb::LockSpec]) -> Result<Vec<LockSpec>, Fault> {
             ),
         ));
     }
-    let mut seen = BTreeSet::new();
     specs
         .iter()
         .enumerate()
         .map(|(at, spec)| {
-            let name = name(&format!("locks[{at}].name"), &spec.name)?;
+            let name = LockName::new(&spec.name)
+                .map_err(|error| Fault::invalid(format!("locks[{at}].name"), error.to_string()))?;
             let mode = lock_mode(at, spec)?;
             if matches!(mode, Mode::Meet { .. }) && specs.len() > 1 {
                 return Err(Fault::invalid(
@@ -131,7 +131,11 @@ pub fn lock_specs(specs: &[pb::LockSpec]) -> Result<Vec<LockSpec>, Fault> {
                     "is LOCK_MODE_BARRIER: a barrier must be the only lock of its acquisition",
                 ));
             }
-            if !seen.insert(name.clone()) {
+            if specs
+                .iter()
+                .take(at)
+                .any(|earlier| earlier.name == spec.name)
+            {
                 return Err(Fault::invalid(
                     format!("locks[{at}].name"),
                     format!("{name:?} is there twice; name each lock once"),

@@ -2,103 +2,128 @@
 //!
 //! Invariant: a lane behaves like a stream of its own. One that is slow, refused or over holds up no other.
 
+mod inbox;
+mod ready;
+
 use std::{
     collections::HashMap,
     pin::{Pin, pin},
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
 };
 
-use futures::{
-    Stream, StreamExt as _,
-    stream::{AbortHandle, Abortable, BoxStream, SelectAll, once},
-};
+use futures::{Stream, StreamExt as _};
 use lockstep_proto::lock::v1::{self as pb, session_request::Request};
 use prost::Message as _;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    task::coop::unconstrained,
-};
-use tokio_stream::wrappers::UnboundedReceiverStream;
+use tokio::{sync::OwnedSemaphorePermit, task::coop::unconstrained};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 
-use super::{
-    service::LockServer,
-    stream::{serve, stopping, undecodable},
+use self::{
+    inbox::Inbox,
+    ready::{LaneWaker, Ready},
 };
-use crate::{access::Access, fault::Fault, router::Router, transport::origin::Budget};
+use super::stream::{SessionStream, Shared, stopping, undecodable};
+use crate::{
+    access::{Access, Charge},
+    fault::Fault,
+    transport::origin::Budget,
+};
 
 /// Open lanes: as many as a connection may have streams.
 const MAX_LANES: usize = 16_384;
-/// Bytes of unread requests that a lane may have although others have used up the connection's budget.
-const OWN_BYTES: usize = 2 << 10;
-/// What such a request takes beside its encoding.
-const REQUEST_OVERHEAD: usize = 256;
 /// A message takes no more answers once it has so many bytes.
 const MESSAGE_BYTES: usize = 32 << 10;
 /// Messages that are read before the lanes run again.
 const READS_PER_TURN: usize = 16;
+/// Runs of lanes before other tasks get their turn.
+const RUNS_PER_TURN: usize = 4_096;
 
+/// A lane, until its client has been told of its end.
 struct Lane {
-    /// Boxed, because a channel allocates room for 32 at a time, and most lanes hold one.
-    requests: mpsc::UnboundedSender<(Box<pb::SessionRequest>, OwnedSemaphorePermit)>,
-    unread: Arc<Semaphore>,
-    abort: AbortHandle,
+    state: State,
+    waker: Arc<LaneWaker>,
+    _seat: OwnedSemaphorePermit,
+}
+
+enum State {
+    Open {
+        answers: Box<SessionStream<Inbox>>,
+        _counted: Option<Charge>,
+    },
+    /// With the error, if the client is to hear one.
+    Ending(Option<Box<Status>>),
+}
+
+impl Lane {
+    /// The next answer; its last is an error, or none.
+    fn run(&mut self) -> Poll<Option<Result<pb::SessionResponse, Status>>> {
+        self.waker.runs();
+        let answers = match &mut self.state {
+            State::Open { answers, .. } => answers,
+            State::Ending(status) => return Poll::Ready(status.take().map(|status| Err(*status))),
+        };
+        let waker = Waker::from(Arc::clone(&self.waker));
+        // Tokio's budget would cut a message short after a few dozen answers.
+        let next = pin!(unconstrained(answers.next())).poll(&mut Context::from_waker(&waker));
+        if next.is_ready() {
+            self.waker.queue();
+        }
+        next
+    }
 }
 
 /// The answers of all lanes. Whoever reads them does the work.
 pub struct Lanes {
-    server: LockServer,
-    router: Arc<Router>,
+    shared: Shared,
     access: Access,
     requests: Streaming<pb::SessionsRequest>,
     open: HashMap<u64, Lane>,
+    ready: Arc<Ready>,
     budget: Arc<Budget>,
-    answers: SelectAll<BoxStream<'static, pb::LaneResponse>>,
     stopped: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 impl Lanes {
     pub(super) fn new(
-        server: LockServer,
-        router: Arc<Router>,
+        shared: Shared,
         access: Access,
         budget: Arc<Budget>,
         requests: Streaming<pb::SessionsRequest>,
     ) -> Self {
         Self {
-            stopped: Box::pin(server.stop.child_token().cancelled_owned()),
-            server,
-            router,
+            stopped: Box::pin(shared.stop.child_token().cancelled_owned()),
+            shared,
             access,
             requests,
             open: HashMap::new(),
+            ready: Arc::default(),
             budget,
-            answers: SelectAll::new(),
         }
     }
 
     fn pass_on(&mut self, pb::LaneRequest { lane, request }: pb::LaneRequest) -> Result<(), Fault> {
-        let Some(request) = request else {
-            self.open.remove(&lane);
-            return Ok(());
-        };
-        if matches!(request.request, Some(Request::Attach(_))) && !self.open.contains_key(&lane) {
+        let part = request
+            .as_ref()
+            .and_then(|request| request.request.as_ref());
+        if matches!(part, Some(Request::Attach(_))) && !self.open.contains_key(&lane) {
             self.begin(lane)?;
         }
-        let bytes = u32::try_from(request.encoded_len() + REQUEST_OVERHEAD).unwrap_or(u32::MAX);
-        let Some(open) = self.open.get(&lane) else {
+        let Some(open) = self.open.get_mut(&lane) else {
             return Ok(());
         };
-        let room = [&open.unread, &self.budget.unread]
-            .into_iter()
-            .find_map(|unread| Arc::clone(unread).try_acquire_many_owned(bytes).ok());
-        if room.is_none_or(|room| open.requests.send((Box::new(request), room)).is_err()) {
-            // It ends, or has ended; its client then repeats what is unanswered.
-            open.abort.abort();
-            self.open.remove(&lane);
+        open.waker.queue();
+        let State::Open { answers, .. } = &mut open.state else {
+            return Ok(());
+        };
+        let Some(request) = request else {
+            answers.requests.close();
+            return Ok(());
+        };
+        if !answers.requests.add(request, &self.budget.unread) {
+            // Its client then repeats what is unanswered.
+            open.state = State::Ending(None);
         }
         Ok(())
     }
@@ -112,70 +137,47 @@ impl Lanes {
         } else {
             Err(Fault::too_many_in_flight(MAX_LANES))
         };
-        let counted = match counted {
-            Ok(counted) => counted,
-            Err(fault) => {
-                let refusal = once(async move {
-                    drop(seat);
-                    answer(lane, Err(fault.into()))
-                });
-                self.answers.push(refusal.boxed());
-                return Ok(());
+        let state = match counted {
+            Ok(counted) => {
+                let (shared, access) = (self.shared.clone(), self.access.clone());
+                State::Open {
+                    answers: Box::new(SessionStream::new(shared, access, Inbox::default())),
+                    _counted: counted,
+                }
             }
+            Err(fault) => State::Ending(Some(Box::new(fault.into()))),
         };
-        let (open, requests) = mpsc::unbounded_channel();
-        let (abort, aborted) = AbortHandle::new_pair();
-        let open = Lane {
-            requests: open,
-            unread: Arc::new(Semaphore::new(OWN_BYTES)),
-            abort,
+        let begun = Lane {
+            state,
+            waker: LaneWaker::new(lane, &self.ready),
+            _seat: seat,
         };
-        self.open.insert(lane, open);
-        let requests = UnboundedReceiverStream::new(requests).map(|(request, _room)| Ok(*request));
-        let requests = requests.chain(once(async {
-            Err(Status::cancelled("the lane was dropped"))
-        }));
-        let LockServer {
-            ends, owners, stop, ..
-        } = self.server.clone();
-        let answers = serve(
-            Arc::clone(&self.router),
-            self.access.clone(),
-            requests.boxed(),
-            ends,
-            owners,
-            stop.child_token(),
-        );
-        let end = once(async move {
-            drop((counted, seat));
-            pb::LaneResponse {
-                lane,
-                response: None,
-                error: None,
-            }
-        });
-        self.answers.push(
-            Abortable::new(answers, aborted)
-                .map(move |told| answer(lane, told))
-                .chain(end)
-                .boxed(),
-        );
+        self.open.insert(lane, begun);
         Ok(())
     }
 
     /// The answers that are ready.
-    fn gather(&mut self, cx: &mut Context<'_>) -> Vec<pb::LaneResponse> {
+    fn gather(&mut self, cx: &Context<'_>) -> Vec<pb::LaneResponse> {
+        self.ready.register(cx);
         let (mut responses, mut bytes) = (Vec::new(), 0);
-        // Tokio's budget would cut a message short after a few dozen answers.
-        while bytes < MESSAGE_BYTES
-            && let Poll::Ready(Some(next)) = pin!(unconstrained(self.answers.next())).poll(cx)
-        {
+        for _ in 0..RUNS_PER_TURN {
+            let Some(lane) = self.ready.next() else {
+                return responses;
+            };
+            let Some(Poll::Ready(told)) = self.open.get_mut(&lane).map(Lane::run) else {
+                continue;
+            };
+            let next = answer(lane, told.transpose());
             if next.response.is_none() {
-                self.open.remove(&next.lane);
+                self.open.remove(&lane);
             }
             bytes += next.encoded_len() + 1;
             responses.push(next);
+            if bytes >= MESSAGE_BYTES {
+                return responses;
+            }
         }
+        cx.waker().wake_by_ref();
         responses
     }
 }
@@ -212,7 +214,7 @@ impl Stream for Lanes {
     }
 }
 
-fn answer(lane: u64, told: Result<pb::SessionResponse, Status>) -> pb::LaneResponse {
+fn answer(lane: u64, told: Result<Option<pb::SessionResponse>, Status>) -> pb::LaneResponse {
     let error = told.as_ref().err().map(|status| {
         let (reason, metadata) = status
             .get_details_error_info()
@@ -231,7 +233,7 @@ fn answer(lane: u64, told: Result<pb::SessionResponse, Status>) -> pb::LaneRespo
     });
     pb::LaneResponse {
         lane,
-        response: told.ok(),
+        response: told.ok().flatten(),
         error,
     }
 }

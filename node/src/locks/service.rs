@@ -21,7 +21,7 @@ use super::{
     lanes::Lanes,
     look, operation,
     owner::Owners,
-    stream::{self, acked, acked_below, session_id, unary_serial},
+    stream::{self, SessionStream, Shared, acked, acked_below, session_id, unary_serial},
     watch,
 };
 use crate::{
@@ -50,6 +50,15 @@ pub struct LockServer {
 impl LockServer {
     pub(super) fn router(&self) -> Result<Arc<Router>, Fault> {
         self.entry.router()
+    }
+
+    fn shared(&self) -> Result<Shared, Fault> {
+        Ok(Shared {
+            router: self.router()?,
+            ends: self.ends.clone(),
+            owners: self.owners.clone(),
+            stop: self.stop.clone(),
+        })
     }
 
     /// Lets a request use a session that is its caller's.
@@ -83,7 +92,7 @@ fn request_id(
 
 #[tonic::async_trait]
 impl LockService for LockServer {
-    type SessionStream = stream::Answers;
+    type SessionStream = SessionStream<Streaming<pb::SessionRequest>>;
     type SessionsStream = Lanes;
     type WatchStream = ReceiverStream<Result<pb::WatchResponse, Status>>;
 
@@ -101,23 +110,17 @@ impl LockService for LockServer {
         request: Request<Streaming<pb::SessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let access = Access::of(&request)?;
-        let router = self.router()?;
-        let stop = self.stop.child_token();
-        let requests = Box::pin(request.into_inner());
-        let (ends, owners) = (self.ends.clone(), self.owners.clone());
-        Ok(Response::new(stream::serve(
-            router, access, requests, ends, owners, stop,
-        )))
+        let answers = SessionStream::new(self.shared()?, access, request.into_inner());
+        Ok(Response::new(answers))
     }
 
     async fn sessions(
         &self,
         request: Request<Streaming<pb::SessionsRequest>>,
     ) -> Result<Response<Lanes>, Status> {
-        let (access, router) = (Access::of(&request)?, self.router()?);
+        let access = Access::of(&request)?;
         Ok(Response::new(Lanes::new(
-            self.clone(),
-            router,
+            self.shared()?,
             access,
             Remote::of(request.extensions()).budget,
             request.into_inner(),

@@ -5,16 +5,13 @@
 //! gets its answer.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::HashMap,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
-use futures::{
-    Future, Stream, StreamExt as _, TryStreamExt as _,
-    stream::{self, BoxStream, FuturesUnordered},
-};
+use futures::{Future, FutureExt as _, Stream, StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{
     Command, LockName, Reply, Serial, SessionCommand, SessionId, SessionReply, ShardId,
     request::{AckedRanges, MAX_RANGES_PER_REQUEST, RequestId, SerialRange},
@@ -38,71 +35,39 @@ use crate::{
 
 /// Unanswered operations allowed on one stream: as many as the state machine keeps answers for.
 const MAX_PENDING: usize = 4_096;
+/// What is pending beside them: the waits for the node's stop and for the session's end.
+const WAITS: usize = 2;
+
 type Pending = Pin<Box<dyn Future<Output = Event> + Send>>;
-
-type Requests = BoxStream<'static, Result<pb::SessionRequest, Status>>;
-
-/// The answers of a stream. Whoever reads them does the work, so a client that reads none is served no further.
-pub type Answers = BoxStream<'static, Result<pb::SessionResponse, Status>>;
 
 /// Something that a future of this stream has finished with.
 enum Event {
+    Attached(SessionId, pb::StreamAttached),
     Answer(pb::session_response::Response),
     Ended(Fault),
-    Stopping,
+    Failed(Status),
     Nothing,
 }
 
-/// Serves one stream until it ends or the node stops.
-#[must_use]
-pub fn serve(
-    router: Arc<Router>,
-    access: Access,
-    mut requests: Requests,
-    ends: SessionEnds,
-    owners: Owners,
-    stop: CancellationToken,
-) -> Answers {
-    let opening = async move {
-        let attaching = attach(&router, &access, &owners, &mut requests);
-        let attached = stop.run_until_cancelled(attaching).await;
-        let Some((session, attached)) = attached.ok_or_else(stopping)?? else {
-            return Ok::<Answers, Status>(stream::empty().boxed());
-        };
-        let end: Pending = Box::pin(end_of(session, ends, Arc::clone(&router), stop));
-        let stream = SessionStream {
-            router,
-            access,
-            session,
-            requests,
-            pending: FuturesUnordered::from_iter([end]),
-            blocked_in: HashMap::new(),
-            phase: Phase::Open,
-        };
-        let first = answer(pb::session_response::Response::Attached(attached));
-        Ok(stream::iter([Ok(first)]).chain(stream).boxed())
-    };
-    stream::once(Box::pin(opening)).try_flatten().boxed()
+/// What the streams of a node share.
+#[derive(Clone)]
+pub struct Shared {
+    /// Where operations go.
+    pub router: Arc<Router>,
+    /// Tells when a session is over.
+    pub ends: SessionEnds,
+    /// Tells whose a session is.
+    pub owners: Owners,
+    /// Cancelled when the node stops.
+    pub stop: CancellationToken,
 }
 
 /// The first message names the session.
-async fn attach(
-    router: &Router,
-    access: &Access,
-    owners: &Owners,
-    requests: &mut Requests,
-) -> Result<Option<(SessionId, pb::StreamAttached)>, Status> {
-    let first = requests.try_next().await;
-    let first = first.map_err(|status| undecodable(&status).unwrap_or(status))?;
-    let Some(message) = first else {
-        return Ok(None);
-    };
-    let Some(pb::session_request::Request::Attach(attach)) = message.request else {
-        return Err(Fault::invalid("request", "the first message must be attach").into());
-    };
+async fn attach(shared: Shared, access: Access, attach: pb::AttachStream) -> Result<Event, Status> {
+    let Shared { router, owners, .. } = &shared;
     let session = session_id(attach.session_id)?;
     owners
-        .check(router, access, session, &attach.session_secret)
+        .check(router, &access, session, &attach.session_secret)
         .await?;
     let attached = if attach.resume {
         resume(router, session).await?
@@ -113,19 +78,12 @@ async fn attach(
             epoch: 0,
         }
     };
-    Ok(Some((session, attached)))
+    Ok(Event::Attached(session, attached))
 }
 
-async fn end_of(
-    session: SessionId,
-    ends: SessionEnds,
-    router: Arc<Router>,
-    stop: CancellationToken,
-) -> Event {
-    let ended = stop.run_until_cancelled(ends.of(session, &router, &stop));
-    ended
-        .await
-        .map_or(Event::Stopping, |refusal| Event::Ended(refusal.into()))
+async fn end_of(session: SessionId, shared: Shared) -> Event {
+    let refusal = shared.ends.of(session, &shared.router, &shared.stop).await;
+    Event::Ended(refusal.into())
 }
 
 pub(super) fn stopping() -> Status {
@@ -138,28 +96,36 @@ const fn answer(response: pb::session_response::Response) -> pb::SessionResponse
     }
 }
 
-struct SessionStream {
-    router: Arc<Router>,
+/// The answers to a stream of requests, until it ends or the node stops. Whoever reads them does the work, so a client
+/// that reads none is served no further.
+pub struct SessionStream<Requests> {
+    shared: Shared,
     access: Access,
-    session: SessionId,
-    requests: Requests,
-    /// The unanswered requests, and the wait for the session's end, which is polled only when it wakes.
+    pub(super) requests: Requests,
+    /// The unanswered requests and the [`WAITS`], each polled only when it wakes.
     pending: FuturesUnordered<Pending>,
     /// The shards in which an operation may be waiting, so that a cancellation need not ask all of
     /// them.
-    blocked_in: HashMap<Serial, BTreeSet<ShardId>>,
+    blocked_in: HashMap<Serial, Vec<ShardId>>,
     phase: Phase,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    Open,
+    /// The first request has not come.
+    Unattached,
+    /// Further requests wait until the first is answered.
+    Attaching,
+    Open(SessionId),
     /// The client sends no more; what is pending is still answered.
     HalfClosed,
     Over,
 }
 
-impl Stream for SessionStream {
+impl<Requests> Stream for SessionStream<Requests>
+where
+    Requests: Stream<Item = Result<pb::SessionRequest, Status>> + Unpin,
+{
     type Item = Result<pb::SessionResponse, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -168,42 +134,93 @@ impl Stream for SessionStream {
                 if let Some(told) = self.tell(event) {
                     return Poll::Ready(Some(told));
                 }
-            } else if self.phase == Phase::Open {
-                if let Err(status) = ready!(self.poll_request(cx)) {
-                    self.phase = Phase::Over;
-                    return Poll::Ready(status.map(Err));
-                }
-            } else if self.unanswered() > 0 {
-                return Poll::Pending;
-            } else {
+                continue;
+            }
+            let session = match self.phase {
+                Phase::Unattached => None,
+                Phase::Open(session) => Some(session),
+                Phase::Attaching => return Poll::Pending,
+                Phase::HalfClosed if self.unanswered() > 0 => return Poll::Pending,
+                Phase::HalfClosed | Phase::Over => break,
+            };
+            let next = ready!(self.requests.poll_next_unpin(cx));
+            if let Err(status) = self.hear(session, next) {
                 self.phase = Phase::Over;
+                return Poll::Ready(status.map(Err));
             }
         }
+        self.phase = Phase::Over;
         Poll::Ready(None)
     }
 }
 
-impl SessionStream {
-    fn unanswered(&self) -> usize {
-        self.pending.len().saturating_sub(1)
+impl<Requests> SessionStream<Requests> {
+    /// Serves these requests.
+    #[must_use]
+    pub fn new(mut shared: Shared, access: Access, requests: Requests) -> Self {
+        shared.stop = shared.stop.child_token();
+        let stop = shared.stop.clone();
+        let stopped: Pending = Box::pin(async move {
+            stop.cancelled().await;
+            Event::Failed(stopping())
+        });
+        Self {
+            shared,
+            access,
+            requests,
+            pending: FuturesUnordered::from_iter([stopped]),
+            blocked_in: HashMap::new(),
+            phase: Phase::Unattached,
+        }
     }
 
-    /// Takes the next request. An error ends the stream, with a status if the client can still hear it.
-    fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Option<Status>>> {
-        self.requests.poll_next_unpin(cx).map(|next| match next {
-            Some(Ok(message)) => self.take(message).map_err(Some),
-            Some(Err(status)) => Err(undecodable(&status)),
-            None => {
+    fn unanswered(&self) -> usize {
+        self.pending.len().saturating_sub(WAITS)
+    }
+
+    /// Takes what comes next from the client. An error ends the stream, with a status if the client can still hear it.
+    fn hear(
+        &mut self,
+        session: Option<SessionId>,
+        next: Option<Result<pb::SessionRequest, Status>>,
+    ) -> Result<(), Option<Status>> {
+        match (next, session) {
+            (Some(Ok(message)), Some(session)) => self.take(session, message).map_err(Some),
+            (Some(Ok(message)), None) => self.begin(message).map_err(|fault| Some(fault.into())),
+            (Some(Err(status)), Some(_)) => Err(undecodable(&status)),
+            (Some(Err(status)), None) => Err(undecodable(&status).or(Some(status))),
+            (None, _) => {
                 self.phase = Phase::HalfClosed;
                 Ok(())
             }
-        })
+        }
+    }
+
+    fn begin(&mut self, message: pb::SessionRequest) -> Result<(), Fault> {
+        let Some(pb::session_request::Request::Attach(first)) = message.request else {
+            return Err(Fault::invalid(
+                "request",
+                "the first message must be attach",
+            ));
+        };
+        let attaching = attach(self.shared.clone(), self.access.clone(), first);
+        self.pending.push(Box::pin(
+            attaching.map(|attached| attached.unwrap_or_else(Event::Failed)),
+        ));
+        self.phase = Phase::Attaching;
+        Ok(())
     }
 
     /// What the client hears of an event.
     fn tell(&mut self, event: Event) -> Option<Result<pb::SessionResponse, Status>> {
         use pb::session_response::Response;
         match event {
+            Event::Attached(session, attached) => {
+                self.phase = Phase::Open(session);
+                self.pending
+                    .push(Box::pin(end_of(session, self.shared.clone())));
+                Some(Ok(answer(Response::Attached(attached))))
+            }
             Event::Answer(response) => {
                 if let Response::Result(result) = &response {
                     self.blocked_in.remove(&Serial(result.serial));
@@ -217,22 +234,22 @@ impl SessionStream {
                     message: fault.message,
                 }))))
             }
-            Event::Stopping => {
+            Event::Failed(status) => {
                 self.phase = Phase::Over;
-                Some(Err(stopping()))
+                Some(Err(status))
             }
             Event::Nothing => None,
         }
     }
 
-    fn take(&mut self, message: pb::SessionRequest) -> Result<(), Status> {
+    fn take(&mut self, session: SessionId, message: pb::SessionRequest) -> Result<(), Status> {
         use pb::session_request::Request;
         if self.unanswered() >= MAX_PENDING {
             return Err(Fault::too_many_in_flight(MAX_PENDING).into());
         }
-        let (router, session) = (Arc::clone(&self.router), self.session);
+        let router = Arc::clone(&self.shared.router);
         match message.request {
-            Some(Request::Operation(operation)) => self.operate(router, operation)?,
+            Some(Request::Operation(operation)) => self.operate(router, session, operation)?,
             Some(Request::KeepAlive(keep_alive)) => {
                 self.pending
                     .push(Box::pin(keep(router, session, keep_alive.nonce)));
@@ -273,17 +290,22 @@ impl SessionStream {
         Ok(())
     }
 
-    fn operate(&mut self, router: Arc<Router>, operation: pb::Operation) -> Result<(), Status> {
+    fn operate(
+        &mut self,
+        router: Arc<Router>,
+        session: SessionId,
+        operation: pb::Operation,
+    ) -> Result<(), Status> {
         let serial = serial(operation.serial)?;
         let acked_below = acked_below(operation.acked_below, serial)?;
         let request = RequestId {
-            session: self.session,
+            session,
             serial,
             acked_below,
             acked: acked(&operation.acked, acked_below, serial)?,
         };
 
-        let shards = shards_of(&self.router, &operation);
+        let shards = shards_of(&router, &operation);
         if !shards.is_empty() {
             self.blocked_in.insert(serial, shards);
         }
@@ -344,7 +366,7 @@ async fn give_up(
     router: Arc<Router>,
     session: SessionId,
     serial: Serial,
-    shards: Option<BTreeSet<ShardId>>,
+    shards: Option<Vec<ShardId>>,
 ) -> Event {
     let shards = shards.unwrap_or_else(|| router.directory().data_shards().collect());
     let cancelled = operation::cancel(&router, session, serial, shards).await;
@@ -369,7 +391,7 @@ fn span_of(operation: &pb::Operation) -> Span {
                 None => "lock",
             };
             let first = names_of(operation)
-                .first()
+                .next()
                 .and_then(|name| LockName::new(name).ok());
             SpanBuilder::from_name(name)
                 .with_kind(SpanKind::Server)
@@ -379,42 +401,37 @@ fn span_of(operation: &pb::Operation) -> Span {
 }
 
 /// The locks that an operation is about.
-fn names_of(operation: &pb::Operation) -> Vec<&str> {
+fn names_of(operation: &pb::Operation) -> impl Iterator<Item = &str> + Clone {
     use pb::operation::Operation;
-    match &operation.operation {
-        Some(Operation::Acquire(acquire)) => {
-            let locks = acquire.locks.iter();
-            locks.map(|lock| lock.name.as_str()).collect()
-        }
-        Some(Operation::Release(release)) => vec![&release.name],
-        Some(Operation::Renew(renew)) => vec![&renew.name],
-        Some(Operation::Upgrade(upgrade)) => vec![&upgrade.name],
-        Some(Operation::Downgrade(downgrade)) => vec![&downgrade.name],
-        Some(Operation::Proclaim(proclaim)) => vec![&proclaim.name],
-        None => Vec::new(),
-    }
+    let (several, one): (&[pb::LockSpec], _) = match &operation.operation {
+        Some(Operation::Acquire(acquire)) => (&acquire.locks, None),
+        Some(Operation::Release(release)) => (&[], Some(&release.name)),
+        Some(Operation::Renew(renew)) => (&[], Some(&renew.name)),
+        Some(Operation::Upgrade(upgrade)) => (&[], Some(&upgrade.name)),
+        Some(Operation::Downgrade(downgrade)) => (&[], Some(&downgrade.name)),
+        Some(Operation::Proclaim(proclaim)) => (&[], Some(&proclaim.name)),
+        None => (&[], None),
+    };
+    let names = several.iter().map(|lock| &lock.name).chain(one);
+    names.map(String::as_str)
 }
 
-/// Where an operation can be blocked.
-fn shards_of(router: &Router, operation: &pb::Operation) -> BTreeSet<ShardId> {
+/// Where an operation can be blocked, each shard once.
+fn shards_of(router: &Router, operation: &pb::Operation) -> Vec<ShardId> {
     use pb::operation::Operation;
-    let names: Vec<&String> = match &operation.operation {
-        Some(Operation::Acquire(acquire)) => acquire.locks.iter().map(|lock| &lock.name).collect(),
-        Some(Operation::Upgrade(upgrade)) => vec![&upgrade.name],
-        Some(
-            Operation::Release(_)
-            | Operation::Renew(_)
-            | Operation::Downgrade(_)
-            | Operation::Proclaim(_),
-        )
-        | None => Vec::new(),
-    };
-    let names = names
-        .into_iter()
-        .filter_map(|name| LockName::new(name).ok());
-    names
+    if !matches!(
+        operation.operation,
+        Some(Operation::Acquire(_) | Operation::Upgrade(_))
+    ) {
+        return Vec::new();
+    }
+    let mut shards: Vec<_> = names_of(operation)
+        .filter_map(|name| LockName::new(name).ok())
         .map(|name| router.directory().shard_of_lock(&name))
-        .collect()
+        .collect();
+    shards.sort_unstable();
+    shards.dedup();
+    shards
 }
 
 async fn resume(router: &Router, session: SessionId) -> Result<pb::StreamAttached, Fault> {

@@ -68,7 +68,7 @@ async fn zone(config: &Config) -> String {
 /// Repeats a command until the meta shard has it.
 async fn tell(router: &Arc<Router>, command: Command) {
     while let Err(error) = router
-        .execute(ShardId::META, Request::Command(command.clone()))
+        .execute(ShardId::META, &Request::Command(command.clone()))
         .await
     {
         tracing::debug!(%error, "the meta shard does not answer yet");

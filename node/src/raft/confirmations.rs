@@ -41,9 +41,11 @@ impl Confirmed {
             }
         };
         let by_majority = |voters: &BTreeSet<u64>| {
-            let mut times: Vec<_> = voters.iter().filter_map(at).collect();
-            times.sort_unstable();
-            times.into_iter().rev().nth(voters.len() / 2)
+            // Every request asks, and voters are few: counting is cheaper than a sorted list.
+            let times = || voters.iter().filter_map(at);
+            let has_majority =
+                |time: &BootTime| times().filter(|other| other >= time).count() > voters.len() / 2;
+            times().filter(has_majority).max()
         };
         configs.iter().map(by_majority).min().flatten()
     }

@@ -100,7 +100,7 @@ async fn release(replica: &Replica, router: &Router, ended: EndingSession, shard
         reason,
         touch,
     });
-    match router.execute(shard, Request::Command(detach)).await {
+    match router.execute(shard, &Request::Command(detach)).await {
         Ok(Response::Reply(Reply::Done)) => {
             let released = Command::Session(SessionCommand::ShardReleased { session, shard });
             match replica.execute(Request::Command(released)).await {

@@ -1,0 +1,111 @@
+//! The requests of a lane that have come and that it has not read yet.
+//!
+//! Invariant: beyond [`OWN_BYTES`], each of them is paid for from its connection's budget.
+
+use std::{
+    collections::VecDeque,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use futures::Stream;
+use lockstep_proto::lock::v1 as pb;
+use prost::Message as _;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::Status;
+
+/// Bytes of unread requests that a lane may have although others have used up the connection's budget.
+const OWN_BYTES: usize = 2 << 10;
+/// What such a request takes beside its encoding.
+const REQUEST_OVERHEAD: usize = 256;
+/// Requests for which an empty inbox keeps room: most lanes never hold more.
+const KEPT: usize = 1;
+
+/// Who pays for a request.
+enum Room {
+    Own(usize),
+    Shared(#[expect(dead_code, reason = "it is given back when dropped")] OwnedSemaphorePermit),
+}
+
+/// See the module. It wakes nobody: whoever adds to it has its lane run.
+#[derive(Default)]
+pub(super) struct Inbox {
+    unread: VecDeque<(pb::SessionRequest, Room)>,
+    own_bytes: usize,
+    is_dropped: bool,
+}
+
+impl Inbox {
+    /// Adds a request; false if there is no room for it.
+    pub(super) fn add(&mut self, request: pb::SessionRequest, shared: &Arc<Semaphore>) -> bool {
+        if self.is_dropped {
+            return true;
+        }
+        let bytes = request.encoded_len() + REQUEST_OVERHEAD;
+        let room = if self.own_bytes + bytes <= OWN_BYTES {
+            self.own_bytes += bytes;
+            Room::Own(bytes)
+        } else {
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            let Ok(permit) = Arc::clone(shared).try_acquire_many_owned(bytes) else {
+                return false;
+            };
+            Room::Shared(permit)
+        };
+        if self.unread.capacity() == 0 {
+            self.unread.reserve_exact(KEPT);
+        }
+        self.unread.push_back((request, room));
+        true
+    }
+
+    /// The client has dropped the lane. What it sent before is still read.
+    pub(super) const fn close(&mut self) {
+        self.is_dropped = true;
+    }
+}
+
+impl Stream for Inbox {
+    type Item = Result<pb::SessionRequest, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if let Some((request, room)) = self.unread.pop_front() {
+            if let Room::Own(bytes) = room {
+                self.own_bytes -= bytes;
+            }
+            return Poll::Ready(Some(Ok(request)));
+        }
+        self.unread.shrink_to(KEPT);
+        if self.is_dropped {
+            return Poll::Ready(Some(Err(Status::cancelled("the lane was dropped"))));
+        }
+        Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt as _, StreamExt as _};
+
+    use super::*;
+
+    #[test]
+    fn room_is_its_own_then_the_connections_and_comes_back() {
+        let shared = Arc::new(Semaphore::new(REQUEST_OVERHEAD));
+        let mut inbox = Inbox::default();
+        for _ in 0..2 {
+            let added = (0..).take_while(|_| inbox.add(pb::SessionRequest::default(), &shared));
+            let added = added.count();
+            assert_eq!(added, OWN_BYTES / REQUEST_OVERHEAD + 1);
+            let read = std::iter::from_fn(|| inbox.next().now_or_never());
+            assert_eq!(read.count(), added);
+        }
+
+        assert!(inbox.add(pb::SessionRequest::default(), &shared));
+        inbox.close();
+        let mut next = || inbox.next().now_or_never().flatten().unwrap();
+        assert!(next().is_ok(), "a last release would be lost");
+        assert!(next().is_err());
+    }
+}
