@@ -6,9 +6,10 @@
 mod codec;
 pub(crate) mod name_error;
 
-use std::{fmt, str::FromStr, sync::Arc};
+use std::{fmt, str::FromStr};
 
 pub use name_error::{MAX_LOCK_NAME_BYTES, MAX_OWNER_BYTES, NameError, UNNAMED};
+use smol_str::{SmolStr, format_smolstr};
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
@@ -219,7 +220,7 @@ impl FromStr for ClusterId {
 
 /// A lock's name: 1 to [`MAX_LOCK_NAME_BYTES`] bytes of UTF-8. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LockName(Arc<str>);
+pub struct LockName(SmolStr);
 
 impl LockName {
     /// Checks the bounds.
@@ -252,7 +253,7 @@ impl fmt::Display for LockName {
 /// An acquisition with an empty owner gets one of its own, derived from its serial
 /// ([`Owner::or_of`]), so two unnamed acquisitions exclude each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Owner(Arc<str>);
+pub struct Owner(SmolStr);
 
 impl Owner {
     /// Checks the bound.
@@ -283,7 +284,7 @@ impl Owner {
     #[must_use]
     pub fn or_of(self, serial: Serial) -> Self {
         if self.0.is_empty() {
-            Self(format!("{UNNAMED}{serial}").into())
+            Self(format_smolstr!("{UNNAMED}{serial}"))
         } else {
             self
         }

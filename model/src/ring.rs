@@ -27,7 +27,7 @@
 //!
 //! Source: Karger et al., "Consistent Hashing and Random Trees", 1997.
 
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::{
     id::{LockName, SessionId, ShardId},
@@ -40,6 +40,9 @@ pub const RING_VERSION: u32 = 1;
 /// Points of each shard on the ring, and of each node on the ring of the placement. A shard's share
 /// of the keys then varies by about 8 % (the standard deviation falls with the square root).
 pub const VIRTUAL_NODES: u32 = 150;
+
+/// Up to so many bytes are hashed in one piece: setting up a streaming hasher would take longer than the hash.
+const SHORT_BYTES: usize = 128;
 
 /// The kinds of thing that are hashed; the numbers are part of the format.
 #[derive(Clone, Copy)]
@@ -60,6 +63,15 @@ pub(crate) enum Kind {
 
 /// The hash of a thing of one kind, whose payload is the concatenation of `parts`.
 pub(crate) fn hash(kind: Kind, parts: &[&[u8]]) -> u64 {
+    let mut whole = [kind as u8; SHORT_BYTES];
+    let length = parts.iter().try_fold(1, |at, part| {
+        let end = at + part.len();
+        whole.get_mut(at..end)?.copy_from_slice(part);
+        Some(end)
+    });
+    if let Some(whole) = length.and_then(|length| whole.get(..length)) {
+        return xxh3_64(whole);
+    }
     let mut hasher = Xxh3::new();
     hasher.update(&[kind as u8]);
     for part in parts {

@@ -39,7 +39,7 @@ const UNFINISHED: [&str; 2] = ["dbg", "todo"];
 /// Members whose manifests need not take over the workspace's lints.
 const WITHOUT_LINTS: [(&str, &str); 1] = [("proto", "it holds generated code only")];
 /// All that the model may depend on: nothing that reads a clock, draws a random number or does I/O.
-const MODEL_DEPENDENCIES: [&str; 3] = ["crc32fast", "thiserror", "xxhash-rust"];
+const MODEL_DEPENDENCIES: [&str; 4] = ["crc32fast", "smol_str", "thiserror", "xxhash-rust"];
 
 /// A file of Rust code.
 struct Source {

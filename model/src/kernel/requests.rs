@@ -199,9 +199,7 @@ impl Requests {
     /// Forgets the answers that the client has.
     fn forget(&mut self, below: Serial, ranges: AckedRanges) {
         for SerialRange { from, below } in self.acked.acknowledge(below, ranges) {
-            let known = self.answers.range(from..below);
-            let known: Vec<Serial> = known.map(|(serial, _)| *serial).collect();
-            for serial in known {
+            while let Some((&serial, _)) = self.answers.range(from..below).next() {
                 self.answers.remove(&serial);
             }
         }
