@@ -22,7 +22,7 @@ fn extremes(shards: u32, keys: impl Iterator<Item = ShardId>) -> (f64, f64) {
 #[test]
 fn keys_stay_where_version_1_put_them() {
     assert_eq!(RING_VERSION, 1);
-    assert_eq!(hash(Kind::Lock, &[]), xxhash_rust::xxh3::xxh3_64(&[2]));
+    assert_eq!(hash(Kind::Lock, &[]), xxh3_64(&[2]));
     let ring = Ring::new(8);
     let locks = ["a", "orders/1", "orders/2", "ünïcödé/🔒", &"x".repeat(512)];
     let shards = locks.map(|name| ring.shard_of_lock(&LockName::new(name).unwrap()).0);
@@ -130,4 +130,20 @@ fn a_key_belongs_to_the_first_point_at_or_after_it() {
     };
     let shards = [0, 10, 11, 20, 21, 30, 31, u64::MAX].map(|at| ring.shard_at(at).0);
     assert_eq!(shards, [1, 1, 2, 2, 1, 1, 1, 1]);
+}
+
+/// Keys are stored where the hash says, whichever way it is computed.
+#[test]
+fn short_and_long_keys_are_hashed_as_one_string() {
+    for length in 0..4 * SHORT_BYTES {
+        let key: Vec<u8> = (0..length).map(|at| at as u8).collect();
+        let (head, rest) = key.split_at(length / 3);
+        let mut streaming = Xxh3::new();
+        streaming.update(&[&[Kind::Lock as u8], &key[..]].concat());
+        assert_eq!(
+            hash(Kind::Lock, &[head, rest]),
+            streaming.digest(),
+            "{length}"
+        );
+    }
 }
