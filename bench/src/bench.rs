@@ -4,6 +4,9 @@
 //! that whatever else the machine does affects all of them alike. Only one peer's servers run at a
 //! time, and they are new in each round. A figure is the median over the rounds.
 
+use std::num::NonZeroUsize;
+
+use anyhow::Context as _;
 use lockstep_harness::figure::quantile;
 
 use crate::{
@@ -72,6 +75,18 @@ impl Book {
         all.find(|runs| runs.peer == peer && runs.scenario == scenario)
     }
 
+    /// The scenario to run: with its rate, if that follows from the peer's last run.
+    fn with_rate(&self, peer: &str, scenario: Scenario) -> anyhow::Result<Scenario> {
+        let Scenario::HalfOfPeak(clients) = scenario else {
+            return Ok(scenario);
+        };
+        let peak = Scenario::Distinct(clients);
+        let last = self.of(peer, peak).and_then(|runs| runs.runs.last());
+        let last = last.with_context(|| format!("{scenario} needs {peak} before it"))?;
+        let rate = NonZeroUsize::new((last.pairs_per_second() / 2.0) as usize);
+        Ok(Scenario::Paced(clients, rate.unwrap_or(NonZeroUsize::MIN)))
+    }
+
     /// Adds a run.
     pub fn record(&mut self, peer: &'static str, scenario: Scenario, measured: Measured) {
         let mut all = self.all.iter_mut();
@@ -99,7 +114,7 @@ pub async fn round<P: Peer>(
 ) -> anyhow::Result<()> {
     let name = peer.name();
     for scenario in &plan.scenarios {
-        match load::run(&peer, *scenario, plan.span).await {
+        match load::run(&peer, book.with_rate(name, *scenario)?, plan.span).await {
             Ok(measured) => {
                 done(name, *scenario, &measured);
                 book.record(name, *scenario, measured);

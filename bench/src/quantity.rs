@@ -152,7 +152,7 @@ const COST: [Quantity; 8] = [
 /// All that is told of a scenario's runs.
 pub fn of(scenario: Scenario) -> impl Iterator<Item = &'static Quantity> {
     let speed = match scenario {
-        Scenario::Distinct(_) | Scenario::Paced(..) => &DISTINCT,
+        Scenario::Distinct(_) | Scenario::Paced(..) | Scenario::HalfOfPeak(_) => &DISTINCT,
         Scenario::Hot(_) => &HOT,
         Scenario::ReadersWriters(_) => &READERS_WRITERS,
     };

@@ -13,7 +13,7 @@ const TURNS_PER_WRITE: u64 = 10;
 /// [`TURNS_PER_WRITE`].
 const WRITE_STRIDE: u64 = 7;
 
-/// Who wants what. Written as `distinct:256`, `hot:16`, `rw:64` or `paced:256:5000`.
+/// Who wants what. Written as `distinct:256`, `hot:16`, `rw:64`, `paced:256:5000` or `half:256`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
     /// So many clients, each with locks that no other wants.
@@ -25,6 +25,8 @@ pub enum Scenario {
     /// So many clients, each with locks that no other wants, that together begin so many pairs a second, however long
     /// the earlier ones take.
     Paced(usize, NonZeroUsize),
+    /// As [`Self::Paced`], at half of the rate that the peer has just reached in [`Self::Distinct`] with as many.
+    HalfOfPeak(usize),
 }
 
 impl Scenario {
@@ -35,15 +37,19 @@ impl Scenario {
             Self::Distinct(clients)
             | Self::Hot(clients)
             | Self::ReadersWriters(clients)
-            | Self::Paced(clients, _) => clients,
+            | Self::Paced(clients, _)
+            | Self::HalfOfPeak(clients) => clients,
         }
     }
 
-    /// When a client is to begin one of its turns, counted from when all begin; none if it is as soon as it can.
+    /// When a client is to begin one of its turns, counted from when all begin; none if it is as soon as it can,
+    /// or no rate is known.
     #[must_use]
     pub fn due(self, client: usize, turn: u64) -> Option<Duration> {
         match self {
-            Self::Distinct(_) | Self::Hot(_) | Self::ReadersWriters(_) => None,
+            Self::Distinct(_) | Self::Hot(_) | Self::ReadersWriters(_) | Self::HalfOfPeak(_) => {
+                None
+            }
             Self::Paced(clients, rate) => {
                 let before = client as f64 + turn as f64 * clients as f64;
                 Some(Duration::from_secs_f64(before / rate.get() as f64))
@@ -59,6 +65,7 @@ impl Scenario {
             Self::Hot(_) => "one hot lock",
             Self::ReadersWriters(_) => "one lock, 9 read : 1 writes",
             Self::Paced(..) => "at a fixed rate",
+            Self::HalfOfPeak(_) => "at half of its peak rate",
         }
     }
 
@@ -70,6 +77,7 @@ impl Scenario {
             Self::Hot(clients) => format!("hot_{clients}"),
             Self::ReadersWriters(clients) => format!("rw_{clients}"),
             Self::Paced(clients, rate) => format!("paced_{clients}_{rate}"),
+            Self::HalfOfPeak(clients) => format!("half_{clients}"),
         }
     }
 
@@ -77,7 +85,9 @@ impl Scenario {
     #[must_use]
     pub const fn wanted(self, client: usize, turn: u64) -> (Lock, Access) {
         match self {
-            Self::Distinct(_) | Self::Paced(..) => (Lock::Own(turn), Access::Exclusive),
+            Self::Distinct(_) | Self::Paced(..) | Self::HalfOfPeak(_) => {
+                (Lock::Own(turn), Access::Exclusive)
+            }
             Self::Hot(_) => (Lock::Hot, Access::Exclusive),
             Self::ReadersWriters(_) => {
                 let place = turn.wrapping_add(WRITE_STRIDE.wrapping_mul(client as u64));
@@ -97,6 +107,7 @@ impl fmt::Display for Scenario {
             Self::Hot(clients) => write!(f, "hot:{clients}"),
             Self::ReadersWriters(clients) => write!(f, "rw:{clients}"),
             Self::Paced(clients, rate) => write!(f, "paced:{clients}:{rate}"),
+            Self::HalfOfPeak(clients) => write!(f, "half:{clients}"),
         }
     }
 }
@@ -113,10 +124,11 @@ impl FromStr for Scenario {
             ("hot", [clients]) => Some(Self::Hot(clients.get())),
             ("rw", [clients]) => Some(Self::ReadersWriters(clients.get())),
             ("paced", [clients, rate]) => Some(Self::Paced(clients.get(), *rate)),
+            ("half", [clients]) => Some(Self::HalfOfPeak(clients.get())),
             _ => None,
         };
         parsed.ok_or_else(|| {
-            "write distinct:CLIENTS, hot:CLIENTS, rw:CLIENTS or paced:CLIENTS:PAIRS_PER_SECOND, with one client or more"
+            "write distinct:CLIENTS, hot:CLIENTS, rw:CLIENTS, half:CLIENTS or paced:CLIENTS:PAIRS_PER_SECOND, with one client or more"
                 .to_owned()
         })
     }
@@ -128,7 +140,13 @@ mod tests {
 
     #[test]
     fn scenarios_are_read_as_they_are_written() {
-        for text in ["distinct:1", "hot:16", "rw:64", "paced:256:5000"] {
+        for text in [
+            "distinct:1",
+            "hot:16",
+            "rw:64",
+            "paced:256:5000",
+            "half:256",
+        ] {
             assert_eq!(text.parse::<Scenario>().unwrap().to_string(), text);
         }
         for text in [

@@ -32,7 +32,7 @@ const COMPARISON: Comparison = Comparison {
     over: "etcd",
 };
 /// What was agreed.
-const GOALS: [Agreed; 10] = [
+const GOALS: [Agreed; 11] = [
     agreed("lockstep_1_pair_p50", Goal::at_most(1.5)),
     agreed("lockstep_256_pairs", Goal::at_least(10_000.0)),
     agreed("lockstep_256_pairs_over_etcd", Goal::at_least(5.0)),
@@ -41,6 +41,7 @@ const GOALS: [Agreed; 10] = [
     agreed("lockstep_256_pair_p99_over_etcd", Goal::at_most(0.25)),
     agreed("lockstep_1_pair_p50_over_etcd", Goal::at_most(0.6)),
     agreed("lockstep_hot_16_handovers_over_etcd", Goal::at_least(6.0)),
+    agreed("lockstep_half_256_p99_over_idle_p50", Goal::at_most(3.0)),
     // No herd: what a release costs does not depend on how many wait. Messages are exact; processor
     // time is counted in hundredths of a second and disturbed by caches.
     agreed("herd_messages_first_over_last", Goal::exactly(1.0)),
@@ -59,12 +60,13 @@ const fn agreed(name: &'static str, goal: Goal) -> Agreed {
 #[command(version)]
 struct Cli {
     /// What to measure: distinct:CLIENTS, hot:CLIENTS (one lock), rw:CLIENTS (one lock, nine of ten
-    /// only read) or paced:CLIENTS:RATE (distinct locks, at a fixed rate of pairs a second; times
-    /// count from when a pair was due).
+    /// only read), paced:CLIENTS:RATE (distinct locks, at a fixed rate of pairs a second; times
+    /// count from when a pair was due) or half:CLIENTS (paced, at half of the rate of the
+    /// distinct:CLIENTS before it).
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "distinct:1,distinct:64,distinct:256,distinct:1024,hot:16,hot:256,rw:64"
+        default_value = "distinct:1,distinct:64,distinct:256,half:256,distinct:1024,hot:16,hot:256,rw:64"
     )]
     scenarios: Vec<Scenario>,
     /// How many sessions wait for the lock that is released from one to the next, with Lockstep
@@ -137,6 +139,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         ));
         say(report::table(&book, COMPARISON));
         report::add_figures(&mut figures, &book, COMPARISON, &GOALS);
+        add_open_loop(&mut figures, &book);
         add_protection(&mut figures, &book);
     }
     if cli.herd > 0 && cli.peers.contains(&PeerName::Lockstep) {
@@ -159,6 +162,19 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         say(format_args!("drawn in {}", picture.display()));
     }
     Ok(())
+}
+
+/// How much longer than an only client's usual pair the slow ones take at half of the peak rate.
+fn add_open_loop(figures: &mut Figures, book: &Book) {
+    for runs in book.all() {
+        let idle = book.of(runs.peer, Scenario::Distinct(1));
+        if let (Scenario::HalfOfPeak(clients), Some(idle)) = (runs.scenario, idle) {
+            let p99 = runs.median(|run| bench::ms(&run.pairs, 0.99));
+            let p50 = idle.median(|run| bench::ms(&run.pairs, 0.5));
+            let name = format!("{}_half_{clients}_p99_over_idle_p50", runs.peer);
+            report::add(figures, &name, p99 / p50, "ratio", &GOALS);
+        }
+    }
 }
 
 /// What Lockstep is compared with.
