@@ -311,6 +311,7 @@ impl ReplicaHost {
 
     /// Deletes a replica; false if there was nothing to delete. Its promises are kept.
     async fn delete(&self, shard: ShardId) -> Result<bool, DropShardError> {
+        self.storage.settle().await?;
         let storage = Arc::clone(&self.storage);
         let found = spawn_blocking(move || storage.has_replica(shard)).await;
         let found = found.map_err(io::Error::other)??;

@@ -119,8 +119,9 @@ async fn what_is_left_of_a_replica_is_deleted_as_soon_as_it_can_be_and_its_promi
         log_id: last,
         payload: Payload::Blank,
     };
-    log.blocking_append([entry]).await.unwrap();
     log.save_vote(&vote).await.unwrap();
+    // Last, so that only the journal has it.
+    log.blocking_append([entry]).await.unwrap();
 
     let host = host(&storage, 4, 3);
     host.reconcile().await;

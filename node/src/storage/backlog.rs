@@ -17,7 +17,7 @@ use super::{
 };
 
 /// Most appends that are held: applying them delays the next sync by less than a sync takes.
-const MAX_APPENDS: usize = 64;
+pub(super) const MAX_APPENDS: usize = 64;
 /// Most bytes, for the same reason.
 const MAX_BYTES: usize = 128 << 10;
 

@@ -71,7 +71,16 @@ impl Storage {
         self.delete(shard, vec![all]).await
     }
 
-    /// True if there is a log or a snapshot of a shard, or a part of one. Blocks.
+    /// Waits until the database has all that was written so far.
+    ///
+    /// # Errors
+    /// If a write has failed, or the storage is shut down.
+    pub async fn settle(&self) -> Result<(), WriteFailed> {
+        self.shared.writer.barrier().await
+    }
+
+    /// True if there is a log or a snapshot of a shard, or a part of one. Blocks. Of a replica that was open, it
+    /// sees all only after [`Self::settle`].
     ///
     /// # Errors
     /// If it cannot be read.

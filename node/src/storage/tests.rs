@@ -1,5 +1,6 @@
 //! Tests of the storage as a whole: what Raft demands, what a restart finds, what damage does.
 
+mod backlog;
 mod bodies;
 mod corruption;
 mod cuts;

@@ -297,10 +297,14 @@ impl Writing {
             }
             beat.during(|| self.commit(group, size));
         }
-        match self.failed {
-            Some(error) => Err(error),
-            None => self.journal.sync().map_err(sync_failed),
+        if let Some(error) = self.failed {
+            return Err(error);
         }
+        self.journal.sync().map_err(sync_failed)?;
+        if let Err(error) = self.apply_backlog() {
+            tracing::warn!(%error, "the last appends are only in the journal; the next start applies them");
+        }
+        Ok(())
     }
 
     fn relocate(&mut self, entries: Vec<Relocated>, done: Done) {
