@@ -23,6 +23,7 @@ use crate::{
 pub mod execute;
 pub mod heartbeat;
 pub mod liveness;
+pub mod replicate;
 pub(crate) mod sender;
 
 /// Snapshots sent to a peer at once: one takes a quarter of the connection's window, which leaves
@@ -51,6 +52,8 @@ pub struct Peer {
     pub liveness: Arc<liveness::Liveness>,
     /// Heartbeats of all shards, together.
     pub heartbeats: heartbeat::Lane,
+    /// Entries of all shards, together.
+    pub entries: replicate::Lane,
     /// Requests for shards that it leads.
     pub execute: execute::Lane,
     /// Permits for sending it snapshots.
@@ -123,6 +126,7 @@ impl Peers {
                 Arc::clone(&liveness),
                 stop.clone(),
             ),
+            entries: replicate::Lane::new(client.clone(), Arc::clone(&liveness), stop.clone()),
             liveness,
             execute: execute::Lane::open(
                 node,

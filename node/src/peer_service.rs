@@ -4,6 +4,7 @@
 //! replica that is here.
 
 mod append;
+mod replicate;
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
@@ -15,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::append::append;
+use self::{append::append, replicate::Replicating};
 use crate::{
     access::Authorizer,
     accounts::following,
@@ -46,7 +47,7 @@ use crate::{
     watch::{relay, target::Target},
 };
 
-/// Answers of an append stream that wait for the connection: openraft's own pipeline holds 64.
+/// Answers to a consumer that wait for the connection.
 const ANSWERS_AHEAD: usize = 64;
 
 /// How long answers to heartbeats gather for one message: shards answer within microseconds, unless
@@ -105,37 +106,11 @@ impl PeerServer {
             }
         })
     }
-
-    async fn heartbeat_one(&self, mut request: pb::AppendRequest) -> pb::AppendResponse {
-        let replica = match self.replica(request.to.take()) {
-            Ok(replica) => replica,
-            Err(status) => return wire::unavailable(status.message()),
-        };
-        let request = match wire::to_append(request) {
-            Ok(request) => request,
-            Err(missing) => return wire::unavailable(&missing.to_string()),
-        };
-        let (prev, last) = (
-            request.prev_log_id,
-            request
-                .entries
-                .last()
-                .map(|entry| entry.log_id)
-                .or(request.prev_log_id),
-        );
-        match replica.raft.append_entries(request).await {
-            Ok(openraft::raft::AppendEntriesResponse::Conflict) if prev.is_none() => {
-                wire::unavailable("a conflict without a position")
-            }
-            Ok(response) => wire::append_result(&response.into_stream_result(prev, last)),
-            Err(error) => wire::unavailable(&error.to_string()),
-        }
-    }
 }
 
 #[tonic::async_trait]
 impl PeerService for PeerServer {
-    type AppendStream = Served<pb::AppendResponse>;
+    type ReplicateStream = Replicating;
     type HeartbeatStream = Answers<pb::HeartbeatResponse>;
     type ConsumePartitionStream = ReceiverStream<Result<pb::ConsumePartitionResponse, Status>>;
     type ExchangeCacheLinesStream = ReceiverStream<Result<pb::ExchangeCacheLinesResponse, Status>>;
@@ -144,19 +119,12 @@ impl PeerService for PeerServer {
     type WatchShardStream = ReceiverStream<Result<pb::WatchShardResponse, Status>>;
     type FollowStream = ReceiverStream<Result<pb::FollowResponse, Status>>;
 
-    async fn append(
+    async fn replicate(
         &self,
-        request: Request<Streaming<pb::AppendRequest>>,
-    ) -> Result<Response<Self::AppendStream>, Status> {
+        request: Request<Streaming<pb::ReplicateRequest>>,
+    ) -> Result<Response<Replicating>, Status> {
         let sender = Sender::of(&request);
-        let (server, requests) = (self.clone(), request.into_inner());
-        // The first message names the replica, and the caller may send it only once this call is
-        // open; so the stream is answered at once.
-        let answers = Served::new(ANSWERS_AHEAD, |answers| async move {
-            if let Err(status) = append(&server, &sender, requests, &answers).await {
-                let _ = answers.send(Err(status)).await;
-            }
-        });
+        let answers = Replicating::new(self.clone(), sender, request.into_inner());
         Ok(Response::new(answers))
     }
 
@@ -175,9 +143,9 @@ impl PeerService for PeerServer {
         }
         let heartbeats = heartbeats.into_iter();
         let answers = (0_u32..).zip(heartbeats).map(move |(place, heartbeat)| {
-            let server = server.clone();
+            let answer = append(&server, heartbeat);
             async move {
-                let answer = Some(server.heartbeat_one(heartbeat).await);
+                let answer = Some(answer.await);
                 pb::HeartbeatAnswer { place, answer }
             }
         });

@@ -28,7 +28,7 @@ pub use self::{
     acceptor::{Acceptor, Manners, incoming},
     connection::Connection,
     dialer::{DialError, Dialer},
-    gathered::Gathered,
+    gathered::{Gathered, wake_behind_others},
 };
 
 /// How often an idle connection to a peer is probed. Together with [`KEEP_ALIVE_TIMEOUT`] this

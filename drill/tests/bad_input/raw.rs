@@ -73,7 +73,7 @@ pub(crate) const CLIENT_METHODS: [&str; 58] = [
 
 /// What nodes say to each other.
 pub(crate) const PEER_METHODS: [&str; 15] = [
-    "/lockstep.raft.v1.PeerService/Append",
+    "/lockstep.raft.v1.PeerService/Replicate",
     "/lockstep.raft.v1.PeerService/Heartbeat",
     "/lockstep.raft.v1.PeerService/Vote",
     "/lockstep.raft.v1.PeerService/TransferLeader",

@@ -112,12 +112,6 @@ impl Exchange {
         self.unanswered.lock().push_back(now);
     }
 
-    /// True while the follower owes an answer.
-    #[must_use]
-    pub fn owes(&self) -> bool {
-        !self.unanswered.lock().is_empty()
-    }
-
     /// The oldest message without an answer has got this one. Who lacks entries follows all the same.
     pub fn answered(&self, result: &AppendResult) {
         let sent = self.unanswered.lock().pop_front();
@@ -159,12 +153,10 @@ mod tests {
         assert_eq!(confirmations.by_quorum(leader(1), &voters), Some(entries));
         let waits = confirmations.quorum_since(commit, leader(1), &voters);
         assert!(waits.now_or_never().is_none(), "a stale read");
-        assert!(exchange.owes());
 
         exchange.answered(&Ok(None));
         let waits = confirmations.quorum_since(commit, leader(1), &voters);
         assert!(waits.now_or_never().is_some());
-        assert!(!exchange.owes());
     }
 
     #[test]

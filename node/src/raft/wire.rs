@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lockstep_model::ShardId;
 use lockstep_proto::raft::v1 as pb;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -143,17 +144,23 @@ pub fn to_entry(entry: pb::Entry) -> Result<Entry, Missing> {
 
 /// AppendEntries, heartbeats included.
 #[must_use]
-pub fn append(
-    to: Option<pb::Addressee>,
-    request: AppendEntriesRequest<TypeConfig>,
-) -> pb::AppendRequest {
+pub fn append(to: pb::Addressee, request: AppendEntriesRequest<TypeConfig>) -> pb::AppendRequest {
     pb::AppendRequest {
-        to,
+        to: Some(to),
         vote: Some(vote(&request.vote)),
         prev_log_id: request.prev_log_id.as_ref().map(log_id),
         entries: request.entries.into_iter().map(entry).collect(),
         leader_commit: request.leader_commit.as_ref().map(log_id),
     }
+}
+
+/// The shard that an AppendEntries is for. One without an addressee counts as the meta shard's, until it is refused.
+#[must_use]
+pub fn shard_of(request: &pb::AppendRequest) -> ShardId {
+    request
+        .to
+        .as_ref()
+        .map_or(ShardId::META, |to| ShardId(to.shard))
 }
 
 /// AppendEntries, heartbeats included.

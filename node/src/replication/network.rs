@@ -5,7 +5,7 @@
 
 pub mod append_stream;
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc};
 
 use futures::Stream;
 use lockstep_model::{NodeId, ShardId};
@@ -34,9 +34,6 @@ use crate::{
     },
     router::Router,
 };
-
-/// Least time for an append stream to open, because it may need a new connection.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A message did not get through, in words.
 #[derive(Debug, thiserror::Error)]
@@ -134,7 +131,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<
         's,
         Result<
@@ -146,19 +143,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            let open_timeout = option.soft_ttl().max(OPEN_TIMEOUT);
             let to = self.to.clone();
             let floor = self.floor.clone();
             let confirmations = Arc::clone(&self.confirmations);
             let peer = self.peer()?;
-            Ok(append_stream::open(
-                peer,
-                to,
-                input,
-                open_timeout,
-                floor,
-                confirmations,
-            ))
+            Ok(append_stream::open(peer, to, input, floor, confirmations))
         })
     }
 

@@ -10,17 +10,27 @@
 
 use std::{
     io,
-    pin::Pin,
+    pin::{Pin, pin},
     task::{Context, Poll, ready},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    task::yield_now,
+};
 use tonic::transport::server::Connected;
 
 /// Bytes that are sent without waiting for more: beyond this a system call costs little beside its bytes.
 const MOST: usize = 64 << 10;
 /// Room that is kept for the next bytes: many connections are idle.
 const KEPT: usize = 4 << 10;
+
+/// Has this task run again once its thread has nothing else to do, or has run a few dozen others. Waking itself would
+/// also wake an idle thread, which costs more than the work that it could take over.
+pub fn wake_behind_others(cx: &mut Context<'_>) {
+    // The first poll hands the waker to the runtime.
+    let _pending = pin!(yield_now()).poll(cx);
+}
 
 /// See the module.
 pub struct Gathered<Io> {
@@ -92,7 +102,7 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for Gathered<Io> {
         self.is_due = waits;
         if waits {
             // Its bytes are as good as sent, so nobody has to wait for them.
-            cx.waker().wake_by_ref();
+            wake_behind_others(cx);
             return Poll::Ready(Ok(()));
         }
         ready!(self.poll_send(cx))?;

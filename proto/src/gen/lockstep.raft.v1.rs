@@ -74,7 +74,6 @@ pub struct Addressee {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendRequest {
-    /// Set in the first message of a stream and in every heartbeat.
     #[prost(message, optional, tag = "1")]
     pub to: ::core::option::Option<Addressee>,
     #[prost(message, optional, tag = "2")]
@@ -113,6 +112,31 @@ pub mod append_response {
 pub struct Matched {
     #[prost(message, optional, tag = "1")]
     pub log_id: ::core::option::Option<LogId>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplicateRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub appends: ::prost::alloc::vec::Vec<NumberedAppend>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NumberedAppend {
+    /// Used once in a stream. 0 if it wants no answer: it only tells what is committed.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(message, optional, tag = "2")]
+    pub append: ::core::option::Option<AppendRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplicateResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub answers: ::prost::alloc::vec::Vec<NumberedAnswer>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NumberedAnswer {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(message, optional, tag = "2")]
+    pub answer: ::core::option::Option<AppendResponse>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatRequest {
@@ -1070,12 +1094,13 @@ pub mod peer_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// One stream per shard and follower: requests in log order, answers in the same order.
-        pub async fn append(
+        /// The entries of all shards that the caller leads and the callee follows: one stream for a pair of nodes. Each
+        /// shard's appends are carried out in their order. They are answered in any order, so a slow shard holds up no other.
+        pub async fn replicate(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
+            request: impl tonic::IntoStreamingRequest<Message = super::ReplicateRequest>,
         ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::AppendResponse>>,
+            tonic::Response<tonic::codec::Streaming<super::ReplicateResponse>>,
             tonic::Status,
         > {
             self.inner
@@ -1088,11 +1113,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/lockstep.raft.v1.PeerService/Append",
+                "/lockstep.raft.v1.PeerService/Replicate",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Append"));
+                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Replicate"));
             self.inner.streaming(req, path, codec).await
         }
         /// Heartbeats of many shards in one message, answered in any order: a shard that is slow to answer
@@ -1733,17 +1758,18 @@ pub mod peer_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServiceServer.
     #[async_trait]
     pub trait PeerService: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Append method.
-        type AppendStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::AppendResponse, tonic::Status>,
+        /// Server streaming response type for the Replicate method.
+        type ReplicateStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReplicateResponse, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
-        /// One stream per shard and follower: requests in log order, answers in the same order.
-        async fn append(
+        /// The entries of all shards that the caller leads and the callee follows: one stream for a pair of nodes. Each
+        /// shard's appends are carried out in their order. They are answered in any order, so a slow shard holds up no other.
+        async fn replicate(
             &self,
-            request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::AppendStream>, tonic::Status>;
+            request: tonic::Request<tonic::Streaming<super::ReplicateRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::ReplicateStream>, tonic::Status>;
         /// Server streaming response type for the Heartbeat method.
         type HeartbeatStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::HeartbeatResponse, tonic::Status>,
@@ -2038,15 +2064,15 @@ pub mod peer_service_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/lockstep.raft.v1.PeerService/Append" => {
+                "/lockstep.raft.v1.PeerService/Replicate" => {
                     #[allow(non_camel_case_types)]
-                    struct AppendSvc<T: PeerService>(pub Arc<T>);
+                    struct ReplicateSvc<T: PeerService>(pub Arc<T>);
                     impl<
                         T: PeerService,
-                    > tonic::server::StreamingService<super::AppendRequest>
-                    for AppendSvc<T> {
-                        type Response = super::AppendResponse;
-                        type ResponseStream = T::AppendStream;
+                    > tonic::server::StreamingService<super::ReplicateRequest>
+                    for ReplicateSvc<T> {
+                        type Response = super::ReplicateResponse;
+                        type ResponseStream = T::ReplicateStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
                             tonic::Status,
@@ -2054,12 +2080,12 @@ pub mod peer_service_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                tonic::Streaming<super::AppendRequest>,
+                                tonic::Streaming<super::ReplicateRequest>,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as PeerService>::append(&inner, request).await
+                                <T as PeerService>::replicate(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2070,7 +2096,7 @@ pub mod peer_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = AppendSvc(inner);
+                        let method = ReplicateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -52,7 +52,7 @@ fn request() -> AppendEntriesRequest<super::TypeConfig> {
 #[test]
 fn append_round_trips() {
     let sent = request();
-    let got = to_append(append(None, sent.clone())).unwrap();
+    let got = to_append(append(pb::Addressee::default(), sent.clone())).unwrap();
     assert_eq!(got.vote, sent.vote);
     assert_eq!(got.prev_log_id, sent.prev_log_id);
     assert_eq!(got.entries, sent.entries);
@@ -64,7 +64,7 @@ fn entries_with_a_gap_are_refused() {
     for gone in [0, 1] {
         let mut sent = request();
         sent.entries.remove(gone);
-        let got = to_append(append(None, sent)).map(|_| ());
+        let got = to_append(append(pb::Addressee::default(), sent)).map(|_| ());
         assert_eq!(got, Err(Missing("sequence of entries")));
     }
 }
@@ -87,7 +87,7 @@ fn results_round_trip() {
 
 #[test]
 fn what_is_missing_is_named() {
-    let whole = append(None, request());
+    let whole = append(pb::Addressee::default(), request());
     let no_vote = pb::AppendRequest {
         vote: None,
         ..whole.clone()

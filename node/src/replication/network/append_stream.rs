@@ -1,12 +1,12 @@
-//! One pipelined AppendEntries stream to a follower. Leading requests without entries, such as
-//! heartbeats, travel with those of other shards instead.
+//! One shard's pipelined AppendEntries to a follower. They travel with those of other shards: entries by
+//! [`crate::peer::replicate`], and leading requests without entries, such as heartbeats, by [`crate::peer::heartbeat`].
 //!
 //! Invariant: answers come in the order of the requests. A follower that owes answers and is silent
 //! for [`STALL`] is given up, and so is one that lacks entries which the log is about to drop
 //! ([`crate::raft::log_floor`]). No connection is attempted before Raft has something to send, because
 //! Raft's pause after a failure is taken there.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
 use lockstep_proto::raft::v1 as pb;
@@ -14,15 +14,20 @@ use openraft::{
     OptionalSend,
     base::BoxStream,
     errors::RPCError,
-    raft::{AppendEntriesRequest, StreamAppendResult},
+    raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
 };
-use tokio::time::{Instant, timeout, timeout_at};
-use tonic::Streaming;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout_at},
+};
 
 use super::{network, unreachable};
 use crate::{
     boot_time::BootTime,
-    peer::{Peer, liveness::Liveness},
+    peer::{
+        Peer,
+        replicate::{Pipeline, Turn, WINDOW, weight},
+    },
     raft::{
         confirmations::{Confirmations, Exchange},
         log_floor::Watched,
@@ -34,10 +39,6 @@ use crate::{
 /// How long a follower may be silent while it owes answers: longer than any healthy fsync, shorter
 /// than a client would wait.
 const STALL: Duration = Duration::from_secs(4);
-
-/// How long the news that entries are committed wait for further entries. Followers apply them, and tell those who
-/// watch, later by this at most.
-const COMMIT_WAITS: Duration = Duration::from_millis(5);
 
 type Failure = RPCError<TypeConfig>;
 type Item = Result<StreamAppendResult<TypeConfig>, Failure>;
@@ -52,8 +53,8 @@ enum State<S> {
         /// A request without entries was sent before.
         has_beaten: bool,
     },
-    /// Requests go out by themselves; answers are read.
-    Open(Box<Answers>),
+    /// Entries were sent.
+    Open(Box<Open<S>>),
     /// It has failed or ended.
     Over,
 }
@@ -63,7 +64,6 @@ pub fn open<'s, S>(
     peer: Arc<Peer>,
     to: pb::Addressee,
     input: S,
-    open_timeout: Duration,
     floor: Watched,
     confirmations: Arc<Confirmations>,
 ) -> BoxStream<'s, Item>
@@ -111,7 +111,7 @@ where
                         });
                     }
                     let exchange = confirmations.exchange(to.node_id, first.vote.leader_id.term);
-                    match begin(&peer, to, first, input, open_timeout, floor, exchange).await {
+                    match Open::begin(peer, to, first, input, floor, exchange).await {
                         Ok(answers) => Box::new(answers),
                         Err(failure) => return Some((Err(failure), State::Over)),
                     }
@@ -136,7 +136,7 @@ pub async fn beat(
 ) -> Item {
     let exchange = confirmations.exchange(to.node_id, request.vote.leader_id.term);
     exchange.sends(BootTime::now());
-    let request = wire::append(Some(to.clone()), request);
+    let request = wire::append(to.clone(), request);
     let answer = peer.heartbeats.beat(request).await;
     let answer = answer.ok_or_else(|| unreachable("the follower did not answer a heartbeat"))?;
     let result = wire::to_append_result(answer).map_err(unreachable)?;
@@ -144,169 +144,129 @@ pub async fn beat(
     Ok(result)
 }
 
-/// Opens the call with the first entries.
-async fn begin<S>(
-    peer: &Peer,
+/// The requests that Raft has for a follower, and those that the follower has yet to answer.
+struct Open<S> {
+    peer: Arc<Peer>,
     to: pb::Addressee,
-    first: AppendEntriesRequest<TypeConfig>,
-    input: S,
-    open_timeout: Duration,
-    floor: Watched,
+    /// None once Raft has said all.
+    input: Option<S>,
+    pipeline: Pipeline,
+    /// Oldest first, each with its weight.
+    unanswered: VecDeque<(oneshot::Receiver<pb::AppendResponse>, usize)>,
+    /// Since when the oldest answer is waited for.
+    since: Instant,
     exchange: Exchange,
-) -> Result<Answers, Failure>
-where
-    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
-{
-    if !peer.liveness.answers().await {
-        return Err(unreachable("the follower is silent"));
-    }
-    let matched = first.prev_log_id.map_or(0, |id| id.index);
-    let exchange = Arc::new(exchange);
-    let sending = Arc::clone(&exchange);
-    let mut to = Some(to);
-    let requests = stream::iter([first]).chain(together(input));
-    let requests = requests.map(move |request| {
-        sending.sends(BootTime::now());
-        wire::append(to.take(), request)
-    });
-    let opened = timeout(open_timeout, peer.client().append(requests)).await;
-    if !matches!(opened, Ok(Ok(_))) {
-        peer.liveness.set_entries_fail(true);
-    }
-    match opened {
-        Ok(Ok(response)) => Ok(Answers {
-            answers: response.into_inner(),
-            liveness: Arc::clone(&peer.liveness),
-            exchange,
-            matched,
-            floor,
-        }),
-        Ok(Err(status)) => Err(unreachable(status.message())),
-        Err(_) => Err(unreachable("the append stream did not open in time")),
-    }
-}
-
-/// Requests without entries, with which Raft tells what is committed, wait for the next entries, which tell it too:
-/// there would be as many of those as of these.
-fn together<S>(input: S) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>>
-where
-    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
-{
-    stream::unfold(input.fuse(), |mut input| async move {
-        let mut request = input.next().await?;
-        if request.entries.is_empty() {
-            let over = Instant::now() + COMMIT_WAITS;
-            while request.entries.is_empty()
-                && let Ok(Some(next)) = timeout_at(over, input.next()).await
-            {
-                request = next;
-            }
-        }
-        Some((request, input))
-    })
-}
-
-/// The answers of an open stream.
-struct Answers {
-    answers: Streaming<pb::AppendResponse>,
-    liveness: Arc<Liveness>,
-    exchange: Arc<Exchange>,
     /// The follower has the log up to here, as far as this stream knows.
     matched: u64,
+    /// It has said so on this stream.
+    has_matched: bool,
     floor: Watched,
 }
 
-impl Answers {
-    /// The next answer. Waits without limit while no answer is owed, and at most [`STALL`]
-    /// otherwise.
+impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
+    /// Sends the first entries.
+    async fn begin(
+        peer: Arc<Peer>,
+        to: pb::Addressee,
+        first: AppendEntriesRequest<TypeConfig>,
+        input: S,
+        floor: Watched,
+        exchange: Exchange,
+    ) -> Result<Self, Failure> {
+        if !peer.liveness.answers().await {
+            return Err(unreachable("the follower is silent"));
+        }
+        let mut open = Self {
+            pipeline: peer.entries.pipeline(),
+            peer,
+            to,
+            input: Some(input),
+            unanswered: VecDeque::new(),
+            since: Instant::now(),
+            exchange,
+            matched: first.prev_log_id.map_or(0, |id| id.index),
+            has_matched: false,
+            floor,
+        };
+        let turn = open.pipeline.turn().await;
+        open.send(first, turn.ok_or_else(|| open.lost())?);
+        Ok(open)
+    }
+
+    /// The next answer. Sends what Raft has meanwhile. Waits without limit while no answer is owed, and at most
+    /// [`STALL`] otherwise.
     async fn next(&mut self) -> Option<Item> {
-        loop {
-            let owed = self.exchange.owes();
-            let answered = tokio::select! {
+        while self.input.is_some() || !self.unanswered.is_empty() {
+            let owed: usize = self.unanswered.iter().map(|(_, weight)| weight).sum();
+            let is_open = self.input.is_some();
+            let oldest = async {
+                let (answer, _) = self.unanswered.front_mut()?;
+                Some(timeout_at(self.since + STALL, answer).await)
+            };
+            let next = async {
+                let turn = self.pipeline.turn().await?;
+                Some((self.input.as_mut()?.next().await?, turn))
+            };
+            tokio::select! {
                 biased;
-                answered = timeout(STALL, self.answers.message()) => answered,
+                Some(answered) = oldest => return Some(match answered {
+                    Ok(Ok(answer)) => self.answered(answer),
+                    Ok(Err(_)) => Err(self.lost()),
+                    Err(_) => {
+                        self.peer.liveness.set_entries_fail(true);
+                        Err(unreachable("the follower owes answers and is silent"))
+                    }
+                }),
                 () = self.floor.is_above(self.matched) => {
                     return Some(Err(network(
                         "the follower lags behind what the log may keep: it is sent the snapshot",
                     )));
                 }
-            };
-            match answered {
-                Ok(Ok(Some(answer))) => {
-                    self.liveness.answered();
-                    self.liveness.set_entries_fail(false);
-                    let result = wire::to_append_result(answer).map_err(unreachable);
-                    if let Ok(result) = &result {
-                        self.exchange.answered(result);
-                    }
-                    if let Ok(Ok(Some(matched))) = &result {
-                        self.matched = self.matched.max(matched.index);
-                    }
-                    return Some(result);
-                }
-                Ok(Ok(None)) => return None,
-                Ok(Err(status)) => return Some(Err(unreachable(status.message()))),
-                Err(_) if owed => {
-                    self.liveness.set_entries_fail(true);
-                    return Some(Err(unreachable("the follower owes answers and is silent")));
-                }
-                Err(_) => {}
+                // Nothing has failed. Raft begins anew, and its next entries find another stream without a pause.
+                () = self.pipeline.closed(), if owed == 0 => return None,
+                next = next, if owed < WINDOW && is_open => match next {
+                    Some((request, turn)) => self.send(request, turn),
+                    None => self.input = None,
+                },
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt as _;
-    use tokio::sync::mpsc;
-    use tokio_stream::wrappers::ReceiverStream;
-
-    use super::*;
-    use crate::raft::types::{Entry, LeaderId, LogId, Payload, Vote};
-
-    fn id(index: u64) -> LogId {
-        let leader_id = LeaderId {
-            term: 1,
-            node_id: 1,
-        };
-        LogId { leader_id, index }
+        None
     }
 
-    /// With one entry, or none.
-    fn request(entry: Option<u64>, committed: u64) -> AppendEntriesRequest<TypeConfig> {
-        let entry = entry.map(|index| Entry {
-            log_id: id(index),
-            payload: Payload::Blank,
-        });
-        AppendEntriesRequest {
-            vote: Vote::new_committed(1, 1),
-            prev_log_id: None,
-            entries: entry.into_iter().collect(),
-            leader_commit: Some(id(committed)),
+    fn send(&mut self, request: AppendEntriesRequest<TypeConfig>, turn: Turn) {
+        let request = wire::append(self.to.clone(), request);
+        if request.entries.is_empty() {
+            return self.pipeline.tell(request, turn);
         }
+        if self.unanswered.is_empty() {
+            self.since = Instant::now();
+        }
+        self.exchange.sends(BootTime::now());
+        let weight = weight(&request);
+        self.unanswered
+            .push_back((self.pipeline.send(request, turn), weight));
     }
 
-    #[tokio::test]
-    async fn commits_travel_with_entries_or_soon_alone() {
-        let (raft, input) = mpsc::channel(8);
-        let mut requests = Box::pin(together(ReceiverStream::new(input)));
-        let say = |entry, committed| raft.try_send(request(entry, committed)).unwrap();
-        say(Some(1), 0);
-        assert!(requests.next().now_or_never().is_some(), "entries wait");
-        say(None, 1);
-        assert!(requests.next().now_or_never().is_none());
-        say(Some(2), 1);
-        let both = requests.next().await.unwrap();
-        assert_eq!((both.entries.len(), both.leader_commit), (1, Some(id(1))));
+    fn answered(&mut self, answer: pb::AppendResponse) -> Item {
+        self.unanswered.pop_front();
+        self.since = Instant::now();
+        let result = wire::to_append_result(answer).map_err(unreachable)?;
+        match &result {
+            Ok(matched) => {
+                self.matched = self.matched.max(matched.map_or(0, |id| id.index));
+                self.has_matched = true;
+            }
+            // Raft would conclude that the follower has lost entries. If so, the next stream's first answer says it.
+            Err(StreamAppendError::Conflict(_)) if self.has_matched => {
+                return Err(network("the follower lacks what it has just acknowledged"));
+            }
+            Err(StreamAppendError::Conflict(_) | StreamAppendError::HigherVote(_)) => {}
+        }
+        self.exchange.answered(&result);
+        Ok(result)
+    }
 
-        say(None, 2);
-        let alone = requests.next().await.unwrap();
-        assert_eq!((alone.entries.len(), alone.leader_commit), (0, Some(id(2))));
-
-        say(None, 3);
-        drop(raft);
-        assert!(requests.next().await.is_some(), "the last one is lost");
-        assert!(requests.next().await.is_none());
+    fn lost(&self) -> Failure {
+        unreachable(self.pipeline.lost().unwrap_or_default())
     }
 }
