@@ -43,6 +43,8 @@ const RUNS_PER_TURN: usize = 4_096;
 /// A lane, until its client has been told of its end.
 struct Lane {
     state: State,
+    /// It counts against [`MAX_LANES`]: it was neither refused nor dropped, and has not overflowed.
+    is_live: bool,
     waker: Arc<LaneWaker>,
     _seat: OwnedSemaphorePermit,
 }
@@ -80,6 +82,8 @@ pub struct Lanes {
     access: Access,
     requests: Streaming<pb::SessionsRequest>,
     open: HashMap<u64, Lane>,
+    /// How many of them are live.
+    live: usize,
     ready: Arc<Ready>,
     budget: Arc<Budget>,
     stopped: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -98,6 +102,7 @@ impl Lanes {
             access,
             requests,
             open: HashMap::new(),
+            live: 0,
             ready: Arc::default(),
             budget,
         }
@@ -114,17 +119,17 @@ impl Lanes {
             return Ok(());
         };
         open.waker.queue();
-        let State::Open { answers, .. } = &mut open.state else {
+        let (true, State::Open { answers, .. }) = (open.is_live, &mut open.state) else {
             return Ok(());
         };
-        let Some(request) = request else {
-            answers.requests.close();
-            return Ok(());
-        };
-        if !answers.requests.add(request, &self.budget.unread) {
+        match request.map(|request| answers.requests.add(request, &self.budget.unread)) {
+            Some(true) => return Ok(()),
             // Its client then repeats what is unanswered.
-            open.state = State::Ending(None);
+            Some(false) => open.state = State::Ending(None),
+            None => answers.requests.close(),
         }
+        open.is_live = false;
+        self.live -= 1;
         Ok(())
     }
 
@@ -132,11 +137,13 @@ impl Lanes {
         let Ok(seat) = Arc::clone(&self.budget.streams).try_acquire_owned() else {
             return Err(Fault::too_many_in_flight(MAX_LANES));
         };
-        let counted = if self.open.len() < MAX_LANES {
+        let counted = if self.live < MAX_LANES {
             self.access.stream()
         } else {
             Err(Fault::too_many_in_flight(MAX_LANES))
         };
+        let is_live = counted.is_ok();
+        self.live += usize::from(is_live);
         let state = match counted {
             Ok(counted) => {
                 let (shared, access) = (self.shared.clone(), self.access.clone());
@@ -149,6 +156,7 @@ impl Lanes {
         };
         let begun = Lane {
             state,
+            is_live,
             waker: LaneWaker::new(lane, &self.ready),
             _seat: seat,
         };
@@ -168,8 +176,10 @@ impl Lanes {
                 continue;
             };
             let next = answer(lane, told.transpose());
-            if next.response.is_none() {
-                self.open.remove(&lane);
+            if next.response.is_none()
+                && let Some(ended) = self.open.remove(&lane)
+            {
+                self.live -= usize::from(ended.is_live);
             }
             bytes += next.encoded_len() + 1;
             responses.push(next);

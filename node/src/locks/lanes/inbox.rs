@@ -39,9 +39,6 @@ pub(super) struct Inbox {
 impl Inbox {
     /// Adds a request; false if there is no room for it.
     pub(super) fn add(&mut self, request: pb::SessionRequest, shared: &Arc<Semaphore>) -> bool {
-        if self.is_dropped {
-            return true;
-        }
         let bytes = request.encoded_len() + REQUEST_OVERHEAD;
         let room = if self.own_bytes + bytes <= OWN_BYTES {
             self.own_bytes += bytes;
@@ -74,9 +71,13 @@ impl Stream for Inbox {
             if let Room::Own(bytes) = room {
                 self.own_bytes -= bytes;
             }
+            // Nobody pays for the room that a burst has left behind.
+            let left = self.unread.len();
+            if left <= self.unread.capacity() / 4 {
+                self.unread.shrink_to(KEPT.max(2 * left));
+            }
             return Poll::Ready(Some(Ok(request)));
         }
-        self.unread.shrink_to(KEPT);
         if self.is_dropped {
             return Poll::Ready(Some(Err(Status::cancelled("the lane was dropped"))));
         }
@@ -100,6 +101,7 @@ mod tests {
             assert_eq!(added, OWN_BYTES / REQUEST_OVERHEAD + 1);
             let read = std::iter::from_fn(|| inbox.next().now_or_never());
             assert_eq!(read.count(), added);
+            assert!(inbox.unread.capacity() < added / 2);
         }
 
         assert!(inbox.add(pb::SessionRequest::default(), &shared));
