@@ -20,6 +20,8 @@ use crate::{peer::sender::Sender, raft::wire};
 
 /// Messages that are read before the replicas get what they brought.
 const READS_PER_TURN: usize = 16;
+/// Smaller entries are copied out of the stream's buffer. A larger one takes most of its buffer anyway.
+const COPIED_BYTES: usize = 64 << 10;
 
 /// The answers. Whoever reads them does the work.
 pub struct Replicating {
@@ -74,7 +76,9 @@ impl Replicating {
 /// the large ones of other shards that came with them.
 fn with_own_bytes(mut request: pb::AppendRequest) -> pb::AppendRequest {
     for entry in &mut request.entries {
-        if let Some(pb::entry::Payload::Batch(bytes)) = &mut entry.payload {
+        if let Some(pb::entry::Payload::Batch(bytes)) = &mut entry.payload
+            && bytes.len() < COPIED_BYTES
+        {
             *bytes = Bytes::copy_from_slice(bytes);
         }
     }
