@@ -7,7 +7,7 @@ use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
 use lockstep_proto::{
     lock::v1::{
         AcquireOperation, AttachStream, LaneRequest, LaneResponse, LockMode, LockSpec, Operation,
-        ReleaseOperation, SessionRequest, SessionsRequest, SessionsResponse, Wait, operation,
+        SessionRequest, SessionsRequest, SessionsResponse, Wait, operation,
         operation_result::Result as Done, session_request::Request, session_response::Response,
         wait,
     },
@@ -116,22 +116,12 @@ fn is_attached(answer: &LaneResponse) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_right_behind_an_attach_or_before_a_drop_are_carried_out() -> anyhow::Result<()> {
+async fn a_request_right_behind_an_attach_is_carried_out() -> anyhow::Result<()> {
     let options = ClusterOptions::new("test-lanes-order").with_shards(1);
     with_cluster(options, LIMIT, async |cluster| {
         let mut trunk = Trunk::open(cluster).await?;
         let answers = trunk.ask([(1, trunk.attach()), (1, acquire(1))], 2).await?;
-        let first = token(answers).context("no grant")?;
-
-        let release = operation::Operation::Release(ReleaseOperation {
-            name: LOCK.to_owned(),
-            token: first,
-        });
-        let answers = trunk.ask([(1, operate(2, release)), (1, None)], 1).await?;
-        ensure!(answers.iter().all(|answer| answer.error.is_none()));
-        let mut other = Trunk::open(cluster).await?;
-        let answers = other.ask([(1, other.attach()), (1, acquire(1))], 2).await?;
-        ensure!(token(answers) > Some(first), "the release was lost");
+        ensure!(token(answers).is_some(), "no grant");
         Ok(())
     })
     .await

@@ -97,6 +97,7 @@ async fn a_late_copy_brings_back_nothing_that_was_replaced_or_deleted() {
     let storage = open(dir.path());
     let mut log = storage.log_store(SHARD).await.unwrap();
     append(&mut log, large(1, 0..3)).await;
+    storage.settle().await.unwrap();
     let records = &storage.shared.records;
     let read = (0..3).map(|index| {
         let key = log_entry::key(SHARD, index).to_vec();

@@ -216,11 +216,13 @@ async fn flushes_go_on_after_a_compaction_found_no_room() {
     for term in 1..=2 {
         log.truncate_after(None).await.unwrap();
         super::append(&mut log, vec![batch(term, 0, b"entry")]).await;
+        storage.settle().await.unwrap();
         engine.flush().unwrap();
     }
     volume.fill();
     engine.compact().unwrap();
     super::append(&mut log, vec![batch(2, 1, b"entry")]).await;
+    storage.settle().await.unwrap();
     assert!(engine.flush().unwrap_err().is_full());
     volume.relieve();
     until("a flush succeeds", || engine.flush().is_ok()).await;
