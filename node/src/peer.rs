@@ -184,7 +184,7 @@ impl Peer {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::collections::BTreeMap;
 
     use lockstep_model::{
@@ -196,9 +196,8 @@ mod tests {
     use super::*;
     use crate::transport::tls::Tls;
 
-    #[tokio::test]
-    async fn a_link_that_lacks_a_lane_is_replaced() {
-        let stop = CancellationToken::new();
+    /// Of node 1.
+    pub(crate) fn peers() -> Peers {
         let settings = Settings {
             shards: 1,
             replication_factor: 1,
@@ -215,7 +214,12 @@ mod tests {
         };
         let directory = Arc::new(Directory::new(NodeId(1), view));
         let dialer = Dialer::new(BTreeMap::new(), Tls::OFF);
-        let peers = Peers::new(directory, dialer, Pace::new(1), stop.clone());
+        Peers::new(directory, dialer, Pace::new(1), CancellationToken::new())
+    }
+
+    #[tokio::test]
+    async fn a_link_that_lacks_a_lane_is_replaced() {
+        let peers = peers();
         let link = || peers.get(NodeId(2), "127.0.0.1:1").unwrap();
         let first = link();
         assert!(Arc::ptr_eq(&first, &link()));

@@ -4,16 +4,19 @@
 //! pipelines fail, so no follower sees the rest of one without its beginning.
 
 mod outbox;
+#[cfg(test)]
+pub(crate) mod scripted;
 
 use std::{sync::Arc, time::Duration};
 
 use futures::stream::poll_fn;
+use lockstep_model::ShardId;
 use lockstep_proto::raft::v1 as pb;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
-    time::timeout,
+    time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -154,6 +157,13 @@ impl Pipeline {
     /// turn proves that the entries which it speaks of have left.
     pub fn tell(&self, request: pb::AppendRequest, _turn: Turn) {
         self.outbox.add_notice(request);
+    }
+
+    /// When the shard's oldest unanswered append last came closer to its answer: it left, or one ahead of it was
+    /// answered. None if that has not happened. Looks at all appends ahead, so ask only once it is late.
+    #[must_use]
+    pub fn moved(&self, shard: ShardId) -> Option<Instant> {
+        self.outbox.moved(shard)
     }
 
     /// Returns once the stream is lost.

@@ -8,7 +8,7 @@
 //! the stream moves, a notice leaves, or is replaced, within [`RIPE`] + [`LOOK`] of the first one that it replaces.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     pin::Pin,
     task::{Context, Poll, Waker},
     time::Duration,
@@ -42,6 +42,14 @@ pub(super) struct Append {
     pub(super) _turn: Turn,
 }
 
+/// Entries that have left.
+struct Sent {
+    shard: ShardId,
+    answer: oneshot::Sender<pb::AppendResponse>,
+    /// When they left, or the append before them was answered.
+    moved: Instant,
+}
+
 /// See the module.
 pub(super) struct Outbox {
     /// Once the stream is lost, why.
@@ -62,8 +70,9 @@ struct Waiting {
     /// The next look at them.
     look: Option<Pin<Box<Sleep>>>,
     /// No more than the follower accepts of each shard.
-    unanswered: HashMap<u64, oneshot::Sender<pb::AppendResponse>>,
+    unanswered: BTreeMap<u64, Sent>,
     last_number: u64,
+    last_answer: Option<Instant>,
     /// The task that writes the stream.
     writer: Option<Waker>,
     /// It has let the tasks run that were ready, and might add to the next message.
@@ -140,15 +149,35 @@ impl Outbox {
     }
 
     pub(super) fn hand_out(&self, answers: Vec<pb::NumberedAnswer>) {
+        let now = Instant::now();
         self.change(|waiting| {
             for pb::NumberedAnswer { number, answer } in answers {
-                if let Some(waits) = waiting.unanswered.remove(&number) {
-                    // Its pipeline may have been given up.
-                    let _ = waits.send(answer.unwrap_or_default());
+                let Some(sent) = waiting.unanswered.remove(&number) else {
+                    continue;
+                };
+                // Its pipeline may have been given up.
+                let _ = sent.answer.send(answer.unwrap_or_default());
+                waiting.last_answer = Some(now);
+                if let Some((_, next)) = waiting.unanswered.range_mut(number..).next() {
+                    next.moved = now;
                 }
             }
             false
         });
+    }
+
+    /// See [`super::Pipeline::moved`].
+    pub(super) fn moved(&self, shard: ShardId) -> Option<Instant> {
+        let state = self.state.lock();
+        let waiting = state.as_ref().ok()?;
+        let mut moved = None;
+        for sent in waiting.unanswered.values() {
+            moved = moved.max(Some(sent.moved));
+            if sent.shard == shard && !sent.answer.is_closed() {
+                return moved;
+            }
+        }
+        waiting.last_answer
     }
 
     /// Fails all that waits, and all that is added later. The first reason stays.
@@ -182,7 +211,12 @@ impl Waiting {
         };
         let numbered = taken.map(|next| {
             self.last_number += 1;
-            self.unanswered.insert(self.last_number, next.answer);
+            let sent = Sent {
+                shard: shard_of(&next.request),
+                answer: next.answer,
+                moved: Instant::now(),
+            };
+            self.unanswered.insert(self.last_number, sent);
             pb::NumberedAppend {
                 number: self.last_number,
                 append: Some(next.request),

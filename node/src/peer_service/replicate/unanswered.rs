@@ -98,17 +98,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-
-    fn request(shard: u32) -> pb::AppendRequest {
-        let to = pb::Addressee {
-            shard,
-            ..pb::Addressee::default()
-        };
-        pb::AppendRequest {
-            to: Some(to),
-            ..pb::AppendRequest::default()
-        }
-    }
+    use crate::peer::replicate::scripted::notice;
 
     /// The numbers of the answers, and whether each was carried out.
     async fn gather(unanswered: &mut Unanswered) -> Vec<(u64, bool)> {
@@ -129,12 +119,12 @@ mod tests {
                 .then(move |()| done(request))
         };
         let mut unanswered = Unanswered::default();
-        let most = (MAX_OWED / weight(&request(1))) as u64;
+        let most = (MAX_OWED / weight(&notice(1))) as u64;
         for number in 1..=most + 1 {
-            unanswered.add(number, request(1), stalled);
+            unanswered.add(number, notice(1), stalled);
         }
-        unanswered.add(NO_ANSWER, request(2), done);
-        unanswered.add(most + 2, request(2), done);
+        unanswered.add(NO_ANSWER, notice(2), done);
+        unanswered.add(most + 2, notice(2), done);
         let answers = gather(&mut unanswered).await;
         assert_eq!(answers, [(most + 1, false), (most + 2, true)]);
 
@@ -151,7 +141,7 @@ mod tests {
         let mut unanswered = Unanswered::default();
         for number in 1..=APPENDS {
             let raft = raft.clone();
-            unanswered.add(number, request(1), |_| async move {
+            unanswered.add(number, notice(1), |_| async move {
                 raft.send(number).await.unwrap();
                 std::future::pending().await
             });

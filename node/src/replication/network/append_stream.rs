@@ -9,6 +9,7 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
+use lockstep_model::ShardId;
 use lockstep_proto::raft::v1 as pb;
 use openraft::{
     OptionalSend,
@@ -37,7 +38,8 @@ use crate::{
 };
 
 /// How long a follower may be silent while it owes answers: longer than any healthy fsync, shorter
-/// than a client would wait.
+/// than a client would wait. Answers to what is ahead on the stream count, of any shard: on a slow link, giving up
+/// would only send the same entries to the end of the same queue.
 const STALL: Duration = Duration::from_secs(4);
 
 type Failure = RPCError<TypeConfig>;
@@ -193,8 +195,8 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
         Ok(open)
     }
 
-    /// The next answer. Sends what Raft has meanwhile. Waits without limit while no answer is owed, and at most
-    /// [`STALL`] otherwise.
+    /// The next answer. Sends what Raft has meanwhile. Waits without limit while no answer is owed, and until
+    /// nothing has moved for [`STALL`] otherwise.
     async fn next(&mut self) -> Option<Item> {
         while self.input.is_some() || !self.unanswered.is_empty() {
             let owed: usize = self.unanswered.iter().map(|(_, weight)| weight).sum();
@@ -209,14 +211,17 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
             };
             tokio::select! {
                 biased;
-                Some(answered) = oldest => return Some(match answered {
-                    Ok(Ok(answer)) => self.answered(answer),
-                    Ok(Err(_)) => Err(self.lost()),
-                    Err(_) => {
-                        self.peer.liveness.set_entries_fail(true);
-                        Err(unreachable("the follower owes answers and is silent"))
-                    }
-                }),
+                Some(answered) = oldest => match answered {
+                    Ok(Ok(answer)) => return Some(self.answered(answer)),
+                    Ok(Err(_)) => return Some(Err(self.lost())),
+                    Err(_) => match self.pipeline.moved(ShardId(self.to.shard)) {
+                        Some(moved) if moved.elapsed() < STALL => self.since = moved,
+                        Some(_) | None => {
+                            self.peer.liveness.set_entries_fail(true);
+                            return Some(Err(unreachable("the follower owes answers and is silent")));
+                        }
+                    },
+                },
                 () = self.floor.is_above(self.matched) => {
                     return Some(Err(network(
                         "the follower lags behind what the log may keep: it is sent the snapshot",
@@ -270,3 +275,6 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
         unreachable(self.pipeline.lost().unwrap_or_default())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,23 +6,15 @@ use futures::FutureExt as _;
 use tokio::sync::{Semaphore, oneshot::error::TryRecvError};
 
 use super::*;
-use crate::{peer::replicate::Pipeline, raft::wire};
+use crate::{
+    peer::replicate::{Pipeline, scripted::notice},
+    raft::wire,
+};
 
 fn pipeline(outbox: &Arc<Outbox>) -> Pipeline {
     Pipeline {
         outbox: Arc::clone(outbox),
         turn: Arc::new(Semaphore::new(1)),
-    }
-}
-
-fn notice(shard: u32) -> pb::AppendRequest {
-    let to = pb::Addressee {
-        shard,
-        ..pb::Addressee::default()
-    };
-    pb::AppendRequest {
-        to: Some(to),
-        ..pb::AppendRequest::default()
     }
 }
 
@@ -107,6 +99,29 @@ async fn neither_small_appends_and_notices_nor_large_appends_starve() {
     let _more = queue(4, 1);
     assert_eq!(next(&outbox).await, [(2, 4)]);
     assert_eq!(next(&outbox).await, [(4, 5)]);
+}
+
+#[tokio::test]
+async fn answers_move_only_what_is_behind_them() {
+    let outbox = Arc::default();
+    let queue = |shard| send(&pipeline(&outbox), shard, 1);
+    let _sent = [1, 2, 3, 4].map(queue);
+    next(&outbox).await;
+    let _queued = queue(5);
+    let long_ago = Instant::now() - Duration::from_secs(1);
+    outbox.change(|waiting| {
+        for sent in waiting.unanswered.values_mut() {
+            sent.moved = long_ago;
+        }
+        false
+    });
+    let moved = || [1, 3, 4, 5].map(|shard| outbox.moved(ShardId(shard)) > Some(long_ago));
+    assert_eq!(moved(), [false; 4]);
+    outbox.hand_out(vec![pb::NumberedAnswer {
+        number: 2,
+        answer: None,
+    }]);
+    assert_eq!(moved(), [false, true, true, true]);
 }
 
 #[tokio::test]
