@@ -14,6 +14,9 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
+# Optimized as a whole, a node takes an eighth less processor time. Cargo.toml does not ask for this, because every
+# test would then take minutes to link.
+ENV CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1 CARGO_PROFILE_RELEASE_DEBUG=false
 # The target directory is kept between builds: RocksDB is compiled once. Paths in the program do not
 # depend on where cargo keeps its registry.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
