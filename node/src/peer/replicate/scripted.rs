@@ -3,6 +3,7 @@
 use std::{future::poll_fn, sync::Arc};
 
 use lockstep_proto::raft::v1 as pb;
+use tokio::time::Instant;
 
 use super::{Lane, outbox::Outbox};
 use crate::raft::wire::{self, AppendResult};
@@ -38,6 +39,11 @@ impl Follower {
     pub(crate) fn answer(&self, number: u64, result: &AppendResult) {
         let answer = Some(wire::append_result(result));
         self.0.hand_out(vec![pb::NumberedAnswer { number, answer }]);
+    }
+
+    /// As if it had got the unanswered appends then, and answered none since.
+    pub(crate) fn silent_since(&self, then: Instant) {
+        self.0.backdate(then);
     }
 
     pub(crate) fn cut(&self) {

@@ -43,6 +43,18 @@ async fn next(outbox: &Outbox) -> Vec<(u32, u64)> {
         .collect()
 }
 
+impl Outbox {
+    /// As if all unanswered appends had last moved then.
+    pub(crate) fn backdate(&self, then: Instant) {
+        self.change(|waiting| {
+            for sent in waiting.unanswered.values_mut() {
+                sent.moved = then;
+            }
+            false
+        });
+    }
+}
+
 fn ripen(outbox: &Outbox) {
     outbox.change(|waiting| {
         for (since, _) in waiting.notices.values_mut() {
@@ -109,12 +121,7 @@ async fn answers_move_only_what_is_behind_them() {
     next(&outbox).await;
     let _queued = queue(5);
     let long_ago = Instant::now() - Duration::from_secs(1);
-    outbox.change(|waiting| {
-        for sent in waiting.unanswered.values_mut() {
-            sent.moved = long_ago;
-        }
-        false
-    });
+    outbox.backdate(long_ago);
     let moved = || [1, 3, 4, 5].map(|shard| outbox.moved(ShardId(shard)) > Some(long_ago));
     assert_eq!(moved(), [false; 4]);
     outbox.hand_out(vec![pb::NumberedAnswer {

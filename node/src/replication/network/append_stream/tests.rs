@@ -166,3 +166,22 @@ async fn entries_behind_others_are_given_up_only_if_those_get_no_answer() {
     follower.answer(2, &Ok(Some(at(1))));
     assert_eq!(behind.next().await.unwrap().unwrap(), Ok(Some(at(1))));
 }
+
+#[tokio::test]
+async fn a_stuck_replica_is_given_up_while_others_answer() {
+    let peer = peer();
+    let follower = Follower::of(&peer.entries);
+    let (mut stuck, _behind) = (late(&peer, 1).await, late(&peer, 2).await);
+    assert_eq!(follower.receive().await, [1]);
+    assert_eq!(follower.receive().await, [2]);
+    follower.silent_since(stuck.since);
+    follower.answer(2, &Ok(Some(at(1))));
+    let heard = timeout(STALL / 2, stuck.next()).await;
+    assert!(matches!(heard, Ok(Some(Err(RPCError::Unreachable(_))))));
+
+    // The next attempt does not inherit the age of the one that was given up.
+    drop(stuck);
+    let again = late(&peer, 1).await;
+    assert_eq!(follower.receive().await, [3]);
+    assert!(again.pipeline.moved(ShardId(1)).unwrap().elapsed() < STALL);
+}
