@@ -2,7 +2,7 @@
 #
 #   docker build --file docker/node.Dockerfile --tag lockstep-node .
 #
-# BINARIES=source (the default) compiles the program here, which takes about 20 minutes the first time;
+# BINARIES=source (the default) compiles the program here, which takes over 20 minutes the first time;
 # BINARIES=prebuilt takes docker/prebuilt/lockstep-node, as `make images BINARIES=prebuilt` puts it there.
 # The stage of the other one is not built, which takes BuildKit.
 ARG BINARIES=source
