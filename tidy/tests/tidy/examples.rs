@@ -1,6 +1,6 @@
 //! Every example in the documents says how it is kept right, and what it says of the shell parses.
 //!
-//! Others are checked where their language is read: `run` by `drill/tests/documents.rs`, TOML by the node's
+//! Others are checked where their language is read: `run` by `drill/tests/cluster/documents.rs`, TOML by the node's
 //! configuration, YAML by the operator's types, Rust by the client's doc tests. Python is run by
 //! `clients/python/tests/test_documents.py`.
 

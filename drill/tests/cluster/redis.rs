@@ -1,4 +1,4 @@
-//! A namespace with a Redis behind it, on real nodes and a real Redis. Left out where there is no `redis-server`.
+//! A namespace with a Redis behind it, on real nodes and a real Redis. Skipped where there is no `redis-server`.
 
 use std::{
     sync::{
@@ -102,7 +102,7 @@ async fn write(cache: Cache, writer: usize, stop: Arc<AtomicBool>) -> anyhow::Re
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_while_redis_is_away_and_homes_die() -> anyhow::Result<()> {
     let Some(mut redis) = RedisServer::start(PASSWORD).await? else {
-        println!("left out: there is no redis-server");
+        println!("skipped: there is no redis-server");
         return Ok(());
     };
     with_cluster(ClusterOptions::new("cache-redis"), LIMIT, async |cluster| {
@@ -154,7 +154,7 @@ async fn nothing_is_lost_while_redis_is_away_and_homes_die() -> anyhow::Result<(
 #[tokio::test(flavor = "multi_thread")]
 async fn what_redis_has_is_read_and_what_is_wrong_is_said() -> anyhow::Result<()> {
     let Some(redis) = RedisServer::start(PASSWORD).await? else {
-        println!("left out: there is no redis-server");
+        println!("skipped: there is no redis-server");
         return Ok(());
     };
     with_cluster(
@@ -211,7 +211,7 @@ async fn what_redis_has_is_read_and_what_is_wrong_is_said() -> anyhow::Result<()
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_are_kept_until_redis_confirms_them() -> anyhow::Result<()> {
     let Some(mut redis) = RedisServer::start(PASSWORD).await? else {
-        println!("left out: there is no redis-server");
+        println!("skipped: there is no redis-server");
         return Ok(());
     };
     let options = ClusterOptions::new("cache-confirm").with_shards(1);

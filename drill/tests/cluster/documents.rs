@@ -32,7 +32,7 @@ async fn every_example_that_is_to_run_runs() -> anyhow::Result<()> {
 #[tokio::test]
 async fn rust_that_is_to_run_is_part_of_a_program_that_runs() -> anyhow::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let program = include_str!("../../client/examples/first_hour.rs");
+    let program = include_str!("../../../client/examples/first_hour.rs");
     for example in examples(&root)? {
         let is_to_run = example.tag == Some(Tag::Run) && example.language == "rust";
         ensure!(

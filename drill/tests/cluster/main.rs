@@ -1,0 +1,20 @@
+//! Tests on real nodes. They are one program, because every optimized test program takes long to compile and link.
+
+mod backup;
+mod bad_input;
+mod cache;
+mod cache_sdk;
+mod console;
+mod documents;
+mod faults;
+mod lanes;
+mod near_cache;
+mod parts;
+mod queues;
+mod redis;
+mod restart;
+mod security;
+mod sessions;
+mod shapes;
+mod snapshots;
+mod traces;
