@@ -1,7 +1,7 @@
 //! Generates `src/gen` from `lockstep/**/*.proto` and fails where the committed code differs.
 //!
 //! `make gen` writes instead of comparing. A workspace of its own, because protox would change the
-//! features of what RocksDB's build script uses, and with them build RocksDB once more.
+//! features of the node's dependencies.
 //! The compiler is protox: no protoc is needed anywhere.
 
 use std::{fs, path::Path};
