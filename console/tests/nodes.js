@@ -30,7 +30,7 @@ export async function until(holds, what) {
 
 /** Ports that no outgoing connection gets, so that a node finds its own again; nothing if one is taken. */
 async function freePorts(count) {
-  const first = randomInt(10_240, 32_768 - count);
+  const first = randomInt(8_192, 10_240 - count); // the Rust harness has those above
   const ports = Array.from({ length: count }, (_, place) => first + place);
   const servers = ports.map((port) => createServer().listen(port, '127.0.0.1'));
   const tried = await Promise.allSettled(servers.map((server) => once(server, 'listening')));

@@ -127,7 +127,7 @@ def _is_ok(url: str, context: ssl.SSLContext | None) -> bool:
 def _free_ports(count: int) -> list[int]:
     """Ports that no outgoing connection gets, so that a node finds its own again."""
     while True:
-        first = random.randrange(10_240, 32_768 - count)
+        first = random.randrange(8_192, 10_240 - count)  # the Rust harness has those above
         sockets = [socket.socket() for _ in range(count)]
         try:
             for port, taken in enumerate(sockets, first):
