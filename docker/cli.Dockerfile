@@ -14,7 +14,9 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-# The target directory is kept between builds: RocksDB is compiled once. Paths in the program do not
+# The build context has no .git.
+ARG LOCKSTEP_COMMIT
+# The target directory is kept between builds. Paths in the program do not
 # depend on where cargo keeps its registry.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/target,sharing=locked \

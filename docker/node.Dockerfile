@@ -2,7 +2,7 @@
 #
 #   docker build --file docker/node.Dockerfile --tag lockstep-node .
 #
-# BINARIES=source (the default) compiles the program here, which takes over 20 minutes the first time;
+# BINARIES=source (the default) compiles the program here, which takes most of an hour on two cores the first time;
 # BINARIES=prebuilt takes docker/prebuilt/lockstep-node, as `make images BINARIES=prebuilt` puts it there.
 # The stage of the other one is not built, which takes BuildKit.
 ARG BINARIES=source
@@ -14,6 +14,8 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
+# The build context has no .git.
+ARG LOCKSTEP_COMMIT
 # Optimized as a whole, a node takes an eighth less processor time. Cargo.toml does not ask for this, because every
 # test would then take minutes to link.
 ENV CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1 CARGO_PROFILE_RELEASE_DEBUG=false

@@ -11,6 +11,8 @@ ARG RUST_VERSION=1.95
 FROM rust:${RUST_VERSION}-slim-bookworm AS source
 WORKDIR /src
 COPY . .
+# The build context has no .git.
+ARG LOCKSTEP_COMMIT
 # The target directory is kept between builds. Paths in the program do not depend on where cargo keeps
 # its registry.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \

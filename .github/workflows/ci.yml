@@ -4,23 +4,72 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
 
+env:
+  # As in docker/*.Dockerfile: new lints of a newer toolchain must not fail an unrelated change.
+  RUSTUP_TOOLCHAIN: 1.95.0
+
 jobs:
   ci:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
-    env:
-      # As in docker/*.Dockerfile: new lints of a newer toolchain must not fail an unrelated change.
-      RUSTUP_TOOLCHAIN: 1.95.0
     steps:
+      # The upgrade drill builds the last release from history.
       - uses: actions/checkout@v4
-      # RocksDB takes most of the first run, and is compiled again only when a dependency changes.
+        with:
+          fetch-depth: 0
+      # The runner's own disk is too small for three workspaces and the images.
+      - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
+      # RocksDB, dependencies, the programs of releases, and nextest.
       - uses: actions/cache@v4
         with:
-          path: ~/.cache/lockstep/target
-          key: target-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+          path: |
+            ~/.cache/lockstep
+            ~/.cargo/registry
+            ~/.cargo/bin/cargo-nextest
+          key: ci-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('**/Cargo.lock', 'scripts/rocksdb', '.config/*', 'testdata/releases/LIST') }}
+          restore-keys: ci-${{ env.RUSTUP_TOOLCHAIN }}-
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      # Compose runs in the other job: Ubuntu's programs need a newer C library than the images have.
       - run: .ci/run
+        env:
+          CI_SKIP_COMPOSE: another job runs it
+
+  # The job above has no cluster, and counts these scenarios as skipped.
+  containers:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      BIN: ${{ github.workspace }}/target/cache/lockstep/target/release
+    steps:
+      - uses: actions/checkout@v4
+      - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
+      - uses: actions/cache@v4
+        with:
+          path: target/cache
+          key: containers-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('*/Cargo.lock', 'Cargo.lock', 'scripts/rocksdb') }}
+          restore-keys: containers-${{ env.RUSTUP_TOOLCHAIN }}-
+      - name: Build on the Debian of the images
+        run: |
+          docker run --rm --volume "$PWD:/src" --workdir /src --env XDG_CACHE_HOME=/src/target/cache \
+            --env CARGO_TARGET_DIR=/src/target/cache/lockstep/target --env CARGO_INCREMENTAL=0 \
+            --env "LOCKSTEP_COMMIT=$GITHUB_SHA" "rust:$RUSTUP_TOOLCHAIN-bookworm" make build operator ASSERTIONS=1
+          sudo chown -R "$(id -u)" target
+      - name: Compose
+        run: e2e/compose/run "$BIN"
+      - name: Kubernetes
+        if: ${{ !cancelled() }}
+        run: |
+          BINARIES=prebuilt docker/images "$BIN"
+          strip --strip-debug -o docker/prebuilt/lockstep-drill "$BIN/lockstep-drill"
+          docker build --file e2e/compose/load.Dockerfile --tag lockstep-load:dev .
+          PATH=$PATH:$BIN e2e/kind.sh core
+        env:
+          NODE_IMAGE: lockstep-node:dev
+          CLI_IMAGE: lockstep-cli:dev
+          OPERATOR_IMAGE: lockstep-operator:dev
+          LOAD_IMAGE: lockstep-load:dev
