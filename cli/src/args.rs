@@ -8,6 +8,7 @@ mod certs;
 mod lock;
 mod queue;
 mod run;
+mod upgrade;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -22,15 +23,19 @@ pub(crate) use self::{
     lock::{BarrierAction, ElectAction, LockAction, SemaphoreAction},
     queue::{ConsumeOptions, OverflowOption, PublishOptions, QueueAction, SettingOptions},
     run::{ElectRun, LockRun, RunTerms, SemaphoreRun},
+    upgrade::UpgradeAction,
 };
 use crate::{exit, span};
+
+/// The version of this program, with its commit as build metadata.
+pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("LOCKSTEP_COMMIT"));
 
 /// Most rows of a listing without `--limit`: a screenful is far less, a script asks for more.
 const DEFAULT_ROWS: u32 = 1_000;
 
 /// Locks, queues and a cache on a Lockstep cluster.
 #[derive(Debug, Parser)]
-#[command(name = "lockstepctl", version, after_long_help = exit::HELP)]
+#[command(name = "lockstepctl", version = VERSION, after_long_help = exit::HELP)]
 #[command(disable_help_subcommand = true)]
 pub(crate) struct Args {
     /// Addresses of nodes, host:port, separated by commas; one that answers is enough
@@ -230,6 +235,12 @@ pub(crate) enum Action {
         /// The server's program [default: lockstep-node beside this program, or in PATH]
         #[arg(long, value_name = "PROGRAM")]
         node_program: Option<PathBuf>,
+    },
+    /// Show the cluster version, and raise it after an upgrade
+    Upgrade {
+        /// What to do
+        #[command(subcommand)]
+        action: UpgradeAction,
     },
     /// Show nodes and shards, leaders and lag
     Status {

@@ -18,6 +18,7 @@ pub(crate) mod run;
 pub(crate) mod session;
 pub(crate) mod status;
 pub(crate) mod token;
+pub(crate) mod upgrade;
 pub(crate) mod version;
 mod wait;
 pub(crate) mod watch;

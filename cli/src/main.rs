@@ -129,6 +129,7 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::Shard { .. }
         | Action::Leader { .. }
         | Action::Backup { .. }
+        | Action::Upgrade { .. }
         | Action::Status { .. } => {
             child::signals::never_stop_for_the_terminal();
             let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -213,6 +214,7 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
             action: LeaderAction::Transfer { node, shard, to },
         } => command::leader::transfer(&client, &node, shard, to.as_deref(), output).await?,
         Action::Backup { action } => command::backup::act(&client, action, output).await?,
+        Action::Upgrade { action } => command::upgrade::act(&client, action, output).await?,
         Action::Status { watch } => command::status::show(&client, watch, output).await?,
         // These need no cluster and were done before.
         Action::Completions { .. }

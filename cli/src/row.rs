@@ -9,6 +9,7 @@ mod deadlock;
 mod election;
 mod lock;
 mod queue;
+mod upgrade;
 mod watch;
 
 use std::{
@@ -18,7 +19,7 @@ use std::{
 };
 
 use lockstep_client::{
-    ClusterStatus, Lifecycle, NodeStatus, ReplicaStatus, SessionInfo, SessionView, ShardStatus,
+    Lifecycle, NodeStatus, ReplicaStatus, SessionInfo, SessionView, ShardStatus, UpgradeStatus,
 };
 use serde::Serialize;
 
@@ -35,6 +36,7 @@ pub(crate) use self::{
         MessageList, Queue, QueueList, QueueMessage, QueueMessages, QueuePublished, QueueRemoved,
         overflow, peeked_state,
     },
+    upgrade::{Finalized, Upgrade},
     watch::{Event, kind},
 };
 
@@ -82,6 +84,8 @@ pub(crate) struct Closed {
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {
     pub(crate) cluster_id: String,
+    pub(crate) cluster_version: Option<u32>,
+    pub(crate) available_cluster_version: Option<u32>,
     pub(crate) answered_by: u64,
     pub(crate) revision: u64,
     pub(crate) replication_factor: u32,
@@ -204,6 +208,7 @@ pub(crate) struct Replica {
 #[derive(Debug, Serialize)]
 pub(crate) struct Version {
     pub(crate) version: &'static str,
+    pub(crate) commit: &'static str,
 }
 
 /// A lifecycle as it is written everywhere.
@@ -256,9 +261,12 @@ impl From<&SessionView> for SessionShown {
     }
 }
 
-impl From<&ClusterStatus> for Status {
-    fn from(status: &ClusterStatus) -> Self {
+impl From<&UpgradeStatus> for Status {
+    fn from(upgrade: &UpgradeStatus) -> Self {
+        let status = &upgrade.cluster;
         Self {
+            cluster_version: upgrade.version,
+            available_cluster_version: upgrade.available,
             cluster_id: status.cluster_id.clone(),
             answered_by: status.answered_by.0,
             revision: status.revision,

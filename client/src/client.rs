@@ -6,6 +6,7 @@ mod backup;
 mod call;
 mod look;
 mod nodes;
+mod upgrade;
 
 use std::{
     fmt,

@@ -128,7 +128,8 @@ pub use self::{
     semaphore::{PermitGuard, SemaphoreRequest},
     session::{Session, SessionOptions, SessionState},
     status::{
-        ClusterStatus, Lifecycle, NodeSecurity, NodeStatus, ReplicaStatus, ShardStatus, Transferred,
+        ClusterStatus, Lifecycle, NodeSecurity, NodeStatus, ReplicaStatus, ShardStatus,
+        Transferred, UpgradeStatus,
     },
     view::{Holder, LockInfo, Page, SessionInfo, SessionView, Waiter},
     watch::{Change, Position, Target, Watch, WatchEvent},

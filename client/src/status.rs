@@ -2,7 +2,11 @@
 //!
 //! Invariant: an id of 0, which means "none" on the wire, is `None` here.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeMap,
+    ops::RangeInclusive,
+    time::{Duration, SystemTime},
+};
 
 use lockstep_model::id::{NodeId, ShardId};
 use lockstep_proto::cluster::v1 as wire;
@@ -26,6 +30,21 @@ pub struct ClusterStatus {
     pub settled: bool,
     /// What keeps replicas from their places, in words.
     pub obstacles: Vec<String>,
+}
+
+/// How far an upgrade has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UpgradeStatus {
+    /// Nodes and shards, from the same answer.
+    pub cluster: ClusterStatus,
+    /// The cluster version, which says what formats the nodes write. None if the node that answered runs a release from
+    /// before cluster versions.
+    pub version: Option<u32>,
+    /// What it can be raised to, if every node answers and supports a newer one.
+    pub available: Option<u32>,
+    /// The cluster versions that each node's release supports; only nodes that answered.
+    pub supported: BTreeMap<NodeId, RangeInclusive<u32>>,
 }
 
 /// The result of a hand-over of leadership.
@@ -126,6 +145,21 @@ impl From<wire::GetStatusResponse> for ClusterStatus {
             replication_factor: status.replication_factor,
             settled: status.settled,
             obstacles: status.obstacles,
+        }
+    }
+}
+
+impl From<wire::GetStatusResponse> for UpgradeStatus {
+    fn from(status: wire::GetStatusResponse) -> Self {
+        let supported = status.nodes.iter().filter_map(|node| {
+            let range = node.cluster_versions?;
+            Some((NodeId(node.node_id), range.min..=range.max))
+        });
+        Self {
+            version: Some(status.cluster_version).filter(|version| *version > 0),
+            available: Some(status.available_cluster_version).filter(|version| *version > 0),
+            supported: supported.collect(),
+            cluster: status.into(),
         }
     }
 }

@@ -9,6 +9,7 @@ mod codec;
 use crate::{
     body::Body,
     cache::CacheCommand,
+    cluster_version::ClusterVersion,
     id::{Serial, SessionId, ShardTime, Timestamp},
     locks::command::LockCommand,
     meta::command::MetaCommand,
@@ -65,6 +66,17 @@ impl Command {
             Self::Queue(command) => command.grows(),
             Self::Cache(command) => command.grows(),
             Self::Expire => false,
+        }
+    }
+
+    /// The cluster version from which every node can read it. No node sends it to a cluster of an older one.
+    #[must_use]
+    pub const fn min_cluster_version(&self) -> ClusterVersion {
+        match self {
+            Self::Meta(command) => command.min_cluster_version(),
+            Self::Session(_) | Self::Lock(_) | Self::Queue(_) | Self::Cache(_) | Self::Expire => {
+                ClusterVersion::V2
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 //! settings never change. Every shard has its voters, and every voter is a node of the registry.
 
 mod change;
+mod codec;
 pub mod command;
 mod namespaces;
 pub(crate) mod query;
@@ -33,7 +34,8 @@ use queues::QueueTable;
 use crate::{
     accounts::{AccountChange, Accounts},
     applied::Applied,
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds},
+    cluster_version::ClusterVersion,
+    codec::{DecodeError, check_bounds},
     command::{Batch, Command},
     id::{ClusterId, NodeId, ShardId},
     outcome::Outcome,
@@ -65,6 +67,7 @@ struct Founded {
     queues: QueueTable,
     namespaces: NamespaceTable,
     accounts: Accounts,
+    version: ClusterVersion,
 }
 
 impl Meta {
@@ -161,6 +164,7 @@ impl Meta {
             last_node: founded.last_node,
             revision: founded.revision,
             lifecycles: founded.lifecycles.clone(),
+            version: founded.version,
         })
     }
 
@@ -171,7 +175,11 @@ impl Meta {
                 settings,
                 nodes,
                 placement,
-            } => self.found(cluster, settings, nodes, placement),
+                version,
+            } => self.found(cluster, settings, nodes, placement, version),
+            MetaCommand::RaiseVersion { version, prepared } => {
+                self.change(|founded| founded.raise_version(version, &prepared))
+            }
             MetaCommand::DescribeNode { node } => self.change(|founded| founded.describe(node)),
             MetaCommand::JoinNode { node, nonce } => {
                 self.change(|founded| founded.join(node, nonce))
@@ -216,22 +224,14 @@ impl Meta {
                 manager,
                 definition,
                 expected,
-            } => self.change(|founded| {
-                let namespaces = &mut founded.namespaces;
-                let reply = namespaces.define(name, manager, definition, expected)?;
-                Ok(Reply::Meta(reply))
-            }),
-            MetaCommand::DeleteNamespace { namespace, manager } => self.change(|founded| {
-                let reply = founded.namespaces.delete(namespace, &manager)?;
-                Ok(Reply::Meta(reply))
-            }),
+            } => self.change_namespaces(|all| all.define(name, manager, definition, expected)),
+            MetaCommand::DeleteNamespace { namespace, manager } => {
+                self.change_namespaces(|all| all.delete(namespace, &manager))
+            }
             MetaCommand::NamespaceTold {
                 namespace,
                 revision,
-            } => self.change(|founded| {
-                let reply = founded.namespaces.told(namespace, revision);
-                Ok(Reply::Meta(reply))
-            }),
+            } => self.change_namespaces(|all| Ok(all.told(namespace, revision))),
         }
     }
 
@@ -249,6 +249,13 @@ impl Meta {
         self.change(|founded| Ok(Reply::Meta(change(&mut founded.queues)?)))
     }
 
+    fn change_namespaces(
+        &mut self,
+        change: impl FnOnce(&mut NamespaceTable) -> Result<MetaReply, MetaRefusal>,
+    ) -> Reply {
+        self.change(|founded| Ok(Reply::Meta(change(&mut founded.namespaces)?)))
+    }
+
     /// Only the first founding counts. A founder may repeat it, for it cannot know whether its
     /// first attempt was heard; by then the nodes may have described themselves anew, so the
     /// cluster's id alone tells a repetition from another cluster.
@@ -258,6 +265,7 @@ impl Meta {
         settings: Settings,
         nodes: Vec<NodeRecord>,
         placement: Placement,
+        version: ClusterVersion,
     ) -> Reply {
         if let Some(founded) = &self.founded {
             return if founded.cluster == cluster {
@@ -269,7 +277,7 @@ impl Meta {
                 ))
             };
         }
-        match Founded::new(cluster, settings, nodes, placement) {
+        match Founded::new(cluster, settings, nodes, placement, version) {
             Ok(founded) => {
                 self.founded = Some(founded);
                 Reply::Done
@@ -289,6 +297,7 @@ impl Founded {
         settings: Settings,
         nodes: Vec<NodeRecord>,
         placement: Placement,
+        version: ClusterVersion,
     ) -> Result<Self, DecodeError> {
         let count = nodes.len();
         let nodes: BTreeMap<_, _> = nodes.into_iter().map(|node| (node.node, node)).collect();
@@ -310,6 +319,7 @@ impl Founded {
             queues: QueueTable::default(),
             namespaces: NamespaceTable::default(),
             accounts: Accounts::default(),
+            version,
         };
         founded.check()?;
         Ok(founded)
@@ -355,69 +365,6 @@ impl Founded {
         }
         Ok(())
     }
-}
-
-impl Encode for Meta {
-    fn encode_into(&self, out: &mut Vec<u8>) {
-        self.founded.encode_into(out);
-    }
-}
-
-impl Decode for Meta {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let founded = Decode::decode_from(input)?;
-        Ok(Self { founded })
-    }
-}
-
-impl Encode for Founded {
-    fn encode_into(&self, out: &mut Vec<u8>) {
-        self.cluster.encode_into(out);
-        self.settings.encode_into(out);
-        self.nodes.encode_into(out);
-        self.placement.encode_into(out);
-        self.last_node.encode_into(out);
-        self.revision.encode_into(out);
-        self.lifecycles.encode_into(out);
-        self.nonces.encode_into(out);
-        self.as_of.encode_into(out);
-        self.queues.encode_into(out);
-        self.namespaces.encode_into(out);
-        // Left out until the first user, so that snapshots from before there were users stay valid.
-        if self.accounts.revision > 0 {
-            self.accounts.encode_into(out);
-        }
-    }
-}
-
-impl Decode for Founded {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let founded = Self {
-            cluster: Decode::decode_from(input)?,
-            settings: Decode::decode_from(input)?,
-            nodes: Decode::decode_from(input)?,
-            placement: Decode::decode_from(input)?,
-            last_node: Decode::decode_from(input)?,
-            revision: Decode::decode_from(input)?,
-            lifecycles: Decode::decode_from(input)?,
-            nonces: Decode::decode_from(input)?,
-            as_of: Decode::decode_from(input)?,
-            queues: Decode::decode_from(input)?,
-            namespaces: Decode::decode_from(input)?,
-            accounts: decode_accounts(input)?,
-        };
-        founded.check()?;
-        Ok(founded)
-    }
-}
-
-fn decode_accounts(input: &mut Reader<'_>) -> Result<Accounts, DecodeError> {
-    if input.remaining() == 0 {
-        return Ok(Accounts::default());
-    }
-    let accounts = Accounts::decode_from(input)?;
-    check_bounds("revision of the accounts", accounts.revision, 1, u64::MAX)?;
-    Ok(accounts)
 }
 
 #[cfg(test)]

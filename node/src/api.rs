@@ -5,6 +5,7 @@
 
 pub mod backup;
 pub mod cluster;
+pub mod cluster_version;
 pub mod layer;
 #[expect(
     clippy::wildcard_enum_match_arm,

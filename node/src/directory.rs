@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use lockstep_model::{
-    ClusterId, LockName, NodeId, SessionId, ShardId,
+    ClusterId, ClusterVersion, LockName, NodeId, SessionId, ShardId,
     cache::id::CacheKey,
     meta::{ClusterView, Lifecycle, NodeRecord, Settings},
     placement::preferred_leaders,
@@ -90,6 +90,12 @@ impl Directory {
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.tables.read().view.revision
+    }
+
+    /// The cluster version. It may lag behind the meta shard's, and is never ahead of it.
+    #[must_use]
+    pub fn version(&self) -> ClusterVersion {
+        self.tables.read().view.version
     }
 
     /// The shard of a lock.

@@ -7,7 +7,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use lockstep_model::{
-    LockRefusal, MetaRefusal, QueueRefusal, Refusal, SessionId, SessionRefusal,
+    LockRefusal, MetaRefusal, NodeId, QueueRefusal, Refusal, SessionId, SessionRefusal,
     accounts::AccountRefusal, cache::id::NamespaceName, queue::id::QueueName, session::EndReason,
 };
 use lockstep_proto::lock::v1 as pb;
@@ -192,6 +192,9 @@ impl From<RouteError> for Fault {
                     .retriable()
             }
             RouteError::NoSession => Self::new(Code::NotFound, "SESSION_NOT_FOUND", words),
+            RouteError::VersionTooLow { needed, .. } => {
+                Self::failed("CLUSTER_VERSION_TOO_LOW", words).with("needed", needed)
+            }
             RouteError::Incompatible { .. } => {
                 Self::new(Code::Internal, "INCOMPATIBLE_VERSIONS", words)
             }
@@ -317,9 +320,7 @@ impl From<MetaRefusal> for Fault {
             MetaRefusal::TooManyNodes { limit } => {
                 Self::new(Code::ResourceExhausted, "TOO_MANY_NODES", words).with("limit", limit)
             }
-            MetaRefusal::TooFewNodes { node, .. } => {
-                Self::failed("TOO_FEW_NODES", words).with("node", node)
-            }
+            MetaRefusal::TooFewNodes { node, .. } => Self::of_node("TOO_FEW_NODES", words, node),
             MetaRefusal::NoMajorityWithout { node, shard } => {
                 Self::failed("NO_MAJORITY_WITHOUT", words)
                     .with("node", node)
@@ -328,9 +329,8 @@ impl From<MetaRefusal> for Fault {
             MetaRefusal::NodeNotEmpty { node, replicas } => Self::failed("NODE_NOT_EMPTY", words)
                 .with("node", node)
                 .with("replicas", replicas),
-            MetaRefusal::NodeActive { node } => {
-                Self::failed("NODE_ACTIVE", words).with("node", node)
-            }
+            MetaRefusal::NodeActive { node } => Self::of_node("NODE_ACTIVE", words, node),
+            MetaRefusal::NodeNotPrepared { node } => Self::of_node("OTHER_REVISION", words, node),
             MetaRefusal::NodeReplaced { node, by } => Self::failed("NODE_REPLACED", words)
                 .with("node", node)
                 .with("by", by),
@@ -462,6 +462,12 @@ impl Fault {
     pub fn no_session(session: SessionId) -> Self {
         let words = Refusal::Session(SessionRefusal::NoSession { session }).to_string();
         Self::new(Code::NotFound, "SESSION_NOT_FOUND", words).with("session", session)
+    }
+
+    /// What the state of one node does not allow.
+    #[must_use]
+    pub fn of_node(reason: &'static str, words: String, node: NodeId) -> Self {
+        Self::failed(reason, words).with("node", node)
     }
 
     /// What the state of things does not allow.

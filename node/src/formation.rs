@@ -21,7 +21,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
-    ClusterId, NodeId, ShardId,
+    ClusterId, NodeId, ShardId, VersionRange,
     meta::{ClusterView, NodeRecord, Settings},
     placement,
     ring::RING_VERSION,
@@ -41,6 +41,7 @@ use crate::{
     status::NotReady,
     storage::Storage,
     transport::Dialer,
+    version,
 };
 
 /// Pause between two rounds of questions.
@@ -71,6 +72,9 @@ pub enum FormationError {
     /// The settings do not allow a placement.
     #[error("the cluster cannot be founded: {0}")]
     Placement(String),
+    /// This release cannot serve in the cluster.
+    #[error(transparent)]
+    Version(#[from] version::Unsupported),
     /// The data directory is a copy of one that is in use.
     #[error(
         "node {node} runs already, at {address}: this data directory is a copy of its, or an older one; give this node an empty directory, or stop the other one before"
@@ -207,6 +211,8 @@ impl Lobby {
             disk_low: self.storage.space().problem().unwrap_or_default(),
             shards: self.config.shards,
             replication_factor: self.config.replication_factor,
+            cluster_versions: Some(version::SUPPORTED),
+            cluster_version: 0,
         }
     }
 
@@ -437,6 +443,14 @@ impl Lobby {
             replication_factor: self.config.replication_factor,
             ring_version: RING_VERSION,
         };
+        let ranges = nodes
+            .iter()
+            .map(|node| version::reported(node.cluster_versions));
+        let version = VersionRange::newest_shared(ranges).ok_or_else(|| {
+            let words =
+                "the initial nodes' releases share no cluster version: run one release on all";
+            FormationError::Placement(words.to_owned())
+        })?;
         let nodes: Vec<_> = (1..)
             .zip(nodes)
             .map(|(id, node)| NodeRecord {
@@ -466,6 +480,7 @@ impl Lobby {
             last_node,
             revision: PLANNED,
             lifecycles: BTreeMap::new(),
+            version,
         };
         Ok(Identity {
             cluster,

@@ -53,6 +53,9 @@ pub enum IdentityError {
     /// It cannot be written.
     #[error("the node's identity cannot be written: {0}")]
     Write(#[from] PutMetaError),
+    /// The directory cannot be marked with the cluster's version.
+    #[error("the cluster version cannot be written into the data directory: {0}")]
+    Version(#[from] std::io::Error),
     /// The bytes are not an identity of this version.
     #[error(
         "the node's identity in the data directory is not readable ({0}): restore the directory, or wipe it to start as a new node"
@@ -78,11 +81,12 @@ impl Identity {
         Ok(storage.put_meta(KEY, &[]).await?)
     }
 
-    /// Writes it, durably.
+    /// Writes it, durably, and first locks out the releases that could not read it.
     ///
     /// # Errors
     /// If it cannot be written.
     pub async fn save(&self, storage: &Storage) -> Result<(), IdentityError> {
+        storage.require_cluster_version(self.plan.version).await?;
         Ok(storage.put_meta(KEY, &self.encode()).await?)
     }
 
@@ -142,6 +146,7 @@ pub fn founding_command(plan: &ClusterView) -> Command {
         settings: plan.settings,
         nodes: plan.nodes.clone(),
         placement: plan.placement.clone(),
+        version: plan.version,
     })
 }
 
@@ -162,6 +167,7 @@ pub fn parse_plan(bytes: &[u8]) -> Result<ClusterView, IdentityError> {
             settings,
             nodes,
             placement,
+            version,
         })) => {
             let last_node = nodes.iter().map(|node| node.node).max().unwrap_or_default();
             Ok(ClusterView {
@@ -172,6 +178,7 @@ pub fn parse_plan(bytes: &[u8]) -> Result<ClusterView, IdentityError> {
                 last_node,
                 revision: PLANNED,
                 lifecycles: BTreeMap::new(),
+                version,
             })
         }
         Ok(_) => Err(IdentityError::Malformed("not a founding plan".to_owned())),

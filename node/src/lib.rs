@@ -65,7 +65,8 @@ pub mod telling;
 pub mod throttle;
 pub mod traces;
 pub mod transport;
+pub mod version;
 pub mod watch;
 
-/// The version of this server.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The version of this server, with its commit as build metadata: `0.2.0+1a2b3c4`.
+pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("LOCKSTEP_COMMIT"));

@@ -11,6 +11,7 @@ use lockstep_node::{
     recover::Asked,
     signals,
     transport::tls::connect_to_self,
+    version::Describe,
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -33,7 +34,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The Lockstep server.
 #[derive(Parser)]
-#[command(name = "lockstep-node", version)]
+#[command(name = "lockstep-node", version = lockstep_node::VERSION)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -58,6 +59,8 @@ enum Command {
     Recover(Asked),
     /// Make this node's next TLS key, and write its public half for an authority to certify.
     Keygen(Keygen),
+    /// Print this build's version, its commit and the cluster versions that it supports, as JSON.
+    Version(Describe),
 }
 
 fn main() -> ExitCode {
@@ -66,6 +69,7 @@ fn main() -> ExitCode {
         Command::Health(flags) => health(&flags),
         Command::Recover(asked) => recover(&asked),
         Command::Keygen(keygen) => keygen.run(),
+        Command::Version(describe) => describe.run(),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

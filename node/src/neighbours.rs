@@ -56,7 +56,8 @@ pub async fn look(router: &Router) -> Option<String> {
     })
 }
 
-async fn ask(router: &Router, record: &NodeRecord) -> Option<pb::ProbeResponse> {
+/// What answers at a node's address, if anything does.
+pub async fn ask(router: &Router, record: &NodeRecord) -> Option<pb::ProbeResponse> {
     let peer = router.peers().get(record.node, &record.peer_address).ok()?;
     let mut client = peer.client();
     let asked = client.probe(pb::ProbeRequest::default());

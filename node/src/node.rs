@@ -258,6 +258,7 @@ async fn open_listeners(
     tasks.spawn(listener("the listener for HTTP", serving));
     tracing::info!(
         name = config.name,
+        version = crate::VERSION,
         clients = config.client_advertise,
         peers = config.peer_advertise,
         http = %config.http_listen,

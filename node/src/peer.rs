@@ -211,6 +211,7 @@ pub(crate) mod tests {
             last_node: NodeId(2),
             revision: 1,
             lifecycles: BTreeMap::new(),
+            version: lockstep_model::ClusterVersion::V2,
         };
         let directory = Arc::new(Directory::new(NodeId(1), view));
         let dialer = Dialer::new(BTreeMap::new(), Tls::OFF);

@@ -9,7 +9,7 @@ mod replicate;
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
-use lockstep_model::{Millis, NodeId, Revision, ShardId, cache::id::NamespaceId};
+use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, ShardId, cache::id::NamespaceId};
 use lockstep_proto::raft::v1::{self as pb, peer_service_server::PeerService};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::mpsc;
@@ -20,7 +20,7 @@ use self::{append::append, replicate::Replicating};
 use crate::{
     access::Authorizer,
     accounts::following,
-    api::nodes,
+    api::{cluster_version, nodes},
     boot_time::BootTime,
     cache::{convert, inspect, renewal, through},
     coherence::downlink,
@@ -410,8 +410,10 @@ impl PeerService for PeerServer {
             let known = view.nodes.iter().any(|node| node.node == caller);
             caller.0 > 0 && caller <= view.last_node && !known
         });
+        let version = self.router().map(|router| router.directory().version());
         Ok(Response::new(pb::ProbeResponse {
             removed,
+            cluster_version: version.map_or(0, |version| version.0),
             ..self.lobby.probe(not_ready)
         }))
     }
@@ -422,6 +424,16 @@ impl PeerService for PeerServer {
     ) -> Result<Response<pb::FoundResponse>, Status> {
         self.lobby.found(request.into_inner()).await?;
         Ok(Response::new(pb::FoundResponse {}))
+    }
+
+    async fn prepare_cluster_version(
+        &self,
+        request: Request<pb::PrepareClusterVersionRequest>,
+    ) -> Result<Response<pb::PrepareClusterVersionResponse>, Status> {
+        let request = request.into_inner();
+        self.addressed(request.to)?;
+        cluster_version::prepare_here(&*self.router()?, ClusterVersion(request.version)).await?;
+        Ok(Response::new(pb::PrepareClusterVersionResponse {}))
     }
 
     async fn replica_status(

@@ -2,7 +2,7 @@
 //!
 //! Invariant: it says whether something may have been done.
 
-use lockstep_model::ShardId;
+use lockstep_model::{ClusterVersion, ShardId};
 
 /// Why a request was not answered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,6 +46,16 @@ pub enum RouteError {
     /// Keep-alive or resumption of a session that is not there, or is about to end.
     #[error("the session does not exist: it has ended, or was never opened; open another")]
     NoSession,
+    /// The request needs a format that the nodes may not write yet. Nothing was done.
+    #[error(
+        "this needs cluster version {needed}, and the cluster is at {present}: once every node runs the new release, run `lockstepctl upgrade finalize`; on Kubernetes the operator does so unless the version is held"
+    )]
+    VersionTooLow {
+        /// What the request needs.
+        needed: ClusterVersion,
+        /// The cluster's.
+        present: ClusterVersion,
+    },
     /// The nodes' versions differ too much.
     #[error("the leader does not understand the request: {what}")]
     Incompatible {

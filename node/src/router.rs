@@ -17,8 +17,8 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    Command, Millis, NodeId, Query, Refusal, Reply, SessionCommand, SessionId, SessionRefusal,
-    SessionReply, ShardId, body::BodyRef,
+    ClusterVersion, Command, Millis, NodeId, Query, Refusal, Reply, SessionCommand, SessionId,
+    SessionRefusal, SessionReply, ShardId, VersionRange, body::BodyRef,
 };
 use parking_lot::{Mutex, RwLock};
 use rand::{Rng as _, seq::IndexedRandom as _};
@@ -151,6 +151,7 @@ impl Router {
     /// # Errors
     /// If no leader answers in time, or the outcome is unknown and the request not repeatable.
     pub async fn execute(&self, shard: ShardId, request: &Request) -> Result<Response, RouteError> {
+        check_version(request, || self.directory.version())?;
         let mut since = Instant::now();
         let mut began = since;
         let mut pause = MIN_PAUSE;
@@ -387,6 +388,25 @@ impl Router {
     }
 }
 
+/// Refuses a command that some node of the cluster may be unable to read.
+fn check_version(
+    request: &Request,
+    present: impl FnOnce() -> ClusterVersion,
+) -> Result<(), RouteError> {
+    let (Request::Command(command) | Request::Store { command, .. }) = request else {
+        return Ok(());
+    };
+    let needed = command.min_cluster_version();
+    // Nearly every request: it need not take the directory's lock.
+    if needed <= VersionRange::SUPPORTED.min {
+        return Ok(());
+    }
+    match present() {
+        present if present < needed => Err(RouteError::VersionTooLow { needed, present }),
+        _ => Ok(()),
+    }
+}
+
 /// Returns once somebody else than `leader` is seen to have taken the lead.
 async fn replaced(mut follow: watch::Receiver<Option<NodeId>>, leader: NodeId) {
     follow.mark_unchanged();
@@ -410,5 +430,37 @@ fn mismatch(response: &Response) -> RouteError {
 pub fn unexpected(reply: &Reply) -> RouteError {
     RouteError::Incompatible {
         what: format!("it replied {reply:?}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_model::{
+        ClusterId, MetaCommand,
+        meta::{Placement, Settings},
+    };
+
+    use super::*;
+    use crate::fault::Fault;
+
+    #[test]
+    fn a_command_of_a_newer_format_waits_for_the_cluster_version() {
+        let request = Request::Command(Command::Meta(MetaCommand::Found {
+            cluster: ClusterId([1; 16]),
+            settings: Settings {
+                shards: 1,
+                replication_factor: 1,
+                ring_version: 1,
+            },
+            nodes: Vec::new(),
+            placement: Placement::default(),
+            version: ClusterVersion::V3,
+        }));
+        let refused = Fault::from(check_version(&request, || ClusterVersion::V2).unwrap_err());
+        assert_eq!(refused.reason, "CLUSTER_VERSION_TOO_LOW");
+        assert!(refused.message.contains("upgrade finalize"), "{refused:?}");
+        assert_eq!(check_version(&request, || ClusterVersion::V3), Ok(()));
+        let old = Request::Command(Command::Expire);
+        assert_eq!(check_version(&old, || ClusterVersion::V2), Ok(()));
     }
 }

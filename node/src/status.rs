@@ -7,8 +7,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use lockstep_model::{
-    NodeId,
-    meta::{Lifecycle, NodeRecord},
+    ClusterVersion, NodeId, VersionRange,
+    meta::{ClusterView, Lifecycle, NodeRecord},
 };
 use lockstep_proto::{cluster::v1 as pb, raft::v1 as raft_pb};
 use openraft::async_runtime::WatchReceiver as _;
@@ -18,6 +18,7 @@ use crate::{
     identity::PLANNED,
     replica::{Replica, members::newest_voters},
     router::Router,
+    version,
 };
 
 /// How long a peer may take to describe its replicas.
@@ -36,6 +37,7 @@ pub fn ready(router: &Router) -> Result<(), NotReady> {
     if let Some(why) = router.storage.not_writing() {
         return Err(why);
     }
+    version::check_own(router.directory().version()).map_err(|error| error.to_string())?;
     if !router.is_opened() {
         return Err("this node's replicas are being opened".to_owned());
     }
@@ -146,6 +148,8 @@ struct NodeAnswer {
     disk_total_bytes: u64,
     security: Option<pb::NodeSecurity>,
     /// None if it did not answer.
+    supported: Option<VersionRange>,
+    /// None if it did not answer.
     replicas: Option<Vec<raft_pb::Replica>>,
     /// From the meta shard's leader.
     placement: Option<raft_pb::PlacementProgress>,
@@ -160,6 +164,7 @@ impl NodeAnswer {
             disk_free_bytes: 0,
             disk_total_bytes: 0,
             security: None,
+            supported: None,
             replicas: None,
             placement: None,
         }
@@ -187,6 +192,7 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
     let view = directory.view();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let progress = nodes.iter().find_map(|node| node.placement.clone());
+    let available = available_version(&view, &nodes);
     let nodes = nodes
         .into_iter()
         .map(|node| pb::NodeStatus {
@@ -202,6 +208,7 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
             disk_free_bytes: node.disk_free_bytes,
             disk_total_bytes: node.disk_total_bytes,
             security: node.security,
+            cluster_versions: node.supported.map(version::to_wire),
             shards_led: led.get(&node.record.node.0).copied().unwrap_or(0),
             shards_held: node.replicas.map_or(0, |replicas| count(replicas.len())),
             zone: node.record.zone,
@@ -218,7 +225,22 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
         settled: progress.as_ref().is_some_and(|progress| progress.settled),
         obstacles: progress.unwrap_or_default().obstacles,
         replication_factor: directory.settings.replication_factor,
+        cluster_version: view.version.0,
+        available_cluster_version: available.map_or(0, |version| version.0),
     }
+}
+
+/// What the cluster version could be raised to. Only a lost node may be silent.
+fn available_version(view: &ClusterView, nodes: &[NodeAnswer]) -> Option<ClusterVersion> {
+    let counts = |node: &&NodeAnswer| {
+        node.supported.is_some() || view.lifecycle(node.record.node) != Lifecycle::Lost
+    };
+    let ranges: Option<Vec<_>> = nodes
+        .iter()
+        .filter(counts)
+        .map(|node| node.supported)
+        .collect();
+    VersionRange::newest_shared(ranges?).filter(|shared| *shared > view.version)
 }
 
 async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
@@ -227,6 +249,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
             record,
             ready: own.ready.clone(),
             security: Some(own.security.clone()),
+            supported: Some(VersionRange::SUPPORTED),
             disk_free_bytes: router.storage.space().free(),
             disk_total_bytes: router.storage.space().total(),
             disk_low: router.storage.space().problem().unwrap_or_default(),
@@ -253,6 +276,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
                 disk_free_bytes: probe.disk_free_bytes,
                 disk_total_bytes: probe.disk_total_bytes,
                 security: probe.security,
+                supported: Some(version::reported(probe.cluster_versions)),
                 ready: match probe.not_ready {
                     why if why.is_empty() => Ok(()),
                     why => Err(why),

@@ -34,6 +34,7 @@ mod engine;
 mod entry_ranges;
 mod family;
 mod flusher;
+mod format;
 mod garbage;
 mod high_water;
 mod journal;
@@ -63,6 +64,7 @@ mod stored_snapshot;
 mod succession;
 mod tail;
 mod verify;
+mod version_file;
 mod vote_record;
 mod writer;
 
@@ -102,11 +104,13 @@ pub use self::{
     succession::{Replayed, StageError, Staged, Survey, SurveyError},
     tail::Hole,
     verify::{Verified, VerifyError},
+    version_file::VersionFileError,
     writer::WriteFailed,
 };
 use self::{
     claim::{Claims, Part},
     collector::Collector,
+    format::Marked,
     kept_entries::KeptEntries,
     log_reader::ShardLog,
     records::Records,
@@ -147,6 +151,7 @@ pub(crate) struct Shared {
     kept: Mutex<BTreeMap<ShardId, Arc<KeptEntries>>>,
     /// Where table files are written before the database adopts them.
     scratch: PathBuf,
+    marked: Marked,
 }
 
 impl Shared {

@@ -1,6 +1,8 @@
 //! `status`: nodes, shards, leaders, lag.
 
-use lockstep_client::{Client, ClusterStatus, Lifecycle, NodeId, NodeStatus, ShardStatus};
+use lockstep_client::{
+    Client, ClusterStatus, Lifecycle, NodeId, NodeStatus, ShardStatus, UpgradeStatus,
+};
 
 use crate::{
     args::Format,
@@ -14,16 +16,16 @@ use crate::{
 /// Shows the cluster once, or every second.
 pub(crate) async fn show(client: &Client, watch: bool, output: &Output) -> Result<(), Failure> {
     if !watch {
-        let status = client.status().await?;
+        let status = client.upgrade_status().await?;
         return match output.format() {
             Format::Json => output.json(&Status::from(&status)),
             Format::Table => output.write(&in_words(&status, output.has_colour())),
         };
     }
     let colour = output.has_colour();
-    let look = async || client.status().await;
-    let words = |status: &ClusterStatus| in_words(status, colour);
-    let row = |status: &ClusterStatus| Status::from(status);
+    let look = async || client.upgrade_status().await;
+    let words = |status: &UpgradeStatus| in_words(status, colour);
+    let row = |status: &UpgradeStatus| Status::from(status);
     refresh(output, look, words, row).await
 }
 
@@ -39,11 +41,13 @@ pub(crate) async fn shards(client: &Client, output: &Output) -> Result<(), Failu
     }
 }
 
-fn in_words(status: &ClusterStatus, colour: bool) -> String {
+fn in_words(upgrade: &UpgradeStatus, colour: bool) -> String {
+    let status = &upgrade.cluster;
     let mut text = format!(
-        "cluster {}, as {} sees it\n\n{}\n{}",
+        "cluster {}, as {} sees it\n{}\n{}\n{}",
         printable(&status.cluster_id),
         printable(&name(status, status.answered_by)),
+        super::upgrade::summary(upgrade),
         node_table(status).render(colour),
         shard_table(status).render(colour),
     );

@@ -427,6 +427,6 @@ async fn what_needs_no_cluster_works_without() {
     let version = run(&fake, &["version", "-o", "json"]).await;
     assert_eq!(
         json(&version),
-        serde_json::json!({ "version": env!("CARGO_PKG_VERSION") })
+        serde_json::json!({ "version": env!("CARGO_PKG_VERSION"), "commit": env!("LOCKSTEP_COMMIT") })
     );
 }

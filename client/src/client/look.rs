@@ -4,7 +4,6 @@
 
 use lockstep_model::id::{FencingToken, LockName, SessionId};
 use lockstep_proto::{
-    cluster::v1::GetStatusRequest,
     lock::v1::{
         GetLockRequest, GetSessionRequest, ListDeadlocksRequest, ListLocksRequest, ValidateRequest,
     },
@@ -147,13 +146,7 @@ impl Client {
     /// # Errors
     /// If no node answers.
     pub async fn status(&self) -> Result<ClusterStatus, RequestError> {
-        let response = self
-            .call(&Key::Any, |address| {
-                let mut service = self.channels().cluster(&address);
-                async move { service.get_status(GetStatusRequest {}).await }
-            })
-            .await?;
-        Ok(response.into_inner().into())
+        Ok(self.upgrade_status().await?.cluster)
     }
 
     /// Recently broken deadlocks, and their total number.

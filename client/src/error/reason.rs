@@ -204,6 +204,10 @@ reasons! {
     NodeActive = "NODE_ACTIVE" => Final,
     /// Another node has taken the node's name.
     NodeReplaced = "NODE_REPLACED" => Final,
+    /// A node's release does not support the cluster version that was asked for.
+    NodeTooOld = "NODE_TOO_OLD" => Final,
+    /// The request needs a newer cluster version: the upgrade has to be finalized first.
+    ClusterVersionTooLow = "CLUSTER_VERSION_TOO_LOW" => Final,
     /// A backup can only be restored into an unused cluster.
     NotEmpty = "NOT_EMPTY" => Final,
     /// The caller is over the `limit` that is named; nothing was done.

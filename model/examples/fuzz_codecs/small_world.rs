@@ -375,6 +375,7 @@ fn founded(rng: &mut TestRng) -> Machine {
             settings,
             nodes,
             placement,
+            version: lockstep_model::ClusterVersion(rng.random_range(2..=3)),
         };
         machine.apply(
             LogIndex(1),

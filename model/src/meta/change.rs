@@ -5,6 +5,7 @@
 
 use super::{Founded, Lifecycle, MAX_NODES, NodeRecord};
 use crate::{
+    cluster_version::ClusterVersion,
     codec::DecodeError,
     id::{NodeId, ShardId},
     meta::reply::{MetaRefusal, MetaReply},
@@ -146,6 +147,27 @@ impl Founded {
             self.revision += 1;
         }
         Ok(self.changed())
+    }
+
+    /// A node may have joined, or come back, since the others were prepared: it could be of an older release.
+    pub(super) fn raise_version(
+        &mut self,
+        version: ClusterVersion,
+        prepared: &[NodeId],
+    ) -> Result<Reply, Refusal> {
+        if version <= self.version {
+            return Ok(Reply::Done);
+        }
+        let mut nodes = self.nodes.keys().copied();
+        let is_missing = |node: &NodeId| {
+            !prepared.contains(node) && self.lifecycle(*node) != Ok(Lifecycle::Lost)
+        };
+        if let Some(node) = nodes.find(is_missing) {
+            return Err(Refusal::Meta(MetaRefusal::NodeNotPrepared { node }));
+        }
+        self.version = version;
+        self.revision += 1;
+        Ok(Reply::Done)
     }
 
     fn changed(&self) -> Reply {

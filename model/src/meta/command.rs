@@ -11,6 +11,7 @@ use crate::{
         self,
         id::{NamespaceId, NamespaceName},
     },
+    cluster_version::ClusterVersion,
     id::{ClusterId, NodeId, Serial, SessionId, ShardId},
     queue::{
         Definition,
@@ -37,6 +38,15 @@ pub enum MetaCommand {
         nodes: Vec<NodeRecord>,
         /// Where each shard lives.
         placement: Placement,
+        /// The newest that all founders support.
+        version: ClusterVersion,
+    },
+    /// Raises the cluster version, unless it is as high already.
+    RaiseVersion {
+        /// The new one, at least [`ClusterVersion::V3`].
+        version: ClusterVersion,
+        /// The nodes that have marked their directories with it. All that are not lost must be among them.
+        prepared: Vec<NodeId>,
     },
     /// A node reports its current addresses, version and zone.
     DescribeNode {
@@ -155,6 +165,7 @@ impl MetaCommand {
     pub const fn grows(&self) -> bool {
         match self {
             Self::Found { .. }
+            | Self::RaiseVersion { .. }
             | Self::DescribeNode { .. }
             | Self::JoinNode { .. }
             | Self::SetLifecycle { .. }
@@ -171,11 +182,36 @@ impl MetaCommand {
         }
     }
 
+    /// See [`crate::Command::min_cluster_version`].
+    #[must_use]
+    pub const fn min_cluster_version(&self) -> ClusterVersion {
+        match self {
+            Self::Found { version, .. } => *version,
+            // Only sent once every node has shown that it reads the new version.
+            Self::RaiseVersion { .. }
+            | Self::DescribeNode { .. }
+            | Self::JoinNode { .. }
+            | Self::SetLifecycle { .. }
+            | Self::RemoveNode { .. }
+            | Self::SetReplicas { .. }
+            | Self::Accounts(_)
+            | Self::DefineQueue { .. }
+            | Self::DeleteQueue { .. }
+            | Self::CloseQueue { .. }
+            | Self::ConcludeQueue { .. }
+            | Self::QueueTold { .. }
+            | Self::DefineNamespace { .. }
+            | Self::DeleteNamespace { .. }
+            | Self::NamespaceTold { .. } => ClusterVersion::V2,
+        }
+    }
+
     /// True if it is safe to repeat.
     #[must_use]
     pub const fn repeatable(&self) -> bool {
         match self {
             Self::Found { .. }
+            | Self::RaiseVersion { .. }
             | Self::DescribeNode { .. }
             | Self::JoinNode { .. }
             | Self::SetLifecycle { .. }
@@ -198,6 +234,7 @@ impl MetaCommand {
     pub const fn waits(&self) -> Option<(SessionId, Serial)> {
         match self {
             Self::Found { .. }
+            | Self::RaiseVersion { .. }
             | Self::DescribeNode { .. }
             | Self::JoinNode { .. }
             | Self::SetLifecycle { .. }
@@ -220,6 +257,7 @@ impl MetaCommand {
     pub const fn weight(&self) -> usize {
         match self {
             Self::Found { .. }
+            | Self::RaiseVersion { .. }
             | Self::DescribeNode { .. }
             | Self::JoinNode { .. }
             | Self::SetLifecycle { .. }

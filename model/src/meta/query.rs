@@ -10,7 +10,8 @@ use super::{
 use crate::{
     accounts::Accounts,
     cache::id::NamespaceName,
-    codec::{Decode, DecodeError, Encode, Reader, fields, put, tagged},
+    cluster_version::ClusterVersion,
+    codec::{Decode, DecodeError, Encode, Reader, put},
     id::{ClusterId, NodeId},
     page::{Page, decode_limit},
     queue::id::{QueueId, QueueName},
@@ -112,6 +113,8 @@ pub struct ClusterView {
     pub revision: u64,
     /// The nodes that are not active.
     pub lifecycles: BTreeMap<NodeId, Lifecycle>,
+    /// Which formats the nodes may write.
+    pub version: ClusterVersion,
 }
 
 impl ClusterView {
@@ -186,24 +189,79 @@ impl Decode for MetaQuery {
     }
 }
 
-tagged!(MetaAnswer, "meta answer", {
-    1 => Cluster(inner),
-    2 => Queue(record),
-    3 => Queues(page),
-    4 => Untold(all),
-    5 => Namespace(record),
-    6 => Namespaces(page),
-    7 => UntoldNamespaces(all),
-    8 => LeavingQueue(queue),
-    9 => Accounts(accounts),
-});
+impl Encode for MetaAnswer {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Cluster(Some(view)) if view.version != ClusterVersion::V2 => {
+                put(out, 10, &[&view.version, &Tables(view.clone())]);
+            }
+            Self::Cluster(view) => put(out, 1, &[&view.clone().map(Tables)]),
+            Self::Queue(record) => put(out, 2, &[record]),
+            Self::Queues(page) => put(out, 3, &[page]),
+            Self::Untold(all) => put(out, 4, &[all]),
+            Self::Namespace(record) => put(out, 5, &[record]),
+            Self::Namespaces(page) => put(out, 6, &[page]),
+            Self::UntoldNamespaces(all) => put(out, 7, &[all]),
+            Self::LeavingQueue(queue) => put(out, 8, &[queue]),
+            Self::Accounts(accounts) => put(out, 9, &[accounts]),
+        }
+    }
+}
 
-fields!(ClusterView {
-    cluster,
-    settings,
-    nodes,
-    placement,
-    last_node,
-    revision,
-    lifecycles
-});
+impl Decode for MetaAnswer {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(match input.byte()? {
+            1 => Self::Cluster(Option::decode_from(input)?.map(|Tables(view)| view)),
+            2 => Self::Queue(Decode::decode_from(input)?),
+            3 => Self::Queues(Decode::decode_from(input)?),
+            4 => Self::Untold(Decode::decode_from(input)?),
+            5 => Self::Namespace(Decode::decode_from(input)?),
+            6 => Self::Namespaces(Decode::decode_from(input)?),
+            7 => Self::UntoldNamespaces(Decode::decode_from(input)?),
+            8 => Self::LeavingQueue(Decode::decode_from(input)?),
+            9 => Self::Accounts(Decode::decode_from(input)?),
+            10 => {
+                let version = Decode::decode_from(input)?;
+                let Tables(view) = Decode::decode_from(input)?;
+                Self::Cluster(Some(ClusterView { version, ..view }))
+            }
+            tag => {
+                return Err(DecodeError::UnknownTag {
+                    what: "meta answer",
+                    tag,
+                });
+            }
+        })
+    }
+}
+
+/// A view without its version, which is how cluster version 2 is encoded.
+struct Tables(ClusterView);
+
+impl Encode for Tables {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        let Self(view) = self;
+        view.cluster.encode_into(out);
+        view.settings.encode_into(out);
+        view.nodes.encode_into(out);
+        view.placement.encode_into(out);
+        view.last_node.encode_into(out);
+        view.revision.encode_into(out);
+        view.lifecycles.encode_into(out);
+    }
+}
+
+impl Decode for Tables {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self(ClusterView {
+            cluster: Decode::decode_from(input)?,
+            settings: Decode::decode_from(input)?,
+            nodes: Decode::decode_from(input)?,
+            placement: Decode::decode_from(input)?,
+            last_node: Decode::decode_from(input)?,
+            revision: Decode::decode_from(input)?,
+            lifecycles: Decode::decode_from(input)?,
+            version: ClusterVersion::V2,
+        }))
+    }
+}

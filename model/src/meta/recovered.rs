@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Founded, Meta, Placement};
 use crate::{
+    cluster_version::ClusterVersion,
     codec::DecodeError,
     id::{ClusterId, NodeId, ShardId},
 };
@@ -29,7 +30,8 @@ pub enum RecoverError {
 }
 
 impl Meta {
-    /// The tables of a new cluster with exactly these nodes, and these voters for each shard.
+    /// The tables of a new cluster with exactly these nodes, and these voters for each shard. Its version is at
+    /// least `version`: other shards may have gone on in a newer one than this replica has heard of.
     ///
     /// # Errors
     /// If a node is unknown, or a shard is missing or has no voters, too many, or unknown ones.
@@ -38,6 +40,7 @@ impl Meta {
         cluster: ClusterId,
         survivors: &BTreeSet<NodeId>,
         voters: BTreeMap<ShardId, Vec<NodeId>>,
+        version: ClusterVersion,
     ) -> Result<Self, RecoverError> {
         let old = self.founded.as_ref().ok_or(RecoverError::NotFounded)?;
         if let Some(node) = survivors.iter().find(|node| !old.nodes.contains_key(node)) {
@@ -65,6 +68,7 @@ impl Meta {
             queues: old.queues.successor(),
             namespaces: old.namespaces.successor(),
             accounts: old.accounts.clone(),
+            version: old.version.max(version),
         };
         founded.check()?;
         Ok(Self {

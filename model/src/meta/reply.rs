@@ -105,6 +105,14 @@ pub enum MetaRefusal {
         /// By which.
         by: NodeId,
     },
+    /// The node joined or came back while the cluster version was being raised.
+    #[error(
+        "node {node} joined or came back while the cluster version was being raised: try again"
+    )]
+    NodeNotPrepared {
+        /// The node.
+        node: NodeId,
+    },
     /// The node is not in the registry.
     #[error("node {node} is not known to the cluster")]
     NoSuchNode {
@@ -233,4 +241,5 @@ tagged!(MetaRefusal, "meta refusal", {
     21 => QueueLeaving { name },
     22 => NamespaceLeaving { name },
     23 => Accounts(refusal),
+    24 => NodeNotPrepared { node },
 });

@@ -44,6 +44,7 @@ fn founding(cluster: ClusterId) -> MetaCommand {
         settings: settings(),
         nodes: nodes(),
         placement: place(&settings(), &nodes()).unwrap(),
+        version: ClusterVersion::V2,
     }
 }
 
@@ -127,6 +128,7 @@ fn a_founding_that_contradicts_itself_is_refused() {
             settings,
             nodes,
             placement,
+            version: ClusterVersion::V2,
         };
         refuses_as_malformed(&mut Meta::new(), command);
     }
@@ -444,7 +446,7 @@ fn the_tables_of_survivors_name_nobody_else() {
     let nodes = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
     // Node 1 is left, but has no replica.
     let mut recovered = meta
-        .recovered(NEW, &nodes(&[1, 2, 4]), only(&[2, 4]))
+        .recovered(NEW, &nodes(&[1, 2, 4]), only(&[2, 4]), ClusterVersion::V2)
         .unwrap();
     let view = recovered.cluster().unwrap();
     assert_eq!((view.cluster, view.settings), (NEW, before.settings));
@@ -454,18 +456,24 @@ fn the_tables_of_survivors_name_nobody_else() {
     assert_eq!(view.placement.shards, only(&[2, 4]));
     assert_eq!(view.placement.learners, BTreeMap::new());
     assert_eq!(
-        Meta::new().recovered(NEW, &nodes(&[1]), only(&[1])),
+        Meta::new().recovered(NEW, &nodes(&[1]), only(&[1]), ClusterVersion::V2),
         Err(RecoverError::NotFounded)
     );
     let node = NodeId(9);
     assert_eq!(
-        meta.recovered(NEW, &nodes(&[9]), only(&[9])),
+        meta.recovered(NEW, &nodes(&[9]), only(&[9]), ClusterVersion::V2),
         Err(RecoverError::NoSuchNode { node })
     );
     let mut missing = only(&[2]);
     missing.remove(&ShardId(1));
-    assert!(meta.recovered(NEW, &nodes(&[2]), missing).is_err());
-    assert!(meta.recovered(NEW, &nodes(&[1]), only(&[2])).is_err());
+    assert!(
+        meta.recovered(NEW, &nodes(&[2]), missing, ClusterVersion::V2)
+            .is_err()
+    );
+    assert!(
+        meta.recovered(NEW, &nodes(&[1]), only(&[2]), ClusterVersion::V2)
+            .is_err()
+    );
     // It goes on as any: who asked for an id before has it, others get later ones, and what the
     // shards' new leaders report is newer than all before.
     assert_eq!(join(&mut recovered, "new", 5), joined(4));
@@ -484,3 +492,4 @@ fn the_tables_of_survivors_name_nobody_else() {
 
 mod namespaces;
 mod queues;
+mod versions;

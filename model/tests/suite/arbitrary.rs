@@ -7,11 +7,11 @@ pub(crate) mod cache;
 use std::collections::BTreeMap;
 
 use lockstep_model::{
-    Answer, Batch, ClusterId, Command, FencingToken, LockAnswer, LockCommand, LockName, LockQuery,
-    LockRefusal, LockReply, MetaAnswer, MetaCommand, MetaQuery, MetaRefusal, MetaReply, Millis,
-    NodeId, Owner, Party, Priority, Query, Refusal, Reply, Serial, SessionAnswer, SessionCommand,
-    SessionEpoch, SessionId, SessionQuery, SessionRefusal, SessionReply, ShardId, ShardTime,
-    Timestamp, TouchNumber, WaitEpoch,
+    Answer, Batch, ClusterId, ClusterVersion, Command, FencingToken, LockAnswer, LockCommand,
+    LockName, LockQuery, LockRefusal, LockReply, MetaAnswer, MetaCommand, MetaQuery, MetaRefusal,
+    MetaReply, Millis, NodeId, Owner, Party, Priority, Query, Refusal, Reply, Serial,
+    SessionAnswer, SessionCommand, SessionEpoch, SessionId, SessionQuery, SessionRefusal,
+    SessionReply, ShardId, ShardTime, Timestamp, TouchNumber, WaitEpoch,
     locks::{
         command::{GiveBack, LockSpec},
         deadlock::{Blocked, Deadlock, Edge, Holds, Waits},
@@ -260,16 +260,22 @@ pub(crate) fn meta_command() -> impl Strategy<Value = MetaCommand> {
             any::<[u8; 16]>(),
             settings(),
             vec(node(), 0..4),
-            placement()
+            placement(),
+            2..5_u32,
         )
-            .prop_map(|(cluster, settings, nodes, placement)| {
+            .prop_map(|(cluster, settings, nodes, placement, version)| {
                 MetaCommand::Found {
                     cluster: ClusterId(cluster),
                     settings,
                     nodes,
                     placement,
+                    version: ClusterVersion(version),
                 }
             }),
+        (3..5_u32, node_ids(0..6)).prop_map(|(version, prepared)| MetaCommand::RaiseVersion {
+            version: ClusterVersion(version),
+            prepared,
+        }),
         node().prop_map(|node| MetaCommand::DescribeNode { node }),
         (node(), number()).prop_map(|(node, nonce)| MetaCommand::JoinNode {
             node: NodeRecord {
@@ -714,16 +720,20 @@ pub(crate) fn answer() -> impl Strategy<Value = Answer> {
         number(),
         number(),
         btree_map(number().prop_map(NodeId), lifecycle(), 0..4),
+        2..5_u32,
     )
         .prop_map(
-            |(cluster, settings, nodes, placement, last_node, revision, lifecycles)| ClusterView {
-                revision,
-                lifecycles,
-                cluster: ClusterId(cluster),
-                settings,
-                nodes,
-                placement,
-                last_node: NodeId(last_node),
+            |(cluster, settings, nodes, placement, last_node, revision, lifecycles, version)| {
+                ClusterView {
+                    version: ClusterVersion(version),
+                    revision,
+                    lifecycles,
+                    cluster: ClusterId(cluster),
+                    settings,
+                    nodes,
+                    placement,
+                    last_node: NodeId(last_node),
+                }
             },
         );
     prop_oneof![

@@ -415,6 +415,7 @@ fn every_command() -> Batch {
         Command::Expire,
         Command::Meta(MetaCommand::Found {
             cluster: ClusterId([9; 16]),
+            version: lockstep_model::ClusterVersion::V2,
             settings: Settings {
                 shards: 8,
                 replication_factor: 3,

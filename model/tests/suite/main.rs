@@ -12,6 +12,8 @@ mod arbitrary;
 mod barriers;
 #[cfg(test)]
 mod chase;
+#[cfg(test)]
+mod cluster_versions;
 mod conversions;
 #[cfg(test)]
 mod deadlocks;

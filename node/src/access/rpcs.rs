@@ -104,6 +104,7 @@ const CLUSTER: Methods = &[
     ("ReplaceNode", Admin, All),
     ("ActivateNode", Admin, All),
     ("TransferLeaders", Admin, All),
+    ("RaiseClusterVersion", Admin, All),
     ("Backup", Admin, All),
     ("Restore", Admin, All),
 ];

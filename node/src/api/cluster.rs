@@ -5,14 +5,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use lockstep_model::meta::Lifecycle;
+use lockstep_model::{ClusterVersion, meta::Lifecycle};
 use lockstep_proto::cluster::v1::{self as pb, cluster_service_server::ClusterService};
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{backup, nodes};
+use super::{backup, cluster_version, nodes};
 use crate::{directory::Directory, entry::EntryPoint, router::Router, status};
 
 /// Placements queued for a slow reader, which gets the newest when it continues.
@@ -134,6 +134,20 @@ impl ClusterService for ClusterServer {
         let router = self.entry.router()?;
         let done = nodes::transfer(&router, request.into_inner()).await?;
         Ok(Response::new(done))
+    }
+
+    async fn raise_cluster_version(
+        &self,
+        request: Request<pb::RaiseClusterVersionRequest>,
+    ) -> Result<Response<pb::RaiseClusterVersionResponse>, Status> {
+        let router = self.entry.router()?;
+        let wanted = Some(request.into_inner().version).filter(|version| *version > 0);
+        // A caller that gives up must not leave the nodes marked and the version unraised.
+        let raising =
+            async move { cluster_version::raise(&router, wanted.map(ClusterVersion)).await };
+        let raised = tokio::spawn(self.stop.clone().run_until_cancelled_owned(raising)).await;
+        let ClusterVersion(version) = raised.ok().flatten().ok_or_else(backup::stopping)??;
+        Ok(Response::new(pb::RaiseClusterVersionResponse { version }))
     }
 
     async fn backup(

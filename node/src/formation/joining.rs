@@ -18,6 +18,7 @@ use crate::{
     identity::{Founding, Identity},
     peer::PeerClient,
     router::{Router, unexpected},
+    version,
 };
 
 /// Under which key the number is kept among the storage's own records.
@@ -38,6 +39,7 @@ impl Lobby {
             peer_address: self.config.peer_advertise.clone(),
             zone: self.config.zone.clone(),
             version: crate::VERSION.to_owned(),
+            cluster_versions: Some(version::SUPPORTED),
         };
         // Longer than the member looks for the meta shard's leader.
         let patience = ANSWER * 10;
@@ -94,7 +96,16 @@ pub async fn admit(router: &Router, request: pb::JoinRequest) -> Result<pb::Join
             "this cluster encrypts its disks: set encryption_key_file, and empty the data directory",
         ));
     }
+    let (release, supported) = (
+        request.version.clone(),
+        version::reported(request.cluster_versions),
+    );
+    let check_version = |view: &ClusterView| {
+        let checked = version::check(&release, supported, view.version);
+        checked.map_err(|error| Status::failed_precondition(error.to_string()))
+    };
     let view = tables(router).await?;
+    check_version(&view)?;
     for old in &view.nodes {
         let same_name = old.name == request.name;
         if !same_name && old.peer_address != request.peer_address {
@@ -135,6 +146,8 @@ pub async fn admit(router: &Router, request: pb::JoinRequest) -> Result<pb::Join
     };
     let view = tables(router).await?;
     router.directory().update(view.clone());
+    // It may have been raised meanwhile.
+    check_version(&view)?;
     Ok(pb::JoinResponse {
         node_id: node.0,
         tables: Answer::Meta(MetaAnswer::Cluster(Some(view)))

@@ -4,12 +4,18 @@
 
 use std::collections::BTreeMap;
 
+use lockstep_model::ClusterVersion;
 use lockstep_proto::raft::v1 as pb;
 use tokio::time::timeout;
 use tonic::Code;
 
 use super::{ANSWER, FormationError, Lobby, hex};
-use crate::{identity::Identity, peer, throttle::Throttle};
+use crate::{
+    identity::{Identity, IdentityError},
+    peer,
+    throttle::Throttle,
+    version,
+};
 
 /// Questions that a peer did not want to answer.
 static REFUSED: Throttle = Throttle::new();
@@ -93,6 +99,13 @@ impl Lobby {
             }
             if answer.removed {
                 return Ok(false);
+            }
+            // This node may have been lost, and so not asked, when the version was raised.
+            if answer.cluster_version > identity.plan.version.0 {
+                let raised = ClusterVersion(answer.cluster_version);
+                version::check_own(raised)?;
+                let marked = self.storage.require_cluster_version(raised).await;
+                marked.map_err(IdentityError::from)?;
             }
         }
         Ok(true)

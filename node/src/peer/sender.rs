@@ -77,6 +77,7 @@ mod tests {
             last_node: NodeId(2),
             revision: 1,
             lifecycles: BTreeMap::new(),
+            version: lockstep_model::ClusterVersion::V2,
         };
         Directory::new(NodeId(1), view)
     }

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use lockstep_model::{LogIndex, Machine, Millis, NodeId, ShardId, meta::ClusterView};
+use lockstep_model::{
+    ClusterVersion, LogIndex, Machine, Millis, NodeId, ShardId, meta::ClusterView,
+};
 
 use super::{
     directory::Directory,
@@ -125,14 +127,21 @@ async fn make(
                 node_id: directory.identity.node.0,
             };
             let index = replayed.last.index.saturating_add(1);
-            let machine = succeed(replayed.machine, plan, nodes)?;
+            let known = directories.iter().map(|one| one.identity.plan.version);
+            let version = known.fold(ClusterVersion::V2, Ord::max);
+            let machine = succeed(replayed.machine, plan, nodes, version)?;
             (machine, LogId { leader_id, index }, ttl)
         }
     })
 }
 
 /// The state that the new group begins with.
-fn succeed(machine: Machine, plan: &Plan, nodes: &BTreeSet<NodeId>) -> anyhow::Result<Machine> {
+fn succeed(
+    machine: Machine,
+    plan: &Plan,
+    nodes: &BTreeSet<NodeId>,
+    version: ClusterVersion,
+) -> anyhow::Result<Machine> {
     Ok(match machine {
         Machine::Meta(meta) => {
             let voters: BTreeMap<ShardId, Vec<NodeId>> = plan
@@ -140,7 +149,7 @@ fn succeed(machine: Machine, plan: &Plan, nodes: &BTreeSet<NodeId>) -> anyhow::R
                 .iter()
                 .map(|(shard, planned)| (*shard, planned.voters.clone()))
                 .collect();
-            Machine::Meta(meta.recovered(plan.new, nodes, voters)?)
+            Machine::Meta(meta.recovered(plan.new, nodes, voters, version)?)
         }
         Machine::Data(shard) => {
             let above = shard

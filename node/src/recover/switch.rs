@@ -67,6 +67,8 @@ impl Switch<'_> {
             state: Founding::Active,
             plan: self.view.clone(),
         };
+        let marked = one.storage.require_cluster_version(self.view.version).await;
+        marked.with_context(|| format!("{}: {UNFINISHED}", one.path.display()))?;
         let records = [identity.record(), (mark::KEY, self.mark(Stage::Placed))];
         let put = one
             .storage

@@ -56,6 +56,7 @@ fn tables() -> ClusterView {
         last_node: NodeId(3),
         revision: 1,
         lifecycles: BTreeMap::new(),
+        version: lockstep_model::ClusterVersion::V2,
     }
 }
 

@@ -68,6 +68,7 @@ fn host_at(storage: &Arc<Storage>, node: u64, holders: usize, revision: u64) -> 
         last_node: NodeId(4),
         revision,
         lifecycles: BTreeMap::new(),
+        version: lockstep_model::ClusterVersion::V2,
     };
     let identity = Identity {
         cluster,

@@ -375,6 +375,24 @@ impl Engine {
     }
 }
 
+/// The value of a key in a database that is not open, read without changing any file. None if there is no database, no
+/// such family or no such key.
+pub(crate) fn peek(dir: &Path, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
+    // RocksDB writes this file last when it creates a database.
+    if !dir.join("CURRENT").exists() {
+        return Ok(None);
+    }
+    let mut options = Options::default();
+    options.set_max_open_files(MAX_OPEN_FILES);
+    let families = DB::list_cf(&options, dir)?;
+    if !families.iter().any(|name| name == family.name()) {
+        return Ok(None);
+    }
+    let db = DB::open_cf_for_read_only(&options, dir, [family.name()], false)?;
+    let handle = db.cf_handle(family.name());
+    Ok(db.get_cf(handle.ok_or(EngineError::NoFamily(family.name()))?, key)?)
+}
+
 fn database_options() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);

@@ -36,21 +36,27 @@ pub(super) struct Layout {
 }
 
 /// Locks a data directory, and creates what is missing. Existing files stay as they are, except for
-/// remains in the scratch directory.
+/// remains in the scratch directory. `accept` is given the database's path once the directory is locked, and may
+/// refuse it before anything else changes.
 ///
 /// # Errors
-/// If another process has it, or the file system refuses.
-pub(super) fn make(dir: &Path) -> Result<Layout, OpenError> {
-    make_with(dir, &mut |level| File::open(level)?.sync_all())
+/// If another process has it, `accept` fails, or the file system refuses.
+pub(super) fn make<T>(
+    dir: &Path,
+    accept: impl FnOnce(&Path) -> Result<T, OpenError>,
+) -> Result<(Layout, T), OpenError> {
+    make_with(dir, accept, &mut |level| File::open(level)?.sync_all())
 }
 
 /// `sync` makes the entries of a directory durable.
-fn make_with(
+fn make_with<T>(
     dir: &Path,
+    accept: impl FnOnce(&Path) -> Result<T, OpenError>,
     sync: &mut impl FnMut(&Path) -> io::Result<()>,
-) -> Result<Layout, OpenError> {
+) -> Result<(Layout, T), OpenError> {
     make_levels(dir, sync)?;
     let lock = lock(dir)?;
+    let accepted = accept(&dir.join(DATABASE_DIR))?;
     let scratch = dir.join(SCRATCH_DIR);
     match fs::remove_dir_all(&scratch) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -64,12 +70,13 @@ fn make_with(
     }
     high_water::create(dir).map_err(refused(&high_water::path(dir)))?;
     sync(dir).map_err(refused(dir))?;
-    Ok(Layout {
+    let layout = Layout {
         lock,
         database,
         journal,
         scratch,
-    })
+    };
+    Ok((layout, accepted))
 }
 
 /// Makes a directory with all levels above it, each durable before the next.
@@ -155,7 +162,7 @@ mod tests {
     /// Creates it, and returns the entries of each synced directory at the time of its sync.
     fn synced(dir: &Path) -> Vec<(PathBuf, BTreeSet<String>)> {
         let mut synced = Vec::new();
-        make_with(dir, &mut |level| {
+        make_with(dir, |_| Ok(()), &mut |level| {
             synced.push((fs::canonicalize(level)?, entries(level)));
             Ok(())
         })
@@ -204,7 +211,7 @@ mod tests {
     fn a_file_in_the_place_of_a_directory_is_named() {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("journal"), b"").unwrap();
-        let error = make(root.path()).unwrap_err();
+        let error = make(root.path(), |_| Ok(())).unwrap_err();
         let named = matches!(&error, OpenError::Io { path, .. } if path.ends_with("journal"));
         assert!(named, "{error}");
     }

@@ -1,7 +1,7 @@
 //! Opens the storage in a directory.
 //!
 //! Invariant: one process at a time has a directory open. Nothing in it changes before it is
-//! locked, and nothing is repaired or truncated to make opening possible.
+//! locked and found to be of this format and key, and nothing is repaired or truncated to make opening possible.
 
 use std::{
     io,
@@ -10,6 +10,7 @@ use std::{
 };
 
 use lockstep_envelope::Keyring;
+use lockstep_model::ClusterVersion;
 
 use super::{
     Shared, Storage,
@@ -18,7 +19,7 @@ use super::{
     collector::Collector,
     corrupt::Damage,
     engine::{Engine, EngineError},
-    family::Family,
+    format::{self, Marked},
     high_water::{self, Group, HighWater},
     journal::{Database, Journal, JournalError, Segments},
     layout::{self, refused},
@@ -27,12 +28,10 @@ use super::{
     records::{ReadError, Records},
     space::{self, Space},
     stats::StorageStats,
+    version_file::{self, VersionFileError},
     writer::Writer,
 };
 
-/// The layout of all of it: column families, keys, journal. A node opens only this one. Layout 1 had
-/// RocksDB's log instead of a journal, layout 2 segments without a salt.
-const FORMAT: u32 = 3;
 /// The storage could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -100,8 +99,8 @@ pub enum OpenError {
     Read(#[from] ReadError),
     /// Another version of the software laid the database out.
     #[error(
-        "the database in {path} has layout {found}; this version reads layout {FORMAT} only: run the \
-         version that wrote it"
+        "the database in {path} has layout {found}, which this release does not open: run the release that wrote \
+         it. Nothing was changed"
     )]
     Format {
         /// The directory.
@@ -109,9 +108,22 @@ pub enum OpenError {
         /// The layout that was found.
         found: String,
     },
+    /// The file `VERSION` does not let this release in.
+    #[error(transparent)]
+    Version(#[from] VersionFileError),
 }
 
 impl OpenError {
+    pub(super) fn of_engine(database: &Path, source: EngineError) -> Self {
+        let path = database.to_owned();
+        if source.is_corruption() {
+            let source = Box::new(source);
+            Self::Damaged { path, source }
+        } else {
+            Self::Engine { path, source }
+        }
+    }
+
     /// True if there is no room on the volume: it may be tried again when there is.
     #[must_use]
     pub fn is_full(&self) -> bool {
@@ -123,7 +135,8 @@ impl OpenError {
             | Self::Damaged { .. }
             | Self::LostWrites { .. }
             | Self::Read(ReadError::Corrupt(_))
-            | Self::Format { .. } => false,
+            | Self::Format { .. }
+            | Self::Version(_) => false,
         }
     }
 }
@@ -148,14 +161,10 @@ impl Storage {
         log_budget: Option<u64>,
         keys: Option<&Keyring>,
     ) -> Result<Self, OpenError> {
-        let layout = layout::make(dir)?;
-        let has_data = layout
-            .database
-            .read_dir()
-            .map_err(refused(dir))?
-            .next()
-            .is_some();
-        let cipher = Arc::new(Cipher::open(dir, has_data, keys)?);
+        // Even before the lock file is created: a newer layout may have none.
+        version_file::read(dir)?;
+        let (layout, (in_file, cipher)) =
+            layout::make(dir, |database| accept(dir, database, keys))?;
         let space = Space::open(dir, log_budget).map_err(|source| OpenError::Io {
             path: dir.to_owned(),
             source,
@@ -163,22 +172,17 @@ impl Storage {
         let segment = space.budget().segment;
         let space = Arc::new(space);
         let path = layout.database.clone();
-        let engine = Engine::open(&path, segment, layout.lock).map_err(|source| {
-            let path = path.clone();
-            if source.is_corruption() {
-                let source = Box::new(source);
-                OpenError::Damaged { path, source }
-            } else {
-                OpenError::Engine { path, source }
-            }
-        })?;
+        let engine = Engine::open(&path, segment, layout.lock)
+            .map_err(|source| OpenError::of_engine(&path, source))?;
         let records = Records {
             engine: Arc::new(engine),
-            cipher,
+            cipher: Arc::new(cipher),
             segments: Arc::new(Segments::new(layout.journal.clone())),
             damage: Damage::new(&path),
         };
         let (mut journal, high_water) = replay(&records, dir, &layout.journal, &path)?;
+        let of_layout = version_of_layout(&records, &path)?.unwrap_or(ClusterVersion::V2);
+        let marked = Marked::open(dir, in_file, of_layout).map_err(refused(dir))?;
         journal.set_segment_bytes(segment);
         let stats = Arc::new(StorageStats::default());
         let garbage = Arc::default();
@@ -208,11 +212,27 @@ impl Storage {
             claims,
             kept: Default::default(),
             scratch: layout.scratch,
+            marked,
         };
         Ok(Self {
             shared: Arc::new(shared),
         })
     }
+}
+
+/// Decides whether this release and these keys may use a locked directory; a refusal has written nothing. Returns
+/// what its version file says, and its cipher.
+fn accept(
+    dir: &Path,
+    database: &Path,
+    keys: Option<&Keyring>,
+) -> Result<(Option<ClusterVersion>, Cipher), OpenError> {
+    let in_file = version_file::read(dir)?;
+    if in_file.is_none() {
+        format::check_layout(database)?;
+    }
+    let has_data = database.is_dir() && database.read_dir().map_err(refused(dir))?.next().is_some();
+    Ok((in_file, Cipher::open(dir, has_data, keys)?))
 }
 
 /// The database, while the journal is replayed into it.
@@ -251,7 +271,7 @@ fn replay(
     journal: &Path,
     database: &Path,
 ) -> Result<(Journal, HighWater), OpenError> {
-    let is_new = is_new(records, database)?;
+    let is_new = version_of_layout(records, database)?.is_none();
     let (high_water, acknowledged) = HighWater::open(dir).map_err(|error| OpenError::Io {
         path: high_water::path(dir),
         source: io::Error::other(error),
@@ -265,9 +285,7 @@ fn replay(
     let directory = journal;
     let mut journal = Journal::open(directory, flushed, acknowledged, &mut replaying)?;
     if is_new && meta_record::read(records, meta_record::FORMAT)?.is_none() {
-        let key = meta_record::FORMAT.as_bytes();
-        let value = meta_record::encode(key, &FORMAT.to_be_bytes());
-        let note = [Op::Put(Family::Meta, key.to_vec(), value)];
+        let note = [format::put_layout(format::LAYOUT)];
         let noted = journal.append(note.iter());
         let group = noted
             .and_then(|group| journal.sync().map(|()| group))
@@ -302,20 +320,10 @@ impl From<JournalError> for OpenError {
     }
 }
 
-/// Checks the layout of the database; true if it has none yet.
-fn is_new(records: &Records, path: &Path) -> Result<bool, OpenError> {
-    match meta_record::read(records, meta_record::FORMAT)? {
-        Some(found) if found == FORMAT.to_be_bytes() => Ok(false),
-        Some(found) => {
-            let found = <[u8; 4]>::try_from(found.as_slice()).map_or_else(
-                |_| format!("{found:?}"),
-                |found| u32::from_be_bytes(found).to_string(),
-            );
-            Err(OpenError::Format {
-                path: path.to_path_buf(),
-                found,
-            })
-        }
-        None => Ok(true),
-    }
+/// Checks the layout of the database, and returns the cluster version that it implies; none if it has no layout yet.
+fn version_of_layout(records: &Records, path: &Path) -> Result<Option<ClusterVersion>, OpenError> {
+    let record = meta_record::read(records, meta_record::FORMAT)?;
+    record
+        .map(|record| format::version_of_layout(&record, path))
+        .transpose()
 }

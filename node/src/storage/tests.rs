@@ -5,6 +5,7 @@ mod bodies;
 mod corruption;
 mod cuts;
 mod encryption;
+mod format;
 mod large_entries;
 mod log;
 mod machine;

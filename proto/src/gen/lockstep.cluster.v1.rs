@@ -25,6 +25,32 @@ pub struct GetStatusResponse {
     /// How many replicas each shard should have.
     #[prost(uint32, tag = "8")]
     pub replication_factor: u32,
+    /// Which formats the nodes write. 0 if the answering node runs a release from before cluster versions.
+    #[prost(uint32, tag = "9")]
+    pub cluster_version: u32,
+    /// What RaiseClusterVersion would raise it to now; 0 if there is nothing to raise, or a node does not answer.
+    #[prost(uint32, tag = "10")]
+    pub available_cluster_version: u32,
+}
+/// The cluster versions that a node's release supports.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterVersionRange {
+    #[prost(uint32, tag = "1")]
+    pub min: u32,
+    #[prost(uint32, tag = "2")]
+    pub max: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaiseClusterVersionRequest {
+    /// 0: the highest that the asked node supports. A version that the cluster has reached already changes nothing.
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaiseClusterVersionResponse {
+    /// The cluster version now.
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeStatus {
@@ -71,6 +97,9 @@ pub struct NodeStatus {
     pub disk_free_bytes: u64,
     #[prost(uint64, tag = "17")]
     pub disk_total_bytes: u64,
+    /// Absent if it did not answer.
+    #[prost(message, optional, tag = "18")]
+    pub cluster_versions: ::core::option::Option<ClusterVersionRange>,
 }
 /// How a node is protected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -672,6 +701,38 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Finishes an upgrade: nodes may write the formats of the new version from now on, and releases that do not support
+        /// it can no longer run in this cluster. It cannot be undone. Refused with reason NODE_TOO_OLD or NODE_UNREACHABLE
+        /// unless every node that is not lost answers and supports the version.
+        pub async fn raise_cluster_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RaiseClusterVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RaiseClusterVersionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.cluster.v1.ClusterService/RaiseClusterVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "lockstep.cluster.v1.ClusterService",
+                        "RaiseClusterVersion",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// The state of every data shard, read from its leader: each shard at one moment, not all at the
         /// same. A head; then each shard, in ascending order, as a description and chunks; then the end.
         pub async fn backup(
@@ -822,6 +883,16 @@ pub mod cluster_service_server {
             request: tonic::Request<super::TransferLeadersRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TransferLeadersResponse>,
+            tonic::Status,
+        >;
+        /// Finishes an upgrade: nodes may write the formats of the new version from now on, and releases that do not support
+        /// it can no longer run in this cluster. It cannot be undone. Refused with reason NODE_TOO_OLD or NODE_UNREACHABLE
+        /// unless every node that is not lost answers and supports the version.
+        async fn raise_cluster_version(
+            &self,
+            request: tonic::Request<super::RaiseClusterVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RaiseClusterVersionResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Backup method.
@@ -1277,6 +1348,55 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransferLeadersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.cluster.v1.ClusterService/RaiseClusterVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct RaiseClusterVersionSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::RaiseClusterVersionRequest>
+                    for RaiseClusterVersionSvc<T> {
+                        type Response = super::RaiseClusterVersionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RaiseClusterVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::raise_cluster_version(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RaiseClusterVersionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

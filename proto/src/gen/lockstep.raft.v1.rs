@@ -703,7 +703,25 @@ pub struct ProbeResponse {
     pub disk_free_bytes: u64,
     #[prost(uint64, tag = "17")]
     pub disk_total_bytes: u64,
+    /// Absent: version 2 alone.
+    #[prost(message, optional, tag = "18")]
+    pub cluster_versions: ::core::option::Option<
+        super::super::cluster::v1::ClusterVersionRange,
+    >,
+    /// The version of the callee's cluster; 0 if it has none, or is of a release from before cluster versions.
+    #[prost(uint32, tag = "19")]
+    pub cluster_version: u32,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareClusterVersionRequest {
+    /// Its shard is the meta shard.
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareClusterVersionResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RefreshAccountsRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -759,6 +777,11 @@ pub struct JoinRequest {
     /// True if the caller encrypts its disk.
     #[prost(bool, tag = "7")]
     pub encrypts: bool,
+    /// Absent: version 2 alone.
+    #[prost(message, optional, tag = "8")]
+    pub cluster_versions: ::core::option::Option<
+        super::super::cluster::v1::ClusterVersionRange,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinResponse {
@@ -1567,6 +1590,37 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Found"));
             self.inner.unary(req, path, codec).await
         }
+        /// Has the callee durably mark its data directory with a cluster version, so that no release without support for
+        /// that version starts on it again. It goes to every node before the version is raised.
+        pub async fn prepare_cluster_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PrepareClusterVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareClusterVersionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/PrepareClusterVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "lockstep.raft.v1.PeerService",
+                        "PrepareClusterVersion",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// What the callee's replicas look like.
         pub async fn replica_status(
             &mut self,
@@ -1924,6 +1978,15 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<super::FoundRequest>,
         ) -> std::result::Result<tonic::Response<super::FoundResponse>, tonic::Status>;
+        /// Has the callee durably mark its data directory with a cluster version, so that no release without support for
+        /// that version starts on it again. It goes to every node before the version is raised.
+        async fn prepare_cluster_version(
+            &self,
+            request: tonic::Request<super::PrepareClusterVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareClusterVersionResponse>,
+            tonic::Status,
+        >;
         /// What the callee's replicas look like.
         async fn replica_status(
             &self,
@@ -2875,6 +2938,52 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FoundSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/PrepareClusterVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct PrepareClusterVersionSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::PrepareClusterVersionRequest>
+                    for PrepareClusterVersionSvc<T> {
+                        type Response = super::PrepareClusterVersionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PrepareClusterVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::prepare_cluster_version(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PrepareClusterVersionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

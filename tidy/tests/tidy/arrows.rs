@@ -23,6 +23,7 @@ const MODEL: Crate = Crate {
         &["id/name_error"],
         &["codec"],
         &[
+            "cluster_version",
             "id",
             "number",
             "name",
@@ -79,6 +80,7 @@ const NODE: Crate = Crate {
             "signals",
             "throttle",
             "traces",
+            "version",
         ],
         // What is asked of a shard, and why that fails.
         &["request", "route_error"],

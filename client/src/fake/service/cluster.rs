@@ -43,6 +43,7 @@ impl ClusterService for Node {
             disk_free_bytes: 0,
             disk_total_bytes: 0,
             security: None,
+            cluster_versions: Some(cluster::ClusterVersionRange { min: 2, max: 3 }),
             shards_led: u32::try_from(led(node.node_id)).unwrap_or(u32::MAX),
             shards_held: u32::try_from(placement.shards.len()).unwrap_or(u32::MAX),
             zone: String::new(),
@@ -75,6 +76,8 @@ impl ClusterService for Node {
             obstacles: Vec::new(),
             settled: true,
             replication_factor: 3,
+            cluster_version: 2,
+            available_cluster_version: 3,
         }))
     }
 
@@ -110,6 +113,13 @@ impl ClusterService for Node {
         &self,
         _: tonic::Request<cluster::ActivateNodeRequest>,
     ) -> Answered<cluster::ActivateNodeResponse> {
+        not_faked()
+    }
+
+    async fn raise_cluster_version(
+        &self,
+        _: tonic::Request<cluster::RaiseClusterVersionRequest>,
+    ) -> Answered<cluster::RaiseClusterVersionResponse> {
         not_faked()
     }
 

@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 58] = [
+pub(crate) const CLIENT_METHODS: [&str; 59] = [
     "/lockstep.lock.v1.LockService/Sessions",
     "/lockstep.auth.v1.AuthService/PutUser",
     "/lockstep.auth.v1.AuthService/DeleteUser",
@@ -40,6 +40,7 @@ pub(crate) const CLIENT_METHODS: [&str; 58] = [
     "/lockstep.cluster.v1.ClusterService/ReplaceNode",
     "/lockstep.cluster.v1.ClusterService/ActivateNode",
     "/lockstep.cluster.v1.ClusterService/TransferLeaders",
+    "/lockstep.cluster.v1.ClusterService/RaiseClusterVersion",
     "/lockstep.queue.v1.QueueService/CreateQueue",
     "/lockstep.queue.v1.QueueService/UpdateQueue",
     "/lockstep.queue.v1.QueueService/DeleteQueue",

@@ -4,10 +4,11 @@
 
 use super::MetaCommand;
 use crate::{
+    cluster_version::ClusterVersion,
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, put},
     id::NodeId,
     meta::{
-        record::{MAX_VOTERS, NodeRecord},
+        record::{MAX_NODES, MAX_VOTERS, NodeRecord},
         register::MAX_MANAGER_BYTES,
     },
     queue::Definition,
@@ -29,6 +30,8 @@ mod tag {
     pub(super) const CLOSE_QUEUE: u8 = 13;
     pub(super) const CONCLUDE_QUEUE: u8 = 14;
     pub(super) const ACCOUNTS: u8 = 15;
+    pub(super) const FOUND_AT_VERSION: u8 = 16;
+    pub(super) const RAISE_VERSION: u8 = 17;
 }
 
 impl Encode for MetaCommand {
@@ -39,7 +42,11 @@ impl Encode for MetaCommand {
                 settings,
                 nodes,
                 placement,
-            } => put(out, tag::FOUND, &[cluster, settings, nodes, placement]),
+                version,
+            } => put_found(out, *version, [cluster, settings, nodes, placement]),
+            Self::RaiseVersion { version, prepared } => {
+                put(out, tag::RAISE_VERSION, &[version, prepared]);
+            }
             Self::Accounts(change) => put(out, tag::ACCOUNTS, &[change]),
             Self::DescribeNode { node } => put(out, tag::DESCRIBE_NODE, &[node]),
             Self::JoinNode { node, nonce } => {
@@ -100,14 +107,31 @@ impl Encode for MetaCommand {
     }
 }
 
+fn put_found(out: &mut Vec<u8>, version: ClusterVersion, plan: [&dyn Encode; 4]) {
+    if version == ClusterVersion::V2 {
+        put(out, tag::FOUND, &plan);
+    } else {
+        put(out, tag::FOUND_AT_VERSION, &plan);
+        version.encode_into(out);
+    }
+}
+
 impl Decode for MetaCommand {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(match input.byte()? {
-            tag::FOUND => Self::Found {
+            tag @ (tag::FOUND | tag::FOUND_AT_VERSION) => Self::Found {
                 cluster: Decode::decode_from(input)?,
                 settings: Decode::decode_from(input)?,
                 nodes: Decode::decode_from(input)?,
                 placement: Decode::decode_from(input)?,
+                version: match tag {
+                    tag::FOUND => ClusterVersion::V2,
+                    _ => Decode::decode_from(input)?,
+                },
+            },
+            tag::RAISE_VERSION => Self::RaiseVersion {
+                version: Decode::decode_from(input)?,
+                prepared: bounded_list(input, "number of nodes", 0, MAX_NODES)?,
             },
             tag::DESCRIBE_NODE => Self::DescribeNode {
                 node: Decode::decode_from(input)?,

@@ -220,7 +220,12 @@ fn what_a_recovered_cluster_defines_is_newer_than_all_that_shards_know() {
     let survivors: BTreeSet<_> = (1..=3).map(NodeId).collect();
     let voters: Vec<_> = survivors.iter().copied().collect();
     let voters = (0..=settings().shards).map(|shard| (ShardId(shard), voters.clone()));
-    let next = meta.recovered(ClusterId([8; 16]), &survivors, voters.collect());
+    let next = meta.recovered(
+        ClusterId([8; 16]),
+        &survivors,
+        voters.collect(),
+        ClusterVersion::V2,
+    );
     let mut next = next.unwrap();
     let query = Query::Meta(MetaQuery::Queue { name: name("a") });
     let Answer::Meta(MetaAnswer::Queue(Some(record))) = next.query(&query) else {

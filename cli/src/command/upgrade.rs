@@ -1,0 +1,103 @@
+//! `upgrade status` and `upgrade finalize`.
+
+use lockstep_client::{Client, Lifecycle, UpgradeStatus};
+
+use crate::{
+    args::{Format, UpgradeAction},
+    command::status::name,
+    exit::Failure,
+    output::Output,
+    row::{Finalized, Upgrade},
+    table::{Table, printable},
+};
+
+/// Does what was asked for.
+pub(crate) async fn act(
+    client: &Client,
+    action: UpgradeAction,
+    output: &Output,
+) -> Result<(), Failure> {
+    let status = client.upgrade_status().await?;
+    match (action, output.format()) {
+        (UpgradeAction::Status, Format::Json) => output.json(&Upgrade::from(&status)),
+        (UpgradeAction::Status, Format::Table) => {
+            let nodes = node_table(&status).render(output.has_colour());
+            output.write(&format!("{nodes}\n{}", summary(&status)))
+        }
+        (UpgradeAction::Finalize { to }, _) => finalize(client, &status, to, output).await,
+    }
+}
+
+async fn finalize(
+    client: &Client,
+    status: &UpgradeStatus,
+    to: Option<u32>,
+    output: &Output,
+) -> Result<(), Failure> {
+    // Such a node would only say that it does not know the call.
+    if status.version.is_none() {
+        let node = name(&status.cluster, status.cluster.answered_by);
+        return Err(Failure::Other(format!(
+            "{} runs a release from before cluster versions: upgrade every node first",
+            printable(&node)
+        )));
+    }
+    let cluster_version = client.raise_cluster_version(to).await?;
+    if to.is_some_and(|to| to < cluster_version) {
+        return Err(Failure::Other(format!(
+            "the cluster is at version {cluster_version}, and a cluster version cannot be lowered"
+        )));
+    }
+    match output.format() {
+        Format::Json => output.json(&Finalized { cluster_version }),
+        Format::Table => output.write(&format!("the cluster is at version {cluster_version}\n")),
+    }
+}
+
+fn node_table(status: &UpgradeStatus) -> Table {
+    let mut nodes = Table::new(["NODE", "NAME", "VERSION", "CLUSTER VERSIONS"]);
+    for node in &status.cluster.nodes {
+        let supported = match status.supported.get(&node.id) {
+            None => "-".to_owned(),
+            Some(range) if range.start() == range.end() => range.start().to_string(),
+            Some(range) => format!("{} to {}", range.start(), range.end()),
+        };
+        nodes.row([
+            node.id.0.into(),
+            node.name.as_str().into(),
+            node.version.as_str().into(),
+            supported.into(),
+        ]);
+    }
+    nodes
+}
+
+/// The cluster version, and what is to be done about it, as a line.
+pub(crate) fn summary(status: &UpgradeStatus) -> String {
+    let name = |id| printable(&name(&status.cluster, id)).to_string();
+    let Some(version) = status.version else {
+        let node = name(status.cluster.answered_by);
+        return format!(
+            "cluster version unknown: {node} runs a release from before cluster versions\n"
+        );
+    };
+    let newest = status.supported.values().map(|range| *range.end()).max();
+    let newest = newest.unwrap_or(version).max(version);
+    let nodes = status.cluster.nodes.iter();
+    let behind = nodes.filter(|node| match status.supported.get(&node.id) {
+        Some(range) => *range.end() < newest,
+        None => newest > version && node.lifecycle != Lifecycle::Lost,
+    });
+    let behind: Vec<String> = behind.map(|node| name(node.id)).collect();
+    let advice = match status.available {
+        Some(available) => format!(
+            ": `lockstepctl upgrade finalize` raises it to {available}; until then you can roll back"
+        ),
+        None if behind.is_empty() => String::new(),
+        None => format!(
+            ": not running a release that supports version {newest}: {}",
+            behind.join(", ")
+        ),
+    };
+    format!("cluster version {version}{advice}\n")
+}

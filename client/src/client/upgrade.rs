@@ -1,0 +1,43 @@
+//! The calls that show and finish an upgrade.
+//!
+//! Invariant: each is safe to repeat.
+
+use lockstep_proto::cluster::v1::{GetStatusRequest, RaiseClusterVersionRequest};
+
+use super::Client;
+use crate::{error::RequestError, placement::Key, status::UpgradeStatus};
+
+impl Client {
+    /// [`Client::status`], with the cluster version and what each node supports.
+    ///
+    /// # Errors
+    /// If no node answers.
+    pub async fn upgrade_status(&self) -> Result<UpgradeStatus, RequestError> {
+        let response = self
+            .call(&Key::Any, |address| {
+                let mut service = self.channels().cluster(&address);
+                async move { service.get_status(GetStatusRequest {}).await }
+            })
+            .await?;
+        Ok(response.into_inner().into())
+    }
+
+    /// Finishes an upgrade: raises the cluster version to `version`, or to the newest that the nodes' release supports.
+    /// Older releases cannot run in the cluster afterwards, and it cannot be undone. Returns the cluster version, which
+    /// is unchanged if it was as high already.
+    ///
+    /// # Errors
+    /// If a node that is not lost does not answer or does not support the version.
+    pub async fn raise_cluster_version(&self, version: Option<u32>) -> Result<u32, RequestError> {
+        let request = RaiseClusterVersionRequest {
+            version: version.unwrap_or_default(),
+        };
+        let response = self
+            .call(&Key::Any, |address| {
+                let mut service = self.channels().cluster(&address);
+                async move { service.raise_cluster_version(request).await }
+            })
+            .await?;
+        Ok(response.into_inner().version)
+    }
+}

@@ -1,0 +1,92 @@
+//! The cluster version: which formats the nodes of a cluster may write.
+//!
+//! Invariant: it only grows, and only when every node supports the new version. Until then nodes of a newer release
+//! write, send and apply exactly what the older one does, so both serve together and a rollback works. The design
+//! follows etcd's cluster version and CockroachDB's finalization.
+
+use std::fmt;
+
+use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds};
+
+/// A set of formats, on disk and between nodes. A release that adds to them adds a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClusterVersion(pub u32);
+
+impl ClusterVersion {
+    /// Release 7544b96. Its data is migrated after a full stop; it never serves together with another release.
+    pub const V1: Self = Self(1);
+    /// Release d300cc9, and every cluster whose meta shard records no version.
+    pub const V2: Self = Self(2);
+    /// The meta shard and every data directory record the version.
+    pub const V3: Self = Self(3);
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The cluster versions in which a release can serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VersionRange {
+    /// The oldest whose formats it still writes.
+    pub min: ClusterVersion,
+    /// The newest that it reads.
+    pub max: ClusterVersion,
+}
+
+impl VersionRange {
+    /// Those of this build.
+    pub const SUPPORTED: Self = Self {
+        min: ClusterVersion::V2,
+        max: ClusterVersion::V3,
+    };
+    /// Those of a node that reports none.
+    pub const UNREPORTED: Self = Self {
+        min: ClusterVersion::V2,
+        max: ClusterVersion::V2,
+    };
+
+    /// True if the release can serve in a cluster of this version.
+    #[must_use]
+    pub fn contains(self, version: ClusterVersion) -> bool {
+        (self.min..=self.max).contains(&version)
+    }
+
+    /// The newest version in which all these releases can serve; none if they share none, or there are no releases.
+    #[must_use]
+    pub fn newest_shared(ranges: impl IntoIterator<Item = Self>) -> Option<ClusterVersion> {
+        let shared = ranges.into_iter().reduce(|one, other| Self {
+            min: one.min.max(other.min),
+            max: one.max.min(other.max),
+        })?;
+        (shared.min <= shared.max).then_some(shared.max)
+    }
+}
+
+impl fmt::Display for VersionRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.min == self.max {
+            self.min.fmt(f)
+        } else {
+            write!(f, "{} to {}", self.min, self.max)
+        }
+    }
+}
+
+impl Encode for ClusterVersion {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        self.0.encode_into(out);
+    }
+}
+
+impl Decode for ClusterVersion {
+    /// Version 2 is never written: it is what the encodings without a version mean.
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let version = u32::decode_from(input)?;
+        let (least, most) = (Self::V3.0.into(), u32::MAX.into());
+        check_bounds("a cluster version", version.into(), least, most)?;
+        Ok(Self(version))
+    }
+}

@@ -1,0 +1,93 @@
+//! The encoding of the meta shard's state.
+//!
+//! Invariant: at cluster version 2 it has the bytes of the release from before cluster versions.
+
+use super::{Founded, Meta};
+use crate::{
+    accounts::Accounts,
+    cluster_version::ClusterVersion,
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds, put},
+};
+
+const NOT_FOUNDED: u8 = 0;
+const FOUNDED: u8 = 1;
+const FOUNDED_AT_VERSION: u8 = 2;
+
+impl Encode for Meta {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        match &self.founded {
+            None => out.push(NOT_FOUNDED),
+            Some(founded) if founded.version == ClusterVersion::V2 => put(out, FOUNDED, &[founded]),
+            Some(founded) => put(out, FOUNDED_AT_VERSION, &[&founded.version, founded]),
+        }
+    }
+}
+
+impl Decode for Meta {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let version = match input.byte()? {
+            NOT_FOUNDED => return Ok(Self::new()),
+            FOUNDED => ClusterVersion::V2,
+            FOUNDED_AT_VERSION => Decode::decode_from(input)?,
+            tag => {
+                return Err(DecodeError::UnknownTag {
+                    what: "meta shard",
+                    tag,
+                });
+            }
+        };
+        let founded = Some(Founded::decode_at(version, input)?);
+        Ok(Self { founded })
+    }
+}
+
+impl Encode for Founded {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        self.cluster.encode_into(out);
+        self.settings.encode_into(out);
+        self.nodes.encode_into(out);
+        self.placement.encode_into(out);
+        self.last_node.encode_into(out);
+        self.revision.encode_into(out);
+        self.lifecycles.encode_into(out);
+        self.nonces.encode_into(out);
+        self.as_of.encode_into(out);
+        self.queues.encode_into(out);
+        self.namespaces.encode_into(out);
+        // Left out until the first user, so that snapshots from before there were users stay valid.
+        if self.accounts.revision > 0 {
+            self.accounts.encode_into(out);
+        }
+    }
+}
+
+impl Founded {
+    fn decode_at(version: ClusterVersion, input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let founded = Self {
+            cluster: Decode::decode_from(input)?,
+            settings: Decode::decode_from(input)?,
+            nodes: Decode::decode_from(input)?,
+            placement: Decode::decode_from(input)?,
+            last_node: Decode::decode_from(input)?,
+            revision: Decode::decode_from(input)?,
+            lifecycles: Decode::decode_from(input)?,
+            nonces: Decode::decode_from(input)?,
+            as_of: Decode::decode_from(input)?,
+            queues: Decode::decode_from(input)?,
+            namespaces: Decode::decode_from(input)?,
+            accounts: decode_accounts(input)?,
+            version,
+        };
+        founded.check()?;
+        Ok(founded)
+    }
+}
+
+fn decode_accounts(input: &mut Reader<'_>) -> Result<Accounts, DecodeError> {
+    if input.remaining() == 0 {
+        return Ok(Accounts::default());
+    }
+    let accounts = Accounts::decode_from(input)?;
+    check_bounds("revision of the accounts", accounts.revision, 1, u64::MAX)?;
+    Ok(accounts)
+}

@@ -1,0 +1,65 @@
+//! The cluster version.
+
+use super::*;
+
+fn raise(version: u32, prepared: &[u64]) -> MetaCommand {
+    MetaCommand::RaiseVersion {
+        version: ClusterVersion(version),
+        prepared: prepared.iter().copied().map(NodeId).collect(),
+    }
+}
+
+fn version(meta: &Meta) -> ClusterVersion {
+    meta.cluster().unwrap().version
+}
+
+#[test]
+fn it_is_raised_only_when_every_node_that_is_not_lost_is_prepared() {
+    let mut meta = founded();
+    let before = meta.clone();
+    let missing = MetaRefusal::NodeNotPrepared { node: NodeId(3) };
+    assert_eq!(
+        run(&mut meta, raise(3, &[1, 2])),
+        Reply::Refused(Refusal::Meta(missing))
+    );
+    assert_eq!(meta, before);
+
+    let lose = MetaCommand::SetLifecycle {
+        node: NodeId(3),
+        lifecycle: Lifecycle::Lost,
+        expected: None,
+    };
+    run(&mut meta, lose);
+    let revision = meta.cluster().unwrap().revision;
+    assert_eq!(run(&mut meta, raise(3, &[1, 2])), Reply::Done);
+    assert_eq!(version(&meta), ClusterVersion::V3);
+    // Nodes take only tables of a newer revision.
+    assert_eq!(meta.cluster().unwrap().revision, revision + 1);
+}
+
+#[test]
+fn it_never_goes_down() {
+    let mut meta = founded();
+    assert_eq!(run(&mut meta, raise(4, &[1, 2, 3])), Reply::Done);
+    let raised = meta.clone();
+    for command in [raise(4, &[]), raise(3, &[1, 2, 3]), founding(CLUSTER)] {
+        assert_eq!(run(&mut meta, command), Reply::Done);
+        assert_eq!(meta, raised);
+    }
+    assert_eq!(decode_versioned(&encode_versioned(&meta)), Ok(raised));
+}
+
+#[test]
+fn a_recovered_cluster_has_the_newest_version_that_any_survivor_knew() {
+    let recover = |meta: &Meta, known| {
+        let voters = (0..=4).map(|shard| (ShardId(shard), vec![NodeId(1)]));
+        let survivors = BTreeSet::from([NodeId(1)]);
+        let recovered = meta.recovered(ClusterId([8; 16]), &survivors, voters.collect(), known);
+        version(&recovered.unwrap())
+    };
+    let mut meta = founded();
+    assert_eq!(recover(&meta, ClusterVersion::V2), ClusterVersion::V2);
+    assert_eq!(recover(&meta, ClusterVersion::V3), ClusterVersion::V3);
+    run(&mut meta, raise(3, &[1, 2, 3]));
+    assert_eq!(recover(&meta, ClusterVersion::V2), ClusterVersion::V3);
+}

@@ -1,0 +1,79 @@
+//! Nothing is sent to a cluster that its oldest node cannot read.
+
+use std::ops::RangeInclusive;
+
+use lockstep_model::{
+    ClusterVersion, Command, DecodeError, MetaCommand, VersionRange, codec::FORMAT_VERSION,
+};
+use proptest::prelude::*;
+
+use crate::{arbitrary, seed};
+
+const META: u8 = 3;
+
+/// The tags of each service's commands, by the cluster version that brought them. Rows are added, never changed.
+const TAGS: [(ClusterVersion, u8, RangeInclusive<u8>); 6] = [
+    (ClusterVersion::V2, 1, 1..=10),
+    (ClusterVersion::V2, 2, 1..=10),
+    (ClusterVersion::V2, META, 1..=15),
+    (ClusterVersion::V2, 5, 1..=14),
+    (ClusterVersion::V2, 6, 1..=10),
+    (ClusterVersion::V3, META, 16..=17),
+];
+
+fn version_of(service: u8, tag: u8) -> Option<ClusterVersion> {
+    let mut rows = TAGS.iter();
+    let row = rows.find(|(_, of, tags)| *of == service && tags.contains(&tag));
+    row.map(|(version, ..)| *version)
+}
+
+#[test]
+fn every_command_belongs_to_a_cluster_version() {
+    let all = (0..=u8::MAX).flat_map(|service| (0..=u8::MAX).map(move |tag| (service, tag)));
+    let wrong: Vec<_> = all
+        .filter(|(service, tag)| {
+            let is_known = !matches!(
+                Command::decode(&[FORMAT_VERSION, *service, *tag]),
+                Err(DecodeError::UnknownTag { .. } | DecodeError::TrailingBytes { .. })
+            );
+            is_known != version_of(*service, *tag).is_some()
+        })
+        .collect();
+    assert!(
+        wrong.is_empty(),
+        "(service, tag) {wrong:?}: a command keeps its tag for ever, and a new one needs a cluster version that no \
+         release has had, both here and in `min_cluster_version`"
+    );
+}
+
+#[test]
+fn a_command_says_which_cluster_version_it_needs() {
+    seed::check(2_000, &arbitrary::command(), |command| {
+        // The raise is what makes the new version hold, so it is guarded by asking every node.
+        if let [_, service, tag, ..] = command.encode()[..]
+            && !matches!(command, Command::Meta(MetaCommand::RaiseVersion { .. }))
+        {
+            prop_assert_eq!(
+                Some(command.min_cluster_version()),
+                version_of(service, tag)
+            );
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn releases_serve_together_in_the_newest_version_that_they_share() {
+    let range = |min, max| VersionRange {
+        min: ClusterVersion(min),
+        max: ClusterVersion(max),
+    };
+    let shared = |ranges: &[VersionRange]| {
+        VersionRange::newest_shared(ranges.iter().copied()).map(|version| version.0)
+    };
+    assert_eq!(shared(&[range(2, 3), range(2, 3)]), Some(3));
+    assert_eq!(shared(&[range(2, 3), VersionRange::UNREPORTED]), Some(2));
+    assert_eq!(shared(&[range(3, 5), range(2, 4)]), Some(4));
+    assert_eq!(shared(&[range(3, 4), range(2, 2)]), None);
+    assert_eq!(shared(&[]), None);
+}
