@@ -28,6 +28,7 @@ mod roll;
 mod rotate;
 mod scale;
 mod steady;
+mod upgrade;
 
 use std::{fmt, path::PathBuf};
 
@@ -61,6 +62,7 @@ pub use self::{
     roll::roll,
     rotate::rotate,
     scale::scale,
+    upgrade::upgrade,
 };
 use crate::checker::Verdict;
 

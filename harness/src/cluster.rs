@@ -96,7 +96,10 @@ impl Cluster {
     /// # Errors
     /// If there is no node program, no port, or no directory.
     pub async fn prepare(options: ClusterOptions) -> anyhow::Result<Self> {
-        let program = binary::node_program()?;
+        let program = options
+            .program
+            .clone()
+            .map_or_else(binary::node_program, Ok)?;
         let turn = ONE_AT_A_TIME.lock().await;
         let (dir, temporary) = match &options.dir {
             Some(dir) => (std::path::absolute(dir)?, None),
@@ -281,6 +284,15 @@ impl Cluster {
     /// As [`Self::spawn`].
     pub fn spawn_with(&mut self, at: usize, env: &[(&str, &str)]) -> anyhow::Result<()> {
         self.node_mut(at)?.spawn(env)
+    }
+
+    /// Sets the program that a node runs from its next start on; none: that of this build.
+    ///
+    /// # Errors
+    /// If there is no such node, or this build has no node program.
+    pub fn set_program(&mut self, at: usize, program: Option<PathBuf>) -> anyhow::Result<()> {
+        self.node_mut(at)?.program = program.map_or_else(binary::node_program, Ok)?;
+        Ok(())
     }
 
     /// Starts all nodes that do not run; does not wait for them.

@@ -3,14 +3,14 @@
 //! Exits with 0 when the drill ran to its end and nothing was violated, 1 when something was, and 2
 //! when the drill itself could not be carried out.
 
-use std::{process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
     CacheFault, CachePolicy, DrillOptions, ForeignOptions, Outcome, QueueFault, Service, cache,
     clock, deadlock, descriptors, disk_full, driver_kill, flood, kill, load, lose_disk, overload,
-    partition, pause, queue, recover, removed_voter, restore, roll, rotate, scale,
+    partition, pause, queue, recover, removed_voter, restore, roll, rotate, scale, upgrade,
 };
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},
@@ -44,6 +44,8 @@ enum Drill {
     Scale(Asked),
     /// Restarts every node in an orderly way, one after another.
     Roll(Asked),
+    /// Rolls from an earlier release to this build and back, under the loads of all three services.
+    Upgrade(AskedUpgrade),
     /// Kills nodes and deletes their data; they come back empty.
     LoseDisk(Asked),
     /// Kills the node that drives the placement, at each step of a move.
@@ -87,6 +89,15 @@ struct Asked {
     /// Repeats the random choices of an earlier run [default: random].
     #[arg(long)]
     seed: Option<u64>,
+}
+
+#[derive(Args)]
+struct AskedUpgrade {
+    #[command(flatten)]
+    asked: Asked,
+    /// The directory with that release's lockstep-node and lockstepctl; scripts/release-programs makes it.
+    #[arg(long, env = "LOCKSTEP_RELEASE_PROGRAMS", value_name = "DIR")]
+    from: PathBuf,
 }
 
 #[derive(Args)]
@@ -184,6 +195,9 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         Drill::Partition(asked) => partition(asked.options(), cluster("partition")).await,
         Drill::Scale(asked) => scale(asked.options(), cluster("scale")).await,
         Drill::Roll(asked) => roll(asked.options(), cluster("roll")).await,
+        Drill::Upgrade(AskedUpgrade { asked, from }) => {
+            upgrade(asked.options(), cluster("upgrade"), from).await
+        }
         Drill::LoseDisk(asked) => lose_disk(asked.options(), cluster("lose-disk")).await,
         Drill::DriverKill(asked) => driver_kill(asked.options(), cluster("driver-kill")).await,
         Drill::Deadlock(asked) => deadlock(asked.options(), cluster("deadlock")).await,
@@ -229,6 +243,7 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::Partition(_)
         | Drill::Scale(_)
         | Drill::Roll(_)
+        | Drill::Upgrade(_)
         | Drill::LoseDisk(_)
         | Drill::DriverKill(_)
         | Drill::Descriptors(_)

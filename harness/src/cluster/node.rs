@@ -26,7 +26,7 @@ const END_POLL: Duration = Duration::from_millis(1);
 
 pub(super) struct Node {
     name: String,
-    program: PathBuf,
+    pub(super) program: PathBuf,
     data: PathBuf,
     log: PathBuf,
     addresses: NodeAddresses,

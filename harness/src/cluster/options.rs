@@ -54,6 +54,8 @@ pub struct ClusterOptions {
     pub own_group: bool,
     /// How many files each node may have open; none: as this program.
     pub descriptors: Option<u64>,
+    /// The node program that all start with; none: that of this build.
+    pub program: Option<PathBuf>,
     /// More variables for all nodes; they win over those that the harness sets.
     pub env: BTreeMap<String, String>,
 }
@@ -75,6 +77,7 @@ impl ClusterOptions {
             protection: Protection::Off,
             own_group: false,
             descriptors: None,
+            program: None,
             env: BTreeMap::new(),
         }
     }

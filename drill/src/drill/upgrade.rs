@@ -1,0 +1,259 @@
+//! A cluster of an earlier release is rolled to this build and back, node by node, while all three services are used.
+//! In the end the cluster version is raised, after which the earlier release must refuse the data.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+use lockstep_harness::{
+    cluster::{ClusterOptions, READY_LIMIT},
+    console::say,
+    figure::{Figures, Goal, quantile},
+};
+use lockstep_proto::cache::v1::WritePolicy;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+
+use super::{CachePolicy, DrillOptions, Exercise, Going, Outcome, cache, queue};
+use crate::{
+    caches::CacheLoad,
+    checker::{Expectations, Verdict},
+    queues::QueueLoad,
+};
+
+/// Few, so that each release writes snapshots that the other has to read.
+const SNAPSHOT_ENTRIES: u32 = 500;
+
+/// What the earlier release's command line does after every step, as `$ctl`.
+const OLD_CLIENT: &str = r#"
+word=$RANDOM
+"$ctl" lock run old-client -- true
+"$ctl" cache put old-client key $word
+test "$("$ctl" cache get old-client key)" = $word
+"$ctl" queue publish old-client $word
+test "$("$ctl" queue consume old-client --count 1)" = $word
+"$ctl" status"#;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Release {
+    Earlier,
+    This,
+}
+
+/// The cluster and its three loads.
+struct Upgrade {
+    exercise: Exercise,
+    queue: QueueLoad,
+    cache: CacheLoad,
+    /// Where the earlier release's programs are.
+    earlier: PathBuf,
+    /// The longest time without a grant in each step, in seconds, and which release the step went to.
+    gaps: Vec<(Release, f64)>,
+}
+
+/// Each cycle rolls every node forward, and back. `earlier` has the programs of the earlier release.
+///
+/// # Errors
+/// If the harness itself fails, a node does not start on the other release's data, or a service stops.
+pub async fn upgrade(
+    options: DrillOptions,
+    cluster: ClusterOptions,
+    earlier: &Path,
+) -> anyhow::Result<Outcome> {
+    let (cycles, clients) = (options.cycles, options.clients.div_ceil(4));
+    let earlier = std::path::absolute(earlier)?;
+    let cluster = ClusterOptions {
+        program: Some(earlier.join("lockstep-node")),
+        ..cluster.with_env("LOCKSTEP_SNAPSHOT_ENTRIES", SNAPSHOT_ENTRIES)
+    };
+    let expectations = Expectations {
+        sessions_survive: true,
+    };
+    let mut exercise = Exercise::start("upgrade", options, cluster, expectations).await?;
+    let (endpoints, rng) = (exercise.cluster.endpoints(), &mut exercise.rng);
+    let policy = WritePolicy::Back;
+    let mut upgrade = Upgrade {
+        queue: QueueLoad::start(&endpoints, "drill", clients, rng.random()).await?,
+        cache: CacheLoad::start(&endpoints, "drill", clients, policy, rng.random()).await?,
+        exercise,
+        earlier,
+        gaps: Vec::new(),
+    };
+    if let Err(error) = upgrade.run(cycles).await {
+        return Err(upgrade.exercise.cluster.explain(error));
+    }
+    upgrade.finish().await
+}
+
+impl Upgrade {
+    async fn run(&mut self, cycles: u32) -> anyhow::Result<()> {
+        self.old_client(r#""$ctl" queue create old-client; "$ctl" cache ns create old-client"#)
+            .await?;
+        let raises = self.raises_version().await?;
+        let nodes = 0..self.exercise.cluster.size();
+        for cycle in 1..=cycles {
+            say(format_args!("cycle {cycle}/{cycles}"));
+            for at in nodes.clone() {
+                if raises {
+                    self.cannot_finalize().await?;
+                }
+                self.switch(at, Release::This).await?;
+            }
+            for at in nodes.clone().rev() {
+                self.switch(at, Release::Earlier).await?;
+                if at + 1 == nodes.end {
+                    self.replace_disk(at).await?;
+                }
+            }
+            self.exercise.cycle_done(cycle).await?;
+        }
+        for at in nodes {
+            self.switch(at, Release::This).await?;
+        }
+        if raises {
+            self.finalize().await?;
+        }
+        Ok(())
+    }
+
+    /// True if this build has a cluster version that the earlier release lacks.
+    async fn raises_version(&self) -> anyhow::Result<bool> {
+        let cluster = &self.exercise.cluster;
+        let this = cluster
+            .script("lockstep-node version", cluster.dir())
+            .await?;
+        let this: serde_json::Value = serde_json::from_str(&this)?;
+        let newest = this
+            .get("max_cluster_version")
+            .and_then(serde_json::Value::as_u64);
+        Ok(newest > Some(cluster.status(0).await?.cluster_version.into()))
+    }
+
+    fn program(&self, release: Release) -> Option<PathBuf> {
+        (release == Release::Earlier).then(|| self.earlier.join("lockstep-node"))
+    }
+
+    /// Restarts a node in order, as another release.
+    async fn switch(&mut self, at: usize, to: Release) -> anyhow::Result<()> {
+        let (begin, program) = (self.exercise.now(), self.program(to));
+        let cluster = &mut self.exercise.cluster;
+        cluster.terminate(at).await?;
+        cluster.set_program(at, program)?;
+        cluster.restart(at).await?;
+        let shards: Vec<u32> = (1..=cluster.options().shards).collect();
+        // Or one release might never lead a shard while the other follows.
+        cluster
+            .wait_settled("leaders are spread again", cluster.size())
+            .await?;
+        self.serving(&format!("after node-{} went to {to:?}", at + 1))
+            .await?;
+        let gaps = self.exercise.gaps(&shards, begin);
+        let gap = gaps.into_iter().fold(0.0, f64::max);
+        self.gaps.push((to, gap));
+        say(format_args!(
+            "node-{} runs release {to:?}; longest gap of locks {:.0} ms",
+            at + 1,
+            gap * 1e3
+        ));
+        Ok(())
+    }
+
+    /// Has a node of the earlier release join, and get all its data as snapshots from nodes of this one.
+    async fn replace_disk(&mut self, at: usize) -> anyhow::Result<()> {
+        let cluster = &mut self.exercise.cluster;
+        cluster.kill(at).await?;
+        cluster.wipe(at)?;
+        cluster.restart(at).await?;
+        cluster
+            .wait_settled("the replicas are replaced", cluster.size())
+            .await?;
+        say(format_args!(
+            "node-{} lost its disk, and joined again",
+            at + 1
+        ));
+        self.serving("after a disk was replaced").await
+    }
+
+    async fn serving(&mut self, when: &str) -> anyhow::Result<()> {
+        self.cache.ledger().next_cycle();
+        let now = self.exercise.now();
+        if self.exercise.serving(when, now).await? == Going::Stuck {
+            bail!("locks are not granted {when}");
+        }
+        self.queue.serving().await?;
+        self.cache.serving().await?;
+        let used = self.old_client(OLD_CLIENT).await;
+        used.with_context(|| format!("the earlier lockstepctl {when}"))
+    }
+
+    async fn old_client(&self, script: &str) -> anyhow::Result<()> {
+        let cluster = &self.exercise.cluster;
+        let script = format!("ctl=./lockstepctl\n{script}");
+        cluster.script(&script, &self.earlier).await.map(drop)
+    }
+
+    async fn cannot_finalize(&self) -> anyhow::Result<()> {
+        let finalized = self.exercise.cluster.lockstepctl(&["upgrade", "finalize"]);
+        match finalized.await {
+            Ok(said) => bail!("the upgrade was finalized beside an earlier node: {said}"),
+            Err(error) if error.to_string().contains("upgrade every node first") => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn finalize(&mut self) -> anyhow::Result<()> {
+        let program = self.program(Release::Earlier);
+        let cluster = &mut self.exercise.cluster;
+        say(cluster
+            .lockstepctl(&["upgrade", "finalize"])
+            .await?
+            .trim_end());
+        self.serving("after the cluster version was raised").await?;
+
+        let cluster = &mut self.exercise.cluster;
+        cluster.kill(0).await?;
+        cluster.set_program(0, program)?;
+        cluster.spawn(0)?;
+        let exit = cluster.wait_exit(0, READY_LIMIT).await?;
+        ensure!(!exit.success(), "the earlier release took the directory");
+        cluster.set_program(0, None)?;
+        cluster.restart(0).await?;
+        say("the earlier release refuses the directory, and this one still opens it");
+        self.serving("after a rollback was refused").await
+    }
+
+    async fn finish(mut self) -> anyhow::Result<Outcome> {
+        let rng = StdRng::from_rng(&mut self.exercise.rng);
+        let (mut of_queue, mut of_cache) = (Figures::new("queue"), Figures::new("cache"));
+        let queue = queue::judge(&mut of_queue, self.queue.finish().await?);
+        let cache = cache::judge(
+            &mut of_cache,
+            self.cache.finish(rng).await?,
+            CachePolicy::Back,
+        );
+        for Verdict { violations, .. } in [queue, cache] {
+            violations
+                .into_iter()
+                .for_each(|violation| self.exercise.report(violation));
+        }
+        let figures = self.exercise.figures();
+        for (service, all) in [("queue", of_queue), ("cache", of_cache)] {
+            for figure in all.all() {
+                let name = format!("{service}_{}", figure.name);
+                match figure.goal {
+                    Some(goal) => figures.judge(&name, figure.value, &figure.unit, goal),
+                    None => figures.note(&name, figure.value, &figure.unit),
+                }
+            }
+        }
+        for (to, way) in [(Release::This, "forward"), (Release::Earlier, "back")] {
+            let gaps = self.gaps.iter().filter(|(release, _)| *release == to);
+            let gaps: Vec<f64> = gaps.map(|(_, gap)| *gap).collect();
+            figures.note(&format!("steps_{way}"), gaps.len() as f64, "count");
+            figures.note(&format!("longest_gap_{way}"), quantile(&gaps, 1.0), "s");
+        }
+        let mut outcome = self.exercise.finish().await?;
+        let lost = outcome.verdict.counts.lost_sessions as f64;
+        let figures = &mut outcome.figures;
+        figures.judge("sessions_lost_in_rolls", lost, "count", Goal::exactly(0.0));
+        Ok(outcome)
+    }
+}
