@@ -1,0 +1,8 @@
+//! What users have of a release keeps working: their data, and their programs. See testdata/releases/README.md.
+
+#[cfg(test)]
+mod cluster_version;
+#[cfg(test)]
+mod stored;
+#[cfg(test)]
+mod testdata;
