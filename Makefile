@@ -224,11 +224,14 @@ bench-state: build ## Measure writes, restarts, idle shards and a large move, ab
 fault-tools:
 	@scripts/setup.sh faults
 
+# Builds the last release from git history, unless the environment names its programs. Exits with 77 without the history.
+WITH_LAST_RELEASE := from=$${LOCKSTEP_RELEASE_PROGRAMS:-$$(scripts/release-programs)}; LOCKSTEP_RELEASE_PROGRAMS=$$from
+
 drill: drill-name drill-programs ## Run a drill: NAME=kill ARGS="--cycles 100 --clients 64"
-	@'$(BIN)/lockstep-drill' '$(NAME)' $(ARGS)
+	@$(if $(filter upgrade,$(NAME)),$(WITH_LAST_RELEASE)) '$(BIN)/lockstep-drill' '$(NAME)' $(ARGS)
 
 drill-name:
-	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(sort $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill)))))'; exit 2; }
+	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(sort upgrade $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill)))))'; exit 2; }
 
 fuzz: setup ## Feed the decoders random bytes for SECONDS=600
 	cargo run $(ROOT_FLAGS) -p lockstep-model --example fuzz_codecs -- --seconds $(SECONDS)

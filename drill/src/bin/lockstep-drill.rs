@@ -92,6 +92,7 @@ struct Asked {
 }
 
 #[derive(Args)]
+#[command(mut_arg("cycles", |cycles| cycles.default_value("1")))]
 struct AskedUpgrade {
     #[command(flatten)]
     asked: Asked,
