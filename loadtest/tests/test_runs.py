@@ -52,7 +52,9 @@ def test_messages_that_vanish_are_a_violation(tmp_path: Path, has_workers: bool)
             queues = until(
                 "a queue", lambda: [word for word in cluster.ctl("queue", "ls").split() if "loadtest/" in word]
             )
-            cluster.ctl("queue", "consume", queues[0], "--count", "1")  # behind the checker's back
+            # Behind the checker's back. With room for fewer than two messages a partition, a consumer keeps no credit
+            # there, and gets only what the users leave: often nothing.
+            cluster.ctl("queue", "consume", queues[0], "--count", "8")
             said, _ = locust.communicate(timeout=LIMIT)
         finally:
             locust.terminate()
