@@ -93,7 +93,7 @@ run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: th
 # Tests with real processes run the programs of `build`. Everything is compiled before the first test starts, so that
 # no compiler competes with a cluster.
 ifeq ($(ARGS),)
-test: build nextest python-client node-modules chromium fault-tools ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": the root workspace's whose names contain NAME)
+test: build operator nextest python-client node-modules chromium fault-tools ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": the root workspace's whose names contain NAME)
 	cargo test $(ROOT_FLAGS) --workspace --no-run
 	for workspace in $(APART); do cargo test $(CARGO_FLAGS) --manifest-path $$workspace/Cargo.toml --workspace --no-run; done
 	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
@@ -118,8 +118,9 @@ e2e: drill-programs ## Run short drills on real processes under load, at most te
 e2e-compose: build ## Break a cluster of containers under load (ARGS="up kill": these scenarios)
 	@e2e/compose/run '$(BIN)' $(ARGS)
 
+# With `--examples` cargo chooses the features that tests have too, so tokio and all above it are compiled once.
 operator: setup ## Build the Kubernetes operator and the kubectl plugin
-	cargo build $(CARGO_FLAGS) --manifest-path operator/Cargo.toml
+	cargo build $(CARGO_FLAGS) --manifest-path operator/Cargo.toml --bins --examples
 
 install: build operator ## Install lockstepctl and the kubectl plugin (PREFIX=~/.local)
 	install -D -m 0755 -t '$(PREFIX)/bin' '$(BIN)/lockstepctl' '$(BIN)/kubectl-lockstep'

@@ -93,9 +93,9 @@ def console(report: Path, arguments: Sequence[str]) -> Suite:
     """Describe the tests of the web console."""
     command = ["node", "--test", "--test-concurrency=1", "--test-reporter=spec", "--test-reporter-destination=stdout"]
     command += ["--test-reporter=junit", f"--test-reporter-destination={report}"]
-    # Node 18 lacks this option, and has only the limit of the suite.
+    # Node 20 applies this to each file as a whole. Node 18 lacks the option, and has only the limit of the suite.
     if "--test-timeout" in subprocess.run(["node", "--help"], capture_output=True, text=True, check=True).stdout:
-        command.append(f"--test-timeout={TEST_LIMIT * 1000}")
+        command.append(f"--test-timeout={2 * TEST_LIMIT * 1000}")
     files = sorted(map(str, (ROOT / "console/tests").glob("*.test.js")))
     browsers = map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))
     missing = None if os.environ.get("LOCKSTEP_CHROMIUM") or any(browsers) else "Chromium"
