@@ -31,6 +31,9 @@ pub const MAX_KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(5);
 pub const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a ping may be unanswered.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// Has no effect: a node now ends a watch by itself when it stops hearing the shard's leader. Kept for programs that
+/// name it.
+pub const QUIET_WATCH_TIMEOUTS: u32 = 3;
 /// Largest answer that is accepted: a page of 1,000 locks with 100 waiters each is about 16 MB.
 pub const MAX_ANSWER_BYTES: usize = 32 * 1024 * 1024;
 /// Most messages queued on one stream: each operation in flight, its cancellation, and the

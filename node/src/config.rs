@@ -111,6 +111,8 @@ pub struct Config {
     pub tls_mode: TlsMode,
     /// The keys of the data directory; none: it is not encrypted.
     pub encryption_key_file: Option<PathBuf>,
+    /// Show every election as an exclusive lock to clients that send no API version.
+    pub elections_as_locks: bool,
     /// Where traces go; none: there are none.
     pub otlp_endpoint: Option<String>,
     /// What to log: a tracing filter.
@@ -297,6 +299,7 @@ impl Checker {
             auth,
             tls_mode,
             encryption_key_file: raw.encryption_key_file,
+            elections_as_locks: raw.elections_as_locks,
             otlp_endpoint: raw.otlp_endpoint,
             log: raw.log,
             log_format,

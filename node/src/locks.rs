@@ -1,13 +1,16 @@
 //! The lock service of a node, and the search for deadlocks that span shards.
 //!
 //! `service` is the gRPC service, `operation` handles locks on the session stream, and `convert` is
-//! the one place that translates between wire types and the model's.
+//! the one place that translates between wire types and the model's. `legacy` and
+//! `legacy_sessions` are what clients of the first release need beyond that.
 
 pub mod acquire;
 pub mod chase;
 pub mod convert;
 pub mod detached;
 pub mod lanes;
+pub mod legacy;
+mod legacy_sessions;
 pub mod look;
 #[expect(
     clippy::wildcard_enum_match_arm,

@@ -317,6 +317,7 @@ fn client_services(
     let locks = LockServer {
         ends: SessionEnds::default(),
         owners: Owners::default(),
+        elections_as_locks: config.elections_as_locks,
         entry: entry.clone(),
         stop: stop.clone(),
     };

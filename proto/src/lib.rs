@@ -58,5 +58,9 @@ pub mod session {
     }
 }
 
+/// The metadata, as key and value, by which a client says which version of the interfaces it was written for. Clients
+/// older than version 3 send none.
+pub const API_VERSION: (&str, &str) = ("lockstep-api-version", "3");
+
 /// All of the above as an encoded `FileDescriptorSet`, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("gen/descriptors.bin");

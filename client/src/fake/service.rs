@@ -269,6 +269,12 @@ fn not_faked<T>() -> Answered<T> {
     Err(Status::unimplemented("the fake serves streams only"))
 }
 
+fn legacy<T>() -> Answered<T> {
+    Err(Status::unimplemented(
+        "the fake has sessions in SessionService only",
+    ))
+}
+
 #[tonic::async_trait]
 impl LockService for Node {
     type SessionsStream = tokio_stream::Empty<Result<lock::SessionsResponse, Status>>;
@@ -442,6 +448,34 @@ impl LockService for Node {
         _: tonic::Request<lock::ProclaimRequest>,
     ) -> Answered<lock::ProclaimResponse> {
         not_faked()
+    }
+
+    async fn open_session(
+        &self,
+        _: tonic::Request<lock::OpenSessionRequest>,
+    ) -> Answered<lock::OpenSessionResponse> {
+        legacy()
+    }
+
+    async fn keep_alive(
+        &self,
+        _: tonic::Request<lock::KeepAliveRequest>,
+    ) -> Answered<lock::KeepAliveResponse> {
+        legacy()
+    }
+
+    async fn close_session(
+        &self,
+        _: tonic::Request<lock::CloseSessionRequest>,
+    ) -> Answered<lock::CloseSessionResponse> {
+        legacy()
+    }
+
+    async fn list_sessions(
+        &self,
+        _: tonic::Request<lock::ListSessionsRequest>,
+    ) -> Answered<lock::ListSessionsResponse> {
+        legacy()
     }
 }
 

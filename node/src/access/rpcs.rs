@@ -28,14 +28,15 @@ pub enum Names {
 use Names::{All, Anything, ByHandler, In, None as Nothing};
 use Verb::{Admin, Read, Use};
 
-type Methods = &'static [(&'static str, Verb, Names)];
+type Method = (&'static str, Verb, Names);
+type Methods = &'static [Method];
 
-const SESSIONS: Methods = &[
-    ("OpenSession", Use, ByHandler),
-    ("KeepAlive", Use, Nothing),
-    ("CloseSession", Use, Nothing),
-    ("ListSessions", Read, All),
-];
+const OPEN_SESSION: Method = ("OpenSession", Use, ByHandler);
+const KEEP_ALIVE: Method = ("KeepAlive", Use, Nothing);
+const CLOSE_SESSION: Method = ("CloseSession", Use, Nothing);
+const LIST_SESSIONS: Method = ("ListSessions", Read, All);
+
+const SESSIONS: Methods = &[OPEN_SESSION, KEEP_ALIVE, CLOSE_SESSION, LIST_SESSIONS];
 const LOCK: Methods = &[
     ("GetSession", Read, All),
     ("Session", Use, ByHandler),
@@ -52,6 +53,11 @@ const LOCK: Methods = &[
     ("ListLocks", Read, In(&["prefix*"])),
     ("Watch", Read, In(&["name", "prefix*"])),
     ("ListDeadlocks", Read, All),
+    // The first release's twins of the session calls.
+    OPEN_SESSION,
+    KEEP_ALIVE,
+    CLOSE_SESSION,
+    LIST_SESSIONS,
 ];
 const QUEUE: Methods = &[
     (

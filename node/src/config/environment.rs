@@ -65,12 +65,13 @@ impl Environment {
     fn given(&self, defaults: &Dict) -> Dict {
         let given = KEYS.iter().filter_map(|key| {
             let text = self.0.get(&key.to_ascii_uppercase())?;
-            let number = match defaults.get(*key) {
-                Some(Value::Num(..)) => text.trim().parse::<u64>().ok(),
+            let typed = match defaults.get(*key) {
+                Some(Value::Num(..)) => text.trim().parse::<u64>().ok().map(Value::from),
+                Some(Value::Bool(..)) => text.trim().parse::<bool>().ok().map(Value::from),
                 // What is no number is told by who takes it.
                 Some(_) | None => None,
             };
-            let value = number.map_or_else(|| Value::from(text.clone()), Value::from);
+            let value = typed.unwrap_or_else(|| Value::from(text.clone()));
             Some(((*key).to_owned(), value))
         });
         given.collect()

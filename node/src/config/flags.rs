@@ -185,6 +185,11 @@ pub struct Flags {
     #[arg(long, value_name = "FILE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption_key_file: Option<PathBuf>,
+    /// Show every election as an exclusive lock to clients that send no API version, so that observers of the first
+    /// release see every leader [default: false]
+    #[arg(long, value_name = "BOOL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub elections_as_locks: Option<bool>,
     /// Send traces to this collector, by OTLP over gRPC: http://HOST:4317.
     #[arg(long, value_name = "URL")]
     #[serde(skip_serializing_if = "Option::is_none")]

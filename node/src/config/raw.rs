@@ -52,6 +52,7 @@ pub(super) const KEYS: &[&str] = &[
     "limit_sessions",
     "limit_mib_in_flight",
     "encryption_key_file",
+    "elections_as_locks",
     "otlp_endpoint",
     "log",
     "log_format",
@@ -146,6 +147,8 @@ pub struct Raw {
     pub limit_mib_in_flight: u32,
     /// Encrypt the data directory with the first key in this file.
     pub encryption_key_file: Option<PathBuf>,
+    /// Show every election as an exclusive lock to clients that send no API version.
+    pub elections_as_locks: bool,
     /// Send traces to this collector, by OTLP over gRPC: http://HOST:4317.
     pub otlp_endpoint: Option<String>,
     /// A tracing filter.
@@ -199,6 +202,7 @@ impl Default for Raw {
             limit_sessions: 20_000,
             limit_mib_in_flight: 256,
             encryption_key_file: None,
+            elections_as_locks: false,
             otlp_endpoint: None,
             log: "info,openraft=warn".to_owned(),
             log_format: "text".to_owned(),

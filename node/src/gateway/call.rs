@@ -10,7 +10,13 @@ use prost_reflect::{
     DescriptorError, DescriptorPool, DynamicMessage, MethodDescriptor, SerializeOptions,
 };
 use serde_json::{Deserializer, Serializer};
-use tonic::{Code, body::Body, client::Grpc, metadata::MetadataMap, service::Routes};
+use tonic::{
+    Code,
+    body::Body,
+    client::Grpc,
+    metadata::{MetadataMap, MetadataValue},
+    service::Routes,
+};
 use tower::Service;
 
 use super::{codec::Answering, refusal::Refusal};
@@ -79,11 +85,14 @@ impl Calls {
             .headers
             .iter()
             .filter(|(name, _)| PASSED.contains(&name.as_str()));
-        let metadata = MetadataMap::from_headers(
+        let mut metadata = MetadataMap::from_headers(
             passed
                 .map(|(name, value)| (name.clone(), value.clone()))
                 .collect(),
         );
+        // The first release had no gateway, so no caller here is one of its clients.
+        let (key, version) = lockstep_proto::API_VERSION;
+        metadata.insert(key, MetadataValue::from_static(version));
         let request =
             tonic::Request::from_parts(metadata, head.extensions.clone(), parse(&types, message)?);
         written(&ask(self.service.clone(), &types, request).await?)

@@ -23,6 +23,7 @@ use lockstep_model::{
 };
 use lockstep_proto::{lock::v1 as pb, session::v1::SessionInfo};
 
+use super::legacy::{Api, Reader, unmarked};
 use crate::fault::Fault;
 
 /// Rows in a page where the client does not say.
@@ -204,8 +205,13 @@ pub fn value(bytes: &[u8]) -> Result<Value, Fault> {
 ///
 /// # Errors
 /// If it is too long.
-pub fn owner(text: &str) -> Result<Owner, Fault> {
-    Owner::named(text).map_err(|error| Fault::invalid("owner", error.to_string()))
+pub fn owner(text: &str, api: Api) -> Result<Owner, Fault> {
+    let owner = match api {
+        Api::Current => Owner::named(text),
+        // That release's SDK makes up owners that begin with `~`.
+        Api::Legacy => Owner::new(text),
+    };
+    owner.map_err(|error| Fault::invalid("owner", error.to_string()))
 }
 
 /// How long to wait.
@@ -265,7 +271,7 @@ const fn sizes(mode: Mode) -> (u32, u32) {
 
 /// A change of a holder.
 #[must_use]
-pub fn change(change: Change) -> pb::Change {
+pub fn change(change: Change, reader: Reader) -> pb::Change {
     let (permits, size) = sizes(change.mode);
     pb::Change {
         revision: change.revision.0,
@@ -280,8 +286,8 @@ pub fn change(change: Change) -> pb::Change {
         }
         .into(),
         session_id: change.session.0,
-        owner: change.owner.as_str().to_owned(),
-        mode: mode(change.mode).into(),
+        owner: unmarked(&change.owner),
+        mode: mode(reader.sees(change.mode, &change.owner)).into(),
         token: change.token.0,
         value: change.value.as_bytes().to_vec(),
         permits,
@@ -295,7 +301,7 @@ pub fn deadlock(deadlock: &Deadlock) -> pb::Deadlock {
     pb::Deadlock {
         at_ms: deadlock.at.0,
         victim_session_id: deadlock.victim.session.0,
-        victim_owner: deadlock.victim.owner.as_str().to_owned(),
+        victim_owner: unmarked(&deadlock.victim.owner),
         name: deadlock.name.as_str().to_owned(),
         words: words(&deadlock.cycle),
         cycle: deadlock
@@ -303,11 +309,11 @@ pub fn deadlock(deadlock: &Deadlock) -> pb::Deadlock {
             .iter()
             .map(|edge| pb::WaitFor {
                 session_id: edge.wait.party.session.0,
-                owner: edge.wait.party.owner.as_str().to_owned(),
+                owner: unmarked(&edge.wait.party.owner),
                 name: edge.wait.name.as_str().to_owned(),
                 shard: edge.wait.shard.0,
                 holder_session_id: edge.holder.party.session.0,
-                holder_owner: edge.holder.party.owner.as_str().to_owned(),
+                holder_owner: unmarked(&edge.holder.party.owner),
                 token: edge.holder.token.0,
             })
             .collect(),
@@ -316,10 +322,10 @@ pub fn deadlock(deadlock: &Deadlock) -> pb::Deadlock {
 
 /// A grant.
 #[must_use]
-pub fn grant(grant: &Grant) -> pb::Grant {
+pub fn grant(grant: &Grant, api: Api) -> pb::Grant {
     pb::Grant {
         name: grant.name.as_str().to_owned(),
-        mode: mode(grant.mode).into(),
+        mode: mode(api.granted(grant.mode)).into(),
         token: grant.token.0,
         holds: grant.holds,
     }
@@ -327,7 +333,7 @@ pub fn grant(grant: &Grant) -> pb::Grant {
 
 /// A lock as listed.
 #[must_use]
-pub fn lock_info(shard: u32, view: LockView) -> pb::LockInfo {
+pub fn lock_info(shard: u32, view: LockView, reader: Reader) -> pb::LockInfo {
     pb::LockInfo {
         name: view.name.as_str().to_owned(),
         shard,
@@ -338,8 +344,8 @@ pub fn lock_info(shard: u32, view: LockView) -> pb::LockInfo {
                 let (permits, size) = sizes(holder.mode);
                 pb::Holder {
                     session_id: holder.session.0,
-                    owner: holder.owner.as_str().to_owned(),
-                    mode: mode(holder.mode).into(),
+                    owner: unmarked(&holder.owner),
+                    mode: mode(reader.sees(holder.mode, &holder.owner)).into(),
                     token: holder.token.0,
                     holds: holder.holds,
                     since_ms: holder.since.0,
@@ -357,8 +363,8 @@ pub fn lock_info(shard: u32, view: LockView) -> pb::LockInfo {
                 let (permits, size) = sizes(waiter.mode);
                 pb::Waiter {
                     session_id: waiter.session.0,
-                    owner: waiter.owner.as_str().to_owned(),
-                    mode: mode(waiter.mode).into(),
+                    owner: unmarked(&waiter.owner),
+                    mode: mode(reader.sees(waiter.mode, &waiter.owner)).into(),
                     upgrade: waiter.upgrade,
                     since_ms: waiter.since.0,
                     position,

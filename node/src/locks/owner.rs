@@ -12,7 +12,7 @@ use lockstep_model::{SessionId, session::MAX_LABELS};
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
-use super::look;
+use super::{legacy::Api, look};
 use crate::{access::Access, fault::Fault, router::Router};
 
 /// The label that names it. Clients cannot choose it.
@@ -25,10 +25,17 @@ const MAX_REMEMBERED: usize = 100_000;
 
 /// The owners of the sessions that are used here.
 #[derive(Clone, Default)]
-pub struct Owners(Arc<Mutex<HashMap<SessionId, Owner>>>);
+pub struct Owners(Arc<Mutex<HashMap<SessionId, Opener>>>);
 
 /// None: it was opened while nobody asked who calls, and is everybody's.
 type Owner = Option<Arc<str>>;
+
+/// What the labels of a session say about the client that opened it.
+#[derive(Clone, Default)]
+struct Opener {
+    owner: Owner,
+    api: Api,
+}
 
 impl Owners {
     /// Lets the owner of a session use it. One that is over is left to whoever finds that out.
@@ -69,6 +76,23 @@ impl Owners {
         Ok(())
     }
 
+    /// By which rules a session is served.
+    ///
+    /// # Errors
+    /// If its home has to be asked, and does not answer.
+    pub async fn api(
+        &self,
+        router: &Router,
+        session: SessionId,
+        secret: &[u8],
+    ) -> Result<Api, Fault> {
+        // Clients of the first release never get a secret.
+        if !secret.is_empty() {
+            return Ok(Api::Current);
+        }
+        Ok(self.of(router, session).await?.api)
+    }
+
     /// The owner of a session, unless the caller proves that the session is its own.
     async fn other(
         &self,
@@ -83,23 +107,27 @@ impl Owners {
         Ok(self
             .of(router, session)
             .await?
+            .owner
             .filter(|owner| owner != caller || id_of(secret) != session))
     }
 
-    async fn of(&self, router: &Router, session: SessionId) -> Result<Owner, Fault> {
-        if let Some(owner) = self.0.lock().get(&session) {
-            return Ok(owner.clone());
+    async fn of(&self, router: &Router, session: SessionId) -> Result<Opener, Fault> {
+        if let Some(opener) = self.0.lock().get(&session) {
+            return Ok(opener.clone());
         }
         let Some(mut found) = look::at_home(router, session).await? else {
-            return Ok(None);
+            return Ok(Opener::default());
         };
-        let owner: Owner = found.labels.remove(OWNER).map(Into::into);
+        let opener = Opener {
+            owner: found.labels.remove(OWNER).map(Into::into),
+            api: Api::of(&found.labels),
+        };
         let mut known = self.0.lock();
         if known.len() >= MAX_REMEMBERED {
             known.clear();
         }
-        known.insert(session, owner.clone());
-        Ok(owner)
+        known.insert(session, opener.clone());
+        Ok(opener)
     }
 }
 

@@ -19,7 +19,8 @@ use super::{
     convert,
     detached::detached,
     lanes::Lanes,
-    look, operation,
+    legacy::{self, Api, Reader},
+    legacy_sessions, look, operation,
     owner::Owners,
     stream::{self, SessionStream, Shared, acked, acked_below, session_id, unary_serial},
     watch,
@@ -43,6 +44,8 @@ pub struct LockServer {
     pub ends: SessionEnds,
     /// Whose they are.
     pub owners: Owners,
+    /// The setting of that name.
+    pub elections_as_locks: bool,
     /// Cancelled when the node stops.
     pub stop: CancellationToken,
 }
@@ -59,6 +62,10 @@ impl LockServer {
             owners: self.owners.clone(),
             stop: self.stop.clone(),
         })
+    }
+
+    fn reader<T>(&self, request: &Request<T>) -> Reader {
+        Reader::of(request.metadata(), self.elections_as_locks)
     }
 
     /// Lets a request use a session that is its caller's.
@@ -140,10 +147,20 @@ impl LockService for LockServer {
             request.acked_below,
             &request.acked,
         )?;
-        let acquisition = operation::acquisition(id, request.operation)?;
-        let grants = detached(self.router()?, acquisition).await?;
+        let router = self.router()?;
+        let api = if request.operation.as_ref().is_some_and(legacy::is_ambiguous) {
+            let secret = &request.session_secret;
+            self.owners.api(&router, id.session, secret).await?
+        } else {
+            Api::Current
+        };
+        let acquisition = operation::acquisition(id, request.operation, api)?;
+        let grants = detached(router, acquisition).await?;
         Ok(Response::new(pb::AcquireResponse {
-            grants: grants.iter().map(convert::grant).collect(),
+            grants: grants
+                .iter()
+                .map(|grant| convert::grant(grant, api))
+                .collect(),
         }))
     }
 
@@ -208,7 +225,7 @@ impl LockService for LockServer {
         let router = self.router()?;
         let grant = operation::upgrade(&router, id, request.operation).await?;
         Ok(Response::new(pb::UpgradeResponse {
-            grant: Some(convert::grant(&grant)),
+            grant: Some(convert::grant(&grant, Api::Current)),
         }))
     }
 
@@ -252,8 +269,8 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let stop = self.stop.child_token();
-        let news = watch::serve(self.router()?, request.into_inner(), stop)?;
+        let (reader, stop) = (self.reader(&request), self.stop.child_token());
+        let news = watch::serve(self.router()?, request.into_inner(), reader, stop)?;
         Ok(Response::new(news))
     }
 
@@ -294,6 +311,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::GetLockRequest>,
     ) -> Result<Response<pb::GetLockResponse>, Status> {
+        let reader = self.reader(&request);
         let name = convert::name("name", &request.into_inner().name)?;
         let router = self.router()?;
         let shard = router.directory().shard_of_lock(&name);
@@ -303,7 +321,7 @@ impl LockService for LockServer {
             .map_err(Fault::from)?
         {
             Answer::Lock(LockAnswer::Lock(view)) => Ok(Response::new(pb::GetLockResponse {
-                lock: Some(convert::lock_info(shard.0, view)),
+                lock: Some(convert::lock_info(shard.0, view, reader)),
             })),
             _ => Err(wrong_answer().into()),
         }
@@ -313,6 +331,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::ListLocksRequest>,
     ) -> Result<Response<pb::ListLocksResponse>, Status> {
+        let reader = self.reader(&request);
         let request = request.into_inner();
         let router = self.router()?;
         let limit = convert::page_size(request.page_size)?;
@@ -343,10 +362,38 @@ impl LockService for LockServer {
         let locks = page.rows.into_iter();
         Ok(Response::new(pb::ListLocksResponse {
             locks: locks
-                .map(|view| convert::lock_info(shard_of(&view).0, view))
+                .map(|view| convert::lock_info(shard_of(&view).0, view, reader))
                 .collect(),
             next_page_token: next.unwrap_or_default(),
         }))
+    }
+
+    async fn open_session(
+        &self,
+        request: Request<pb::OpenSessionRequest>,
+    ) -> Result<Response<pb::OpenSessionResponse>, Status> {
+        legacy_sessions::open(self, request).await
+    }
+
+    async fn keep_alive(
+        &self,
+        request: Request<pb::KeepAliveRequest>,
+    ) -> Result<Response<pb::KeepAliveResponse>, Status> {
+        legacy_sessions::keep_alive(self, request).await
+    }
+
+    async fn close_session(
+        &self,
+        request: Request<pb::CloseSessionRequest>,
+    ) -> Result<Response<pb::CloseSessionResponse>, Status> {
+        legacy_sessions::close(self, request).await
+    }
+
+    async fn list_sessions(
+        &self,
+        request: Request<pb::ListSessionsRequest>,
+    ) -> Result<Response<pb::ListSessionsResponse>, Status> {
+        legacy_sessions::list(self, request).await
     }
 }
 

@@ -24,7 +24,7 @@ use opentelemetry::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{operation, owner::Owners};
+use super::{legacy::Api, operation, owner::Owners};
 use crate::{
     access::{Access, Verb},
     fault::Fault,
@@ -42,7 +42,7 @@ type Pending = Pin<Box<dyn Future<Output = Event> + Send>>;
 
 /// Something that a future of this stream has finished with.
 enum Event {
-    Attached(SessionId, pb::StreamAttached),
+    Attached(SessionId, Api, pb::StreamAttached),
     Answer(pb::session_response::Response),
     Ended(Fault),
     Failed(Status),
@@ -78,7 +78,8 @@ async fn attach(shared: Shared, access: Access, attach: pb::AttachStream) -> Res
             epoch: 0,
         }
     };
-    Ok(Event::Attached(session, attached))
+    let api = owners.api(router, session, &attach.session_secret).await?;
+    Ok(Event::Attached(session, api, attached))
 }
 
 async fn end_of(session: SessionId, shared: Shared) -> Event {
@@ -108,6 +109,8 @@ pub struct SessionStream<Requests> {
     /// them.
     blocked_in: HashMap<Serial, Vec<ShardId>>,
     phase: Phase,
+    /// Known once the stream is attached.
+    api: Api,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -171,6 +174,7 @@ impl<Requests> SessionStream<Requests> {
             pending: FuturesUnordered::from_iter([stopped]),
             blocked_in: HashMap::new(),
             phase: Phase::Unattached,
+            api: Api::Current,
         }
     }
 
@@ -215,7 +219,8 @@ impl<Requests> SessionStream<Requests> {
     fn tell(&mut self, event: Event) -> Option<Result<pb::SessionResponse, Status>> {
         use pb::session_response::Response;
         match event {
-            Event::Attached(session, attached) => {
+            Event::Attached(session, api, attached) => {
+                self.api = api;
                 self.phase = Phase::Open(session);
                 self.pending
                     .push(Box::pin(end_of(session, self.shared.clone())));
@@ -316,12 +321,17 @@ impl<Requests> SessionStream<Requests> {
             }
             Some(_) | None => self.access.charge(&operation),
         });
-        let span = span_of(&operation);
+        let (span, api) = (span_of(&operation), self.api);
         self.pending.push(Box::pin(async move {
             let result = match allowed {
                 Ok(_charge) => {
-                    span.around(operation::carry_out(&router, request, operation.operation))
-                        .await
+                    span.around(operation::carry_out(
+                        &router,
+                        request,
+                        operation.operation,
+                        api,
+                    ))
+                    .await
                 }
                 Err(fault) => Err(fault),
             };

@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use super::convert;
+use super::{convert, legacy::Reader};
 use crate::{
     fault::Fault,
     router::Router,
@@ -35,6 +35,7 @@ type Responses = mpsc::Sender<Result<pb::WatchResponse, Status>>;
 pub fn serve(
     router: Arc<Router>,
     request: pb::WatchRequest,
+    reader: Reader,
     stop: CancellationToken,
 ) -> Result<ReceiverStream<Result<pb::WatchResponse, Status>>, Fault> {
     let target = target(request.target)?;
@@ -53,6 +54,7 @@ pub fn serve(
                 shard,
                 target.clone(),
                 position,
+                reader,
                 responses.clone(),
             )
         });
@@ -77,7 +79,12 @@ fn positions(
 ) -> Result<BTreeMap<ShardId, Revision>, Fault> {
     let mut after = BTreeMap::new();
     for (at, position) in positions.iter().enumerate() {
-        let of: ClusterId = position.cluster_id.parse().map_err(|_| {
+        let of = match position.cluster_id.as_str() {
+            // Clients of the first release do not know the field.
+            "" => Ok(cluster),
+            id => id.parse::<ClusterId>(),
+        };
+        let of = of.map_err(|_| {
             Fault::invalid(
                 format!("after[{at}].cluster_id"),
                 "must be the cluster_id of the message that told the position",
@@ -117,6 +124,7 @@ async fn follow(
     shard: ShardId,
     target: Target,
     after: Option<Revision>,
+    reader: Reader,
     responses: Responses,
 ) {
     let (sender, mut news) = mpsc::channel(1);
@@ -125,7 +133,7 @@ async fn follow(
     let telling = async {
         while let Some(told) = news.recv().await {
             let message = told
-                .map(|news| response(cluster, shard, news))
+                .map(|news| response(cluster, shard, news, reader))
                 .map_err(|broken| broken_off(shard, broken).into());
             let is_last = message.is_err();
             if responses.send(message).await.is_err() || is_last {
@@ -136,12 +144,16 @@ async fn follow(
     tokio::join!(following, telling);
 }
 
-fn response(cluster: ClusterId, shard: ShardId, news: News) -> pb::WatchResponse {
+fn response(cluster: ClusterId, shard: ShardId, news: News, reader: Reader) -> pb::WatchResponse {
     pb::WatchResponse {
         cluster_id: cluster.to_string(),
         shard: shard.0,
         revision: news.revision.map_or(0, |revision| revision.0),
-        changes: news.changes.into_iter().map(convert::change).collect(),
+        changes: news
+            .changes
+            .into_iter()
+            .map(|change| convert::change(change, reader))
+            .collect(),
     }
 }
 
@@ -182,7 +194,10 @@ mod tests {
         for bad in [
             vec![position(own, 9)],
             vec![position(own, 1), position(own, 1)],
-            vec![pb::Position::default()],
+            vec![pb::Position {
+                cluster_id: "no id".to_owned(),
+                ..position(own, 1)
+            }],
         ] {
             let fault = positions(own, &shards, &bad).unwrap_err();
             assert_eq!(fault.code, Code::InvalidArgument, "{bad:?}");

@@ -113,7 +113,7 @@ async fn watches(client: &mut LockServiceClient<Channel>, findings: &mut Finding
         cluster_id: cluster_id.clone(),
     };
     let of_no_cluster = Position {
-        cluster_id: String::new(),
+        cluster_id: "no id".to_owned(),
         ..position(1)
     };
     let mut cases = vec![

@@ -24,6 +24,8 @@ T = TypeVar("T")
 _FILES_AGE = 10.0
 # Largest answer that is accepted: a page of 1,000 locks with 100 waiters each is about 16 MB.
 _MAX_ANSWER_BYTES = 32 * 1024 * 1024
+# Tells nodes that this client knows elections as a mode of their own, whoever leads.
+_API_VERSION = ("lockstep-api-version", "3")
 _OPTIONS = [
     # How soon a node that vanished without closing its connections is noticed.
     ("grpc.keepalive_time_ms", 2_000),
@@ -75,11 +77,11 @@ class Credentials:
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """What every call carries."""
         if self.token_file is None:
-            return ()
+            return (_API_VERSION,)
         token = self.token_file.read_text().strip()
         if not token:
             raise InvalidArgumentError(f"{self.token_file} has no token")
-        return (("authorization", f"Bearer {token}"),)
+        return (_API_VERSION, ("authorization", f"Bearer {token}"),)
 
 
 class _Fresh(Generic[T]):

@@ -1,0 +1,123 @@
+//! Acquisitions and elections of clients of the first release (7544b96).
+//!
+//! That release has no mode for elections: a candidate asks for an exclusive lock with a value, and an observer looks for
+//! the exclusive holder. Its observers send the same bytes as those of the second release (d300cc9), which look for the
+//! mode `LEAD`. So a campaign is stored as `LEAD` with a mark on its owner, and a reader that does not say what it is
+//! sees each candidate in the mode that the candidate asked for.
+//!
+//! Invariant: the translation depends only on the request and on its session's labels, so every node makes the same
+//! command of a repeated request, and nodes of every later release apply it alike.
+
+use lockstep_model::{
+    Owner, Value,
+    locks::{command::LockSpec, mode::Mode},
+    session::Labels,
+};
+use lockstep_proto::{API_VERSION, lock::v1 as pb};
+use tonic::metadata::MetadataMap;
+
+/// The label, as key and value, of a session that a client of the first release has opened.
+pub const SESSION_LABEL: (&str, &str) = ("lockstep.dev/api", "1");
+/// Prefix of the stored owner of a legacy campaign. Later clients cannot name such an owner, and those that the model
+/// derives have digits after their `~`.
+const MARK: &str = "~~";
+
+/// By which rules a session's acquisitions are read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Api {
+    /// Today's.
+    #[default]
+    Current,
+    /// The first release's.
+    Legacy,
+}
+
+impl Api {
+    /// Of a session with these labels.
+    #[must_use]
+    pub fn of(labels: &Labels) -> Self {
+        let (key, value) = SESSION_LABEL;
+        if labels.get(key).is_some_and(|found| found == value) {
+            Self::Legacy
+        } else {
+            Self::Current
+        }
+    }
+
+    /// The mode of a grant, as its client asked for it.
+    #[must_use]
+    pub fn granted(self, mode: Mode) -> Mode {
+        if self == Self::Legacy && mode == Mode::Lead {
+            Mode::Exclusive
+        } else {
+            mode
+        }
+    }
+}
+
+/// True if the meaning of an acquisition may depend on its session's [`Api`].
+#[must_use]
+pub fn is_ambiguous(operation: &pb::AcquireOperation) -> bool {
+    operation.owner.is_empty() || operation.owner.starts_with('~') || !operation.value.is_empty()
+}
+
+/// Turns an acquisition of the first release into the one that means the same today.
+pub fn translate(owner: &mut Owner, locks: &mut [LockSpec], value: &Value) {
+    if let [only] = locks
+        && only.mode == Mode::Exclusive
+        && !value.as_bytes().is_empty()
+    {
+        only.mode = Mode::Lead;
+        *owner = mark(owner);
+    } else if owner.as_str().is_empty() {
+        // It was an owner like any other, and so re-entrant. Today each such acquisition would get its own.
+        *owner = mark(owner);
+    }
+}
+
+/// The owner with the mark. One that is too long for it stays as it is: its campaign is then shown as `LEAD`.
+#[must_use]
+pub fn mark(owner: &Owner) -> Owner {
+    Owner::new(&format!("{MARK}{}", owner.as_str())).unwrap_or_else(|_| owner.clone())
+}
+
+/// A stored owner as its client named it.
+#[must_use]
+pub fn unmarked(owner: &Owner) -> String {
+    let stored = owner.as_str();
+    stored.strip_prefix(MARK).unwrap_or(stored).to_owned()
+}
+
+/// Who looks at locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reader {
+    /// A client that has sent its API version.
+    Current,
+    /// A client of the first release or of the second.
+    Unversioned,
+    /// One that the setting `elections_as_locks` declares to be of the first.
+    Legacy,
+}
+
+impl Reader {
+    /// Of a call with this metadata.
+    #[must_use]
+    pub fn of(metadata: &MetadataMap, elections_as_locks: bool) -> Self {
+        match (metadata.contains_key(API_VERSION.0), elections_as_locks) {
+            (true, _) => Self::Current,
+            (false, false) => Self::Unversioned,
+            (false, true) => Self::Legacy,
+        }
+    }
+
+    /// The mode in which a hold or a wait of this owner is shown.
+    #[must_use]
+    pub fn sees(self, mode: Mode, owner: &Owner) -> Mode {
+        let api = match self {
+            Self::Legacy => Api::Legacy,
+            Self::Unversioned if owner.as_str().starts_with(MARK) => Api::Legacy,
+            Self::Unversioned | Self::Current => Api::Current,
+        };
+        api.granted(mode)
+    }
+}
