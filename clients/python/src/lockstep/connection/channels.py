@@ -81,7 +81,7 @@ class Credentials:
         token = self.token_file.read_text().strip()
         if not token:
             raise InvalidArgumentError(f"{self.token_file} has no token")
-        return (_API_VERSION, ("authorization", f"Bearer {token}"),)
+        return (_API_VERSION, ("authorization", f"Bearer {token}"))
 
 
 class _Fresh(Generic[T]):
