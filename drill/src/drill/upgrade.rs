@@ -28,7 +28,7 @@ word=$RANDOM
 "$ctl" lock run old-client -- true
 "$ctl" cache put old-client key $word
 test "$("$ctl" cache get old-client key)" = $word
-"$ctl" queue publish old-client $word
+echo $word | "$ctl" queue publish old-client
 test "$("$ctl" queue consume old-client --count 1)" = $word
 "$ctl" status"#;
 
