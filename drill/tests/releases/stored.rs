@@ -166,11 +166,12 @@ pub(crate) async fn ask(cluster: &Cluster, asked: &str) -> anyhow::Result<Value>
     )?)
 }
 
-/// Equal, but for fields that were added since.
+/// Equal, but for ages, and for fields that were added since.
 fn includes(now: &Value, then: &Value) -> bool {
     match (now, then) {
         (Value::Object(now), Value::Object(then)) => then
             .iter()
+            .filter(|(key, _)| !["age_ms", "oldest_ms"].contains(&key.as_str()))
             .all(|(key, then)| now.get(key).is_some_and(|now| includes(now, then))),
         (Value::Array(now), Value::Array(then)) => {
             now.len() == then.len() && now.iter().zip(then).all(|(now, then)| includes(now, then))

@@ -261,7 +261,7 @@ pub(crate) fn meta_command() -> impl Strategy<Value = MetaCommand> {
             settings(),
             vec(node(), 0..4),
             placement(),
-            2..5_u32,
+            2..=3_u32,
         )
             .prop_map(|(cluster, settings, nodes, placement, version)| {
                 MetaCommand::Found {

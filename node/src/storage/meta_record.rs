@@ -33,8 +33,8 @@ pub const MAX_NAME_BYTES: usize = 128;
 pub const MAX_META_BYTES: usize = 1 << 20;
 
 /// True for the storage's own records: two numbers, which are never encrypted.
-pub(crate) fn is_own(key: &[u8]) -> bool {
-    key.starts_with(RESERVED.as_bytes())
+pub(crate) fn is_own(family: Family, key: &[u8]) -> bool {
+    family == Family::Meta && key.starts_with(RESERVED.as_bytes())
 }
 
 /// The value of a record.

@@ -61,7 +61,7 @@ impl Records {
             Err(error) => return Err(self.failed(record, error)),
         };
         let Some(value) = value else { return Ok(None) };
-        let decoded = if family == Family::Meta && meta_record::is_own(key) {
+        let decoded = if meta_record::is_own(family, key) {
             decode(key, &value)
         } else {
             self.cipher

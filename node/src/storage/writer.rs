@@ -32,6 +32,7 @@ use super::{
     garbage::Garbage,
     high_water::{Group, HighWater},
     journal::{Journal, Place},
+    meta_record,
     op::Op,
     place_record,
     records::Records,
@@ -180,7 +181,9 @@ impl Writer {
     /// [`WriteFailed::Stopped`]; then `done` is never called.
     pub(crate) async fn submit(&self, mut request: Request) -> Result<(), WriteFailed> {
         for op in &mut request.ops {
-            if let Op::Put(_, key, value) = op {
+            if let Op::Put(family, key, value) = op
+                && !meta_record::is_own(*family, key)
+            {
                 *value = self
                     .cipher
                     .seal(key, std::mem::take(value))

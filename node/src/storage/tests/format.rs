@@ -100,6 +100,8 @@ fn a_directory_with_other_keys_is_refused_without_a_write() {
 #[tokio::test]
 async fn the_mark_locks_older_releases_out_and_never_goes_down() {
     let dir = tempfile::tempdir().unwrap();
+    let keys = Keyring::generate();
+    let open = |dir| Storage::open_with(dir, None, Some(&keys)).unwrap();
     let storage = open(dir.path());
     storage
         .require_cluster_version(ClusterVersion::V2)
