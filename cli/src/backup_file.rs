@@ -4,6 +4,7 @@
 //! length (u32, never 0), the CRC-32 (IEEE 802.3) of its bytes (u32), and the bytes, compressed by zlib
 //! (RFC 1950): [`PART`] and a part of the backup, or [`CONTENT`] and a piece of what the cluster holds
 //! beside its locks; then 0 (u32), the number of records (u64), and the CRC-32 of everything before (u32).
+//! Version 1 has only parts, and no byte that says so.
 //!
 //! Invariant: the last record is handed out only if the checksum of the whole file matches. A damaged byte
 //! is detected wherever it is.
@@ -20,6 +21,8 @@ use lockstep_client::{BackupError, BackupOrder, BackupPart, Content};
 
 /// How every backup begins. The last byte is the version.
 const MAGIC: [u8; 16] = *b"LOCKSTEP-BACKUP\x02";
+/// How a backup of release 7544b96 begins.
+const MAGIC_V1: [u8; 16] = *b"LOCKSTEP-BACKUP\x01";
 /// How a record begins.
 const PART: u8 = 0;
 const CONTENT: u8 = 1;
@@ -147,6 +150,7 @@ pub(crate) struct Reader<R> {
     input: Summed<R>,
     records: u64,
     order: BackupOrder,
+    is_v1: bool,
     /// Read, but not handed out yet.
     ahead: Option<Record>,
 }
@@ -166,10 +170,12 @@ impl<R: Read> Reader<R> {
             input: Summed::new(input),
             records: 0,
             order: BackupOrder::default(),
+            is_v1: false,
             ahead: None,
         };
         match reader.take() {
             Ok(magic) if magic == MAGIC => {}
+            Ok(MAGIC_V1) => reader.is_v1 = true,
             Ok(sealed::MAGIC) => return Err(FileError::Encrypted),
             Ok(_) | Err(FileError::Damaged(_)) => return Err(FileError::NoBackup),
             Err(error) => return Err(error),
@@ -223,7 +229,12 @@ impl<R: Read> Reader<R> {
             return Err(damaged("a record is too long"));
         }
         self.records += 1;
-        match bytes.split_first() {
+        let kind_and_bytes = if self.is_v1 {
+            Some((&PART, bytes.as_slice()))
+        } else {
+            bytes.split_first()
+        };
+        match kind_and_bytes {
             Some((&PART, bytes)) => {
                 let part = BackupPart::decode(bytes)?;
                 self.order.take(&part)?;

@@ -48,6 +48,16 @@ pub enum Point {
     LeadTransferred,
     /// What a shard's leader reports is in the tables.
     MembersRecorded,
+    /// A migration has read the old data from its working copy.
+    MigrationRead,
+    /// The new storage is complete beside the old one.
+    MigrationStaged,
+    /// The old data is given up, and still in its place.
+    MigrationCommitted,
+    /// A part of the old data is deleted, and the new part is not in its place yet.
+    MigrationMoving,
+    /// All is in place; the migration's folder is still there.
+    MigrationMoved,
 }
 
 impl Point {
@@ -71,6 +81,11 @@ impl Point {
             Self::ReplicaRemoved => "replica-removed",
             Self::LeadTransferred => "lead-transferred",
             Self::MembersRecorded => "members-recorded",
+            Self::MigrationRead => "migration-read",
+            Self::MigrationStaged => "migration-staged",
+            Self::MigrationCommitted => "migration-committed",
+            Self::MigrationMoving => "migration-moving",
+            Self::MigrationMoved => "migration-moved",
         }
     }
 }

@@ -13,7 +13,7 @@ use lockstep_model::{
 use crate::storage::{PutMetaError, ReadError, Storage};
 
 /// Where it is kept among the storage's own records.
-const KEY: &str = "identity";
+pub(crate) const KEY: &str = "identity";
 /// Version of the encoding below.
 const VERSION: u8 = 1;
 /// Bytes before the plan: version, state, cluster, node.
@@ -111,7 +111,7 @@ impl Identity {
         bytes
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, IdentityError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, IdentityError> {
         let malformed = |what: &str| IdentityError::Malformed(what.to_owned());
         let (head, plan) = bytes
             .split_at_checked(HEAD_BYTES)

@@ -33,6 +33,7 @@ pub mod locks;
 pub mod log_filter;
 pub mod memory;
 pub mod metrics;
+pub mod migration;
 pub mod neighbours;
 pub mod node;
 pub mod peer;

@@ -34,7 +34,7 @@ use clap::ValueEnum;
 use lockstep_model::{ClusterId, Millis, NodeId, Timestamp};
 
 use self::{directory::Directory, switch::Switch};
-use crate::clock;
+use crate::{clock, migration};
 
 /// What is asked for.
 #[derive(Debug, clap::Args)]
@@ -99,6 +99,9 @@ pub async fn run(asked: &Asked) -> anyhow::Result<()> {
         not_before,
     };
     switch.begin().await?;
+    for migrated in directories.iter().filter_map(|one| one.migrated.as_ref()) {
+        migrated.commit().context(switch::UNFINISHED)?;
+    }
     for (at, ready) in &prepared.ready {
         switch.place(*at, ready).await?;
     }
@@ -116,6 +119,10 @@ pub async fn run(asked: &Asked) -> anyhow::Result<()> {
             wait.0.div_ceil(1_000)
         ),
     };
+    drop((prepared, directories));
+    for path in &asked.data_dirs {
+        migration::finish(path)?;
+    }
     say(io::stdout().lock(), &text)
 }
 

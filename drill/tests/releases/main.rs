@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod cluster_version;
 #[cfg(test)]
+mod migration;
+#[cfg(test)]
 mod old_clients;
 #[cfg(test)]
 mod stored;

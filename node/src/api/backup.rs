@@ -9,8 +9,8 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use bytes::BytesMut;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use lockstep_model::{
-    Command, FencingToken, LockCommand, LockRefusal, LockReply, Machine, MetaReply, Refusal, Reply,
-    SessionReply, ShardId,
+    Command, DecodeError, FencingToken, LockCommand, LockRefusal, LockReply, Machine, MetaReply,
+    Refusal, Reply, SessionReply, ShardId, shard::Shard,
 };
 use lockstep_proto::{
     cluster::v1::{self as pb, backup_part::Part},
@@ -28,6 +28,7 @@ use tonic::Status;
 use crate::{
     VERSION, clock,
     fault::Fault,
+    migration,
     raft::snapshot_partial::MAX_SNAPSHOT_BYTES,
     router::{Router, unexpected},
     shard_state::{self, PROGRESS},
@@ -220,12 +221,9 @@ async fn tokens_above(parts: Incoming) -> Result<(FencingToken, u64), Status> {
         else {
             return Err(bad(format!("shard {shard} must come next")));
         };
-        let machine = read_shard(&mut parts, &described).await?;
-        let Machine::Data(found) = machine else {
-            return Err(bad(format!(
-                "the state of shard {shard} is of another kind"
-            )));
-        };
+        // Only this number is read, so that the backup may be of any earlier format.
+        let last = read_shard(&mut parts, &described, migration::last_token).await?;
+        let found = Shard::new(ShardId(shard)).successor(last);
         let own = found.tokens_of_successor().ok_or_else(|| {
             bad(format!(
                 "shard {shard} has given the last tokens that there are"
@@ -263,7 +261,7 @@ async fn read_present(router: &Router, shard: ShardId) -> Result<Machine, Status
     let Some(Part::Shard(described)) = next(&mut parts).await? else {
         return Err(lost("it has no head"));
     };
-    let read = read_shard(&mut parts, &described).await;
+    let read = read_shard(&mut parts, &described, Machine::restore).await;
     let read = read.map_err(|status| lost(status.message()))?;
     // Its end is when the next may be read.
     match next(&mut parts).await? {
@@ -272,10 +270,11 @@ async fn read_present(router: &Router, shard: ShardId) -> Result<Machine, Status
     }
 }
 
-async fn read_shard(
+async fn read_shard<T: Send + 'static>(
     parts: &mut (impl Stream<Item = Result<Option<Part>, Status>> + Unpin),
     described: &pb::BackupShard,
-) -> Result<Machine, Status> {
+    decode: fn(&[u8]) -> Result<T, DecodeError>,
+) -> Result<T, Status> {
     let (shard, total) = (described.shard, described.total_bytes);
     if total > MAX_SNAPSHOT_BYTES {
         return Err(bad(format!(
@@ -298,7 +297,7 @@ async fn read_shard(
         }
         state.extend_from_slice(&chunk.data);
     }
-    let decoded = spawn_blocking(move || Machine::restore(&state)).await;
+    let decoded = spawn_blocking(move || decode(&state)).await;
     decoded
         .map_err(|_| Status::unavailable("the node is stopping"))?
         .map_err(|error| {
@@ -310,7 +309,7 @@ async fn read_shard(
 
 #[cfg(test)]
 mod tests {
-    use lockstep_model::{locks::TOKEN_GAP, shard::Shard};
+    use lockstep_model::locks::TOKEN_GAP;
     use tonic::Code;
 
     use super::*;

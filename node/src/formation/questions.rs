@@ -12,6 +12,7 @@ use tonic::Code;
 use super::{ANSWER, FormationError, Lobby, hex};
 use crate::{
     identity::{Identity, IdentityError},
+    migration::old_peers,
     peer,
     throttle::Throttle,
     version,
@@ -33,7 +34,8 @@ impl Lobby {
     pub(super) async fn ask(&self, client: &peer::PeerClient) -> Option<pb::ProbeResponse> {
         let node_id = self.identity.borrow().as_ref().map_or(0, |own| own.node.0);
         let question = pb::ProbeRequest { node_id };
-        match timeout(ANSWER, client.clone().probe(question)).await.ok()? {
+        let answer = timeout(ANSWER, client.clone().probe(question)).await.ok()?;
+        match old_peers::unless_old(answer, |words| self.holds_back(words))? {
             Ok(answer) => Some(answer.into_inner()),
             Err(status) => {
                 if status.code() == Code::PermissionDenied && REFUSED.happened().is_some() {

@@ -15,6 +15,7 @@ use lockstep_model::ShardId;
 use super::mark::Mark;
 use crate::{
     identity::{Founding, Identity},
+    migration::{self, Staged},
     storage::{ReadError, Storage, Survey, SurveyError},
 };
 
@@ -32,6 +33,8 @@ pub struct Directory {
     pub replicas: BTreeMap<ShardId, Survey>,
     /// Those that cannot, and why. They count as absent.
     pub damaged: BTreeMap<ShardId, String>,
+    /// If it is of release 7544b96: the migrated copy that `storage` has open, and so is dropped before.
+    pub migrated: Option<Staged>,
 }
 
 impl Directory {
@@ -40,19 +43,33 @@ impl Directory {
     /// # Errors
     /// If a node is running on it, it belongs to no cluster, or the node's own records are damaged.
     pub async fn open(path: &Path, key_file: Option<&Path>) -> anyhow::Result<Self> {
+        migration::finish(path)?;
         ensure!(
             path.join("db").is_dir(),
             "{} is no data directory of a node",
             path.display()
         );
         let keys = key_file.map(Keyring::read).transpose()?;
-        let owned = path.to_owned();
-        let found = tokio::task::spawn_blocking(move || Self::look(owned, keys.as_ref())).await?;
+        let look = async |migrated| {
+            let (path, keys) = (path.to_owned(), keys.clone());
+            tokio::task::spawn_blocking(move || Self::look(path, keys.as_ref(), migrated)).await?
+        };
+        let found = match look(None).await {
+            Err(error) if error.downcast_ref().is_some_and(migration::is_needed) => {
+                async { look(Some(Staged::new(path, keys.clone()).await?)).await }.await
+            }
+            found => found,
+        };
         found.with_context(|| format!("data directory {}", path.display()))
     }
 
-    fn look(path: PathBuf, keys: Option<&Keyring>) -> anyhow::Result<Self> {
-        let storage = Storage::open_with(&path, None, keys)?;
+    fn look(
+        path: PathBuf,
+        keys: Option<&Keyring>,
+        migrated: Option<Staged>,
+    ) -> anyhow::Result<Self> {
+        let place = migrated.as_ref().map_or_else(|| path.clone(), Staged::path);
+        let storage = Storage::open_with(&place, None, keys)?;
         let Some(identity) = Identity::load(&storage)? else {
             bail!("it belongs to no cluster: leave it out");
         };
@@ -63,6 +80,7 @@ impl Directory {
         );
         let mark = Mark::load(&storage)?;
         let (mut replicas, mut damaged) = (BTreeMap::new(), BTreeMap::new());
+        damaged.extend(migrated.iter().flat_map(|staged| staged.damaged.clone()));
         for shard in (0..=identity.plan.settings.shards).map(ShardId) {
             if !identity.holds(shard) {
                 if storage.has_replica(shard)? {
@@ -87,6 +105,7 @@ impl Directory {
             mark,
             replicas,
             damaged,
+            migrated,
         })
     }
 

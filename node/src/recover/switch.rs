@@ -15,7 +15,7 @@ use super::{
 };
 use crate::identity::{Founding, Identity};
 
-const UNFINISHED: &str =
+pub(super) const UNFINISHED: &str =
     "the recovery is not finished: repeat the command with the same directories";
 
 /// A recovery that changes directories.

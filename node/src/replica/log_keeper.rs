@@ -23,6 +23,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::Group;
 use crate::{
+    migration::first_entries,
     raft::log_floor::LogFloor,
     storage::{Level, LogUse, SnapshotUse, Space},
 };
@@ -84,6 +85,8 @@ struct Seen {
     sending: bool,
     /// The last snapshot could not be written.
     failed: bool,
+    /// The log began with the entries of a migration, which no other release can read.
+    migrated: bool,
 }
 
 /// What to do.
@@ -101,6 +104,14 @@ fn decide(limits: Limits, seen: Seen) -> Steps {
     let overrule = seen.sending && seen.bytes > limits.share;
     if seen.sending && !overrule {
         return Steps::default();
+    }
+    let state = Some(first_entries::STATE_INDEX);
+    if seen.migrated && seen.purged < state && seen.applied >= state {
+        return Steps {
+            overrule,
+            snapshot: seen.snapshot < state,
+            purge: seen.snapshot.filter(|_| seen.snapshot >= state),
+        };
     }
     let kept = limits.entries / KEPT_SHARE;
     let purge = seen.snapshot.and_then(|snapshot| {
@@ -189,6 +200,10 @@ impl LogKeeper {
             applied: index(&metrics.last_applied),
             sending: self.snapshots.is_sending(),
             failed: self.snapshots.has_failed(),
+            migrated: metrics
+                .membership_config
+                .log_id()
+                .is_some_and(|id| first_entries::is_one(&id)),
         };
         (seen, metrics.state == ServerState::Leader)
     }
@@ -251,7 +266,27 @@ mod tests {
             applied: Some(last),
             sending: false,
             failed: false,
+            migrated: false,
         }
+    }
+
+    #[test]
+    fn the_entries_of_a_migration_go_as_soon_as_they_are_applied() {
+        let steps = |purged, snapshot, last| {
+            let migrated = true;
+            let steps = decide(
+                LIMITS,
+                Seen {
+                    migrated,
+                    ..log(purged, snapshot, last)
+                },
+            );
+            (steps.snapshot, steps.purge)
+        };
+        assert_eq!(steps(0, None, 0), (false, None));
+        assert_eq!(steps(0, None, 2), (true, None));
+        assert_eq!(steps(0, Some(2), 3), (false, Some(2)));
+        assert_eq!(steps(2, Some(2), 3), (false, None));
     }
 
     #[test]

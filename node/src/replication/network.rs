@@ -24,6 +24,7 @@ use tokio::time::timeout;
 
 use super::snapshot_send;
 use crate::{
+    migration::old_peers,
     peer::Peer,
     raft::{
         confirmations::Confirmations,
@@ -102,7 +103,12 @@ impl Link {
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.peer()?.client();
-        let asked = client.vote(wire::vote_request(self.to.clone(), request, pre_vote));
+        let asked = async {
+            old_peers::check_voter(&mut client, request.last_log_id).await?;
+            client
+                .vote(wire::vote_request(self.to.clone(), request, pre_vote))
+                .await
+        };
         let response = timeout(option.soft_ttl(), asked)
             .await
             .map_err(|_| unreachable("no answer to a vote request in time"))?

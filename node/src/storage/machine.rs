@@ -39,6 +39,7 @@ use super::{
 };
 use crate::{
     crash, metrics,
+    migration::first_entries,
     raft::{
         snapshot_content::SnapshotContent,
         types::{
@@ -155,7 +156,9 @@ impl Core {
         let invalid = io::ErrorKind::InvalidData;
         self.follows(log_id.index)
             .map_err(|gap| io::Error::new(invalid, gap))?;
+        let migrated = first_entries::state_in(&entry.payload).transpose()?;
         let batch = match &entry.payload {
+            Payload::Normal(_) if migrated.is_some() => None,
             Payload::Normal(content) => {
                 self.grown
                     .fetch_add(content.0.len() as u64, Ordering::Relaxed);
@@ -166,6 +169,9 @@ impl Core {
         };
         crash::part("the application of a log");
         let mut machine = self.machine.write();
+        if let Some(migrated) = migrated {
+            *machine = migrated;
+        }
         let index = LogIndex(log_id.index);
         let applied = batch.map(|batch| {
             let acks = acks_in(&batch.commands);
@@ -342,7 +348,11 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         Strm: Stream<Item = Result<EntryResponder, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
+            let is_migrated = first_entries::is_one(&entry.log_id);
             let (applied, now) = self.core.apply(entry, &mut self.recent_acks)?;
+            if is_migrated {
+                self.sink.restored(revision(&self.core.machine.read()));
+            }
             let ModelApplied {
                 outcomes,
                 effects,

@@ -6,7 +6,7 @@
 use std::io;
 
 use bytes::Bytes;
-use lockstep_model::{Batch, LogIndex, Machine, ShardId};
+use lockstep_model::{Batch, DecodeError, LogIndex, Machine, ShardId};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -27,7 +27,10 @@ use super::{
     vote_record,
     writer::{Durability, WriteFailed},
 };
-use crate::raft::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, Vote};
+use crate::{
+    migration::first_entries,
+    raft::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, Vote},
+};
 
 /// How many bytes of entries are in memory at a time.
 const PIECE_BYTES: usize = 4 << 20;
@@ -48,9 +51,9 @@ pub struct Survey {
 /// A replica's state with all of its log applied, entries included that it does not know to be
 /// committed: they may have been acknowledged.
 #[derive(Debug)]
-pub struct Replayed {
+pub struct Replayed<M = Machine> {
     /// The state.
-    pub machine: Machine,
+    pub machine: M,
     /// Up to where.
     pub last: LogId,
     /// The last memberships of its group that it has, in their order, at most two. Only the last can be
@@ -128,18 +131,33 @@ impl Storage {
     /// # Errors
     /// If it is open, there is no such replica, or a record cannot be trusted.
     pub fn replay(&self, shard: ShardId) -> Result<Replayed, SurveyError> {
+        let start = |snapshot: Option<&[u8]>| snapshot.map_or(Ok(empty(shard)), Machine::restore);
+        self.replay_with(shard, start, apply)
+    }
+
+    /// As [`Self::replay`], for a state that `start` makes of the snapshot, if there is one, and `apply` changes.
+    ///
+    /// # Errors
+    /// As [`Self::replay`]; what either function refuses counts as a damaged record.
+    pub fn replay_with<M>(
+        &self,
+        shard: ShardId,
+        start: impl FnOnce(Option<&[u8]>) -> Result<M, DecodeError>,
+        mut apply: impl FnMut(&mut M, &Entry) -> Result<(), String>,
+    ) -> Result<Replayed<M>, SurveyError> {
         let _log = self.shared.claims.take(shard, Part::Log)?;
         let _machine = self.shared.claims.take(shard, Part::Machine)?;
         let records = &self.shared.records;
-        let mut machine = empty(shard);
+        let (head, snapshot) = snapshot_store::load(records, shard)?.unzip();
+        let mut machine = start(snapshot.as_deref()).map_err(|error| {
+            let generation = head.as_ref().map_or(0, |head| head.generation.0);
+            let record = RecordId::Snapshot { shard, generation };
+            records.corrupt(record, Problem::Content(error.to_string()))
+        })?;
+        drop(snapshot);
         let mut last = None;
         let mut memberships = Vec::new();
-        if let Some((head, bytes)) = snapshot_store::load(records, shard)? {
-            machine = Machine::restore(&bytes).map_err(|error| {
-                let generation = head.generation.0;
-                let record = RecordId::Snapshot { shard, generation };
-                records.corrupt(record, Problem::Content(error.to_string()))
-            })?;
+        if let Some(head) = head {
             last = head.meta.last_log_id;
             memberships.push(head.meta.last_membership);
         }
@@ -164,11 +182,14 @@ impl Storage {
                 }
                 next += 1;
                 last = Some(entry.log_id);
-                let applied = apply(&mut machine, &mut memberships, entry);
-                applied.map_err(|what| {
+                apply(&mut machine, &entry).map_err(|what| {
                     let index = next - 1;
                     records.corrupt(RecordId::LogEntry { shard, index }, Problem::Content(what))
                 })?;
+                if let Payload::Membership(members) = entry.payload {
+                    memberships.drain(..memberships.len().saturating_sub(1));
+                    memberships.push(StoredMembership::new(Some(entry.log_id), members));
+                }
             }
         }
         Ok(Replayed {
@@ -262,25 +283,25 @@ impl Storage {
     }
 }
 
-fn apply(
-    machine: &mut Machine,
-    memberships: &mut Vec<StoredMembership>,
-    entry: Entry,
-) -> Result<(), String> {
-    match entry.payload {
-        Payload::Blank => {}
-        Payload::Normal(content) => {
-            let bytes = content.batch().map_err(|error| error.to_string())?;
-            let batch = Batch::decode(bytes).map_err(|error| error.to_string())?;
-            // Whoever waits for an effect is gone.
-            let _ = machine.apply(LogIndex(entry.log_id.index), batch);
+impl<M> Replayed<M> {
+    /// The same with a converted state.
+    pub fn map<N>(self, convert: impl FnOnce(M) -> N) -> Replayed<N> {
+        Replayed {
+            machine: convert(self.machine),
+            last: self.last,
+            memberships: self.memberships,
         }
-        Payload::Membership(members) => {
-            let before = memberships.pop();
-            memberships.clear();
-            memberships.extend(before);
-            memberships.push(StoredMembership::new(Some(entry.log_id), members));
-        }
+    }
+}
+
+fn apply(machine: &mut Machine, entry: &Entry) -> Result<(), String> {
+    if let Some(migrated) = first_entries::state_in(&entry.payload) {
+        *machine = migrated.map_err(|error| error.to_string())?;
+    } else if let Payload::Normal(content) = &entry.payload {
+        let bytes = content.batch().map_err(|error| error.to_string())?;
+        let batch = Batch::decode(bytes).map_err(|error| error.to_string())?;
+        // Whoever waits for an effect is gone.
+        let _ = machine.apply(LogIndex(entry.log_id.index), batch);
     }
     Ok(())
 }

@@ -87,8 +87,13 @@ const NODE: Crate = Crate {
         &["fault", "served", "reload", "log_filter"],
         // Raft's types and messages, the disk, and the network.
         &["raft"],
+        &[
+            "locks/legacy",
+            "migration/first_entries + migration/old_peers",
+        ],
         &["storage", "transport"],
         &["access", "identity", "peer"],
+        &["migration"],
         &["recover"],
         // A shard's copy, and what the router knows beside it.
         &["replica", "placement_progress", "state_turns"],
