@@ -64,17 +64,22 @@ fn ignored(status: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use rustix::process::{Signal, getpid, kill_process};
 
     use super::*;
 
     #[tokio::test]
     async fn a_hang_up_stops_in_order_and_a_user_signal_does_nothing() {
+        // Under nohup this process inherits an ignored SIGHUP, which a node leaves ignored. A handler undoes that.
+        drop(signal(SignalKind::hangup()).unwrap());
         let stop = CancellationToken::new();
         stop_on_signals(&stop).unwrap();
         kill_process(getpid(), Signal::USR1).unwrap();
         kill_process(getpid(), Signal::HUP).unwrap();
-        stop.cancelled().await;
+        let stopped = tokio::time::timeout(Duration::from_secs(60), stop.cancelled());
+        stopped.await.expect("SIGHUP stops the node");
     }
 
     #[test]
