@@ -477,6 +477,12 @@ impl Drop for Cluster {
         }
         self.nodes.iter_mut().for_each(Node::end);
         self.nodes.iter_mut().for_each(Node::see_end);
+        // A node that is killed and restarted all the time can panic unnoticed. scripts/drills looks for this line.
+        if let Some(panic) = self.nodes.iter().find_map(report::panic) {
+            self.keep();
+            let dir = self.dir.display();
+            crate::console::say(format_args!("a node panicked, see {dir}: {panic}"));
+        }
     }
 }
 
