@@ -1,83 +1,30 @@
 //! The check within small bounds, and what it finds where something was planted.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, process::Command};
 
-use lockstep_check::{
-    cache::Coherence,
-    group::Group,
-    locks::scenario::Scenario,
-    near::NearCache,
-    queue::Queueing,
-    run::{Subject, check, counterexample},
-};
+use lockstep_check::locks::scenario::Scenario;
 
+/// `--quick` explores the small scenarios of locks, membership, queues and both caches, and looks for every planted
+/// mistake. It is the longest test by far, so no other test explores them again.
 #[test]
-fn all_properties_hold_within_small_bounds() {
-    for scenario in Scenario::small() {
-        let report = check(&scenario);
-        let broken: Vec<_> = report.broken().collect();
-        assert!(broken.is_empty(), "{}: {broken:#?}", scenario.name);
-        println!(
-            "{}: {} states, {} unique, {:.1?}",
-            scenario.name, report.states, report.unique, report.time
-        );
+fn the_quick_run_finds_no_violation_and_every_planted_mistake() {
+    let program = env!("CARGO_BIN_EXE_lockstep-check");
+    let run = Command::new(program).arg("--quick").output().unwrap();
+    let report = String::from_utf8_lossy(&run.stdout);
+    println!("{report}{}", String::from_utf8_lossy(&run.stderr));
+    assert!(run.status.success(), "{}", run.status);
+    for name in ["properties_held", "events_seen", "bugs_found"] {
+        let start = format!("figure check_{name} ");
+        let figure = report.lines().find_map(|line| line.strip_prefix(&start));
+        let is_met = |figure: &str| figure.ends_with(" met") && !figure.starts_with("0 ");
+        assert!(figure.is_some_and(is_met), "{name}: {figure:?}");
     }
 }
 
 #[test]
-fn a_removed_voter_that_comes_back_costs_nothing() {
-    let report = check(&Group::sound());
-    let broken: Vec<_> = report.broken().collect();
-    assert!(broken.is_empty(), "{broken:#?}");
-    println!("{} states, {} unique", report.states, report.unique);
-    for group in Group::planted() {
-        let (mistake, breaks) = group.planted().unwrap();
-        let path = counterexample(&group, breaks);
-        let path = path.unwrap_or_else(|| panic!("{mistake}: not found"));
-        println!("{mistake}: {path:#?}");
-    }
-}
-
-#[test]
-fn every_planted_bug_is_found_by_the_property_that_it_breaks() {
-    let mut properties = BTreeSet::new();
-    for scenario in Scenario::planted() {
-        let bug = scenario.bug.expect("a planted bug");
-        let path = counterexample(&scenario, bug.breaks());
-        let path = path.unwrap_or_else(|| panic!("{bug:?} in {}: not found", scenario.name));
-        println!("{bug:?} in {}: {} steps", scenario.name, path.len());
-        properties.insert(bug.breaks());
-    }
+fn planted_bugs_break_many_different_properties() {
+    let scenarios = Scenario::planted().into_iter();
+    let bugs = scenarios.map(|scenario| scenario.bug.expect("a planted bug"));
+    let properties: BTreeSet<_> = bugs.map(|bug| bug.breaks()).collect();
     assert!(properties.len() > 5, "few properties are broken by any bug");
-}
-
-#[test]
-fn the_cache_is_coherent_and_mistakes_around_it_are_found() {
-    hold_unless_planted(Coherence::small());
-    hold_unless_planted(NearCache::small());
-}
-
-#[test]
-fn queues_lose_nothing_and_mistakes_around_them_are_found() {
-    hold_unless_planted(Queueing::small());
-}
-
-#[cfg(test)]
-fn hold_unless_planted(subjects: Vec<impl Subject>) {
-    for subject in subjects {
-        let name = subject.name();
-        if let Some((mistake, breaks)) = subject.planted() {
-            let path = counterexample(&subject, breaks);
-            let path = path.unwrap_or_else(|| panic!("{mistake} in {name}: not found"));
-            println!("{mistake} in {name}: {} steps", path.len());
-            continue;
-        }
-        let report = check(&subject);
-        let broken: Vec<_> = report.broken().collect();
-        assert!(broken.is_empty(), "{name}: {broken:#?}");
-        println!(
-            "{name}: {} states, {} unique, {:.1?}",
-            report.states, report.unique, report.time
-        );
-    }
 }
