@@ -34,6 +34,10 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 ASSERTIONS ?=
 CARGO_FLAGS := --release --locked
 ROOT_FLAGS := $(CARGO_FLAGS)$(if $(filter 1,$(ASSERTIONS)), --config .config/assertions.toml)
+ifeq ($(ASSERTIONS),1)
+# Test programs are then not optimized, and their futures need larger stacks.
+test: export RUST_MIN_STACK := 16000000
+endif
 BIN := $(CARGO_TARGET_DIR)/release
 # Cargo workspaces beside the root's.
 APART := check operator proto/generate
@@ -111,7 +115,7 @@ coverage: rocksdb nextest ## Run the root workspace's tests, and say which share
 drill-programs: rocksdb fault-tools
 	cargo build $(ROOT_FLAGS) --workspace --bin lockstep-node --bin lockstepctl --bin lockstep-drill --example fuzz_codecs
 
-e2e: drill-programs ## Run short drills on real processes under load, at most ten minutes (ASSERTIONS=1: with debug assertions)
+e2e: drill-programs ## Run short drills on real processes under load, about ten minutes (ASSERTIONS=1: with debug assertions)
 	@scripts/drills '$(BIN)/lockstep-drill' $(E2E_DRILLS)
 
 # Its script exits with 77, for "skipped", where there is no Docker engine.
