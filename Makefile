@@ -74,7 +74,7 @@ export BINARIES
 	images compose-up compose-down compose-scale ci clean
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 setup: ## Install what the build needs, or say what is missing
 	@scripts/setup.sh
@@ -160,6 +160,13 @@ loadtest-ui: build locust ## Start three nodes, and Locust's web interface at ht
 
 test-loadtest: build locust ## Test the load test
 	@$(SUITES) loadtest $(ARGS)
+
+.PHONY: test-interfaces record-interfaces
+test-interfaces: build operator python-client ## Compare the interfaces with those of every release
+	@$(SUITES) interfaces $(ARGS)
+
+record-interfaces: build operator python-client ## Record this commit's interfaces as a release's: NAME=<commit>
+	cd interfaces && $(WITH_NODES) record.py '$(NAME)'
 
 .PHONY: gen-dashboards test-monitoring
 gen-dashboards: ## Generate the Grafana dashboards from monitoring/dashboards.py

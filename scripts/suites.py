@@ -33,7 +33,7 @@ GRACE = 20
 # only computes, at the lowest priority, so that it takes the processor time that the others leave.
 LANES = (
     ("workspace",),
-    ("console", "python", "loadtest", "monitoring"),
+    ("console", "python", "loadtest", "monitoring", "interfaces"),
     ("check", "operator", "generate", "doctests"),
 )
 
@@ -115,6 +115,8 @@ def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
         "python": lambda: pytest("clients/python", report, arguments),
         "loadtest": lambda: pytest("loadtest", report, arguments),
         "monitoring": lambda: pytest("monitoring", report, arguments, prometheus),
+        # On a new machine one of its tests compiles the SDK's dependencies.
+        "interfaces": lambda: pytest("interfaces", report, [f"--timeout={3 * TEST_LIMIT}", *arguments]),
         "console": lambda: console(report, arguments),
     }[name]()
 
