@@ -1981,6 +1981,23 @@ spec:
                   type: object
                 nullable: true
                 type: array
+              upgrade:
+                description: "How the cluster moves to another release. Default: a roll, after which the cluster version is raised."
+                nullable: true
+                properties:
+                  allowFullStop:
+                    default: false
+                    description: |-
+                      Lets the operator stop all pods at once if the new image cannot serve together with the old one. The cluster is
+                      down until they have restarted, and cannot be rolled back afterwards. Default `false`.
+                    type: boolean
+                  holdClusterVersion:
+                    default: false
+                    description: |-
+                      While `true`, the operator does not raise the cluster version after a roll: the previous image can come back, and
+                      features that need the new version stay off. Default `false`.
+                    type: boolean
+                type: object
             type: object
             x-kubernetes-validations:
             - message: "nodes must be at least replicationFactor; a cluster of one node needs replicationFactor: 1"
@@ -1991,6 +2008,20 @@ spec:
             description: What the operator observes and does.
             nullable: true
             properties:
+              availableClusterVersion:
+                description: >-
+                  What the cluster version could be raised to now; absent if there is nothing to
+                  raise.
+                format: uint32
+                minimum: 0.0
+                nullable: true
+                type: integer
+              clusterVersion:
+                description: Which formats the nodes write. Only an image that supports this version is used.
+                format: uint32
+                minimum: 0.0
+                nullable: true
+                type: integer
               conditions:
                 default: []
                 description: "`Ready`, `Available`, `Progressing`, `Degraded`, `QuorumHealthy`, `DataBalanced` and `StorageReady`."

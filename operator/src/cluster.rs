@@ -210,7 +210,7 @@ async fn follow(
         trust: trust.as_deref(),
     };
     write_status(cluster, context, &outcome).await?;
-    exposure::warn(context, cluster, &valid).await;
+    exposure::warn(context, cluster, &valid, &plan).await;
     let has_tenants = !is_paused && Box::pin(tenants::evict(&context.client, &valid, &seen)).await;
     context.sentinel.watch(
         this.clone(),
@@ -324,6 +324,7 @@ async fn act(
         valid,
         seen,
         objects,
+        &plan.release,
         served,
         &context.memory,
     );

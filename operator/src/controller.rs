@@ -38,7 +38,7 @@ use self::pace::{LONGEST, api, retry_after};
 use crate::{
     cluster::{
         self, ReconcileError,
-        build::{INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, pod_monitor_resource},
+        build::{CLUSTER_LABEL, INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, pod_monitor_resource},
     },
     context::Context,
     crd::v1alpha1::{SyncCache, SyncCluster, SyncQueue, SyncUser},
@@ -209,7 +209,8 @@ async fn control(
 
 /// The cluster that an object belongs to, by its label.
 fn instance<K: kube::Resource>(object: K) -> Option<ObjectRef<Guarded>> {
-    let name = object.labels().get(INSTANCE_LABEL)?;
+    let labels = object.labels();
+    let name = labels.get(INSTANCE_LABEL).or(labels.get(CLUSTER_LABEL))?;
     Some(ObjectRef::new(name).within(&object.namespace()?))
 }
 

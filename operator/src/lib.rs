@@ -30,3 +30,6 @@ pub mod telemetry;
 pub mod token;
 pub mod transfer;
 pub mod user;
+
+/// This build's version and commit, such as `0.2.0+1a2b3c4`.
+pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("LOCKSTEP_COMMIT"));

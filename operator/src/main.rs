@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Reconciles SyncClusters, and the queues and caches in them.
 #[derive(Parser)]
-#[command(name = "lockstep-operator", version)]
+#[command(name = "lockstep-operator", version = lockstep_operator::VERSION)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -15,15 +15,15 @@ use std::{
 use futures::future::join_all;
 use lockstep_proto::cluster::v1::{
     ActivateNodeRequest, DrainNodeRequest, GetStatusRequest, GetStatusResponse, NodeLifecycle,
-    NodeStatus, RemoveNodeRequest, ReplaceNodeRequest, ShardStatus, TransferLeadersRequest,
-    cluster_service_client::ClusterServiceClient,
+    NodeStatus, RaiseClusterVersionRequest, RemoveNodeRequest, ReplaceNodeRequest, ShardStatus,
+    TransferLeadersRequest, cluster_service_client::ClusterServiceClient,
 };
 use tonic::transport::Channel;
 
 pub use self::address::{Address, Credentials};
 use crate::cluster::{
     identity::{self, ClusterId, Electorate, Identity, Stranger},
-    observed::{Lifecycle, Member, Members, Ordinal, Replica, Shard},
+    observed::{ClusterVersion, Lifecycle, Member, Members, Ordinal, Replica, Shard},
 };
 
 /// Metadata that names the cluster which a call is meant for: others refuse it.
@@ -68,6 +68,8 @@ pub enum Change {
     Replace(u64),
     /// Take it out of the registry.
     Remove(u64),
+    /// Raise the cluster version. The nodes check this themselves, so it needs no revision.
+    RaiseVersion(ClusterVersion),
 }
 
 impl Change {
@@ -77,6 +79,7 @@ impl Change {
             Self::Activate(_) => "activate a node",
             Self::Replace(_) => "declare a node lost",
             Self::Remove(_) => "remove a node",
+            Self::RaiseVersion(_) => "raise the cluster version",
         }
     }
 }
@@ -212,8 +215,30 @@ fn members_of(answers: &[Answer], cluster: &str) -> Option<Members> {
     })?;
     Some(Members {
         unheard: unheard(&statuses, best),
-        ..convert(best, cluster)
+        ..convert(best, cluster, agreed_version(&statuses)?)
     })
+}
+
+/// The highest version that anybody reports, because a follower may not have applied the last raise. But one node of the
+/// first release proves that the cluster was not migrated.
+fn agreed_version(answers: &[&GetStatusResponse]) -> Option<ClusterVersion> {
+    let versions = answers.iter().filter_map(|answer| version(answer));
+    let first = versions.clone().find(|one| *one == ClusterVersion::FIRST);
+    first.or_else(|| versions.max())
+}
+
+/// The first two releases report no version, but only the second says how the nodes that it reaches are protected. A node
+/// that was removed may reach none.
+fn version(answer: &GetStatusResponse) -> Option<ClusterVersion> {
+    if answer.cluster_version != 0 {
+        return Some(ClusterVersion(answer.cluster_version));
+    }
+    let reached = answer.nodes.iter().filter(|node| node.reachable);
+    let versions = reached.map(|node| match node.security {
+        Some(_) => ClusterVersion::SECOND,
+        None => ClusterVersion::FIRST,
+    });
+    versions.max()
 }
 
 /// A member that does not reach another one which the best answer has as reachable, and that one.
@@ -296,6 +321,10 @@ pub async fn change(to: Addressees<'_>, change: Change, revision: u64) -> Result
                     }))
                     .await
                     .map(drop),
+                Change::RaiseVersion(ClusterVersion(version)) => client
+                    .raise_cluster_version(to.request(RaiseClusterVersionRequest { version }))
+                    .await
+                    .map(drop),
             }
         });
         match answer.await {
@@ -358,13 +387,16 @@ pub fn ordinal(pod: &str, cluster: &str) -> Option<Ordinal> {
     (ordinal.to_string() == number).then_some(ordinal)
 }
 
-fn convert(answer: &GetStatusResponse, cluster: &str) -> Members {
+fn convert(answer: &GetStatusResponse, cluster: &str, version: ClusterVersion) -> Members {
     let nodes: BTreeMap<u64, Member> = answer
         .nodes
         .iter()
         .map(|node| (node.node_id, member(node, cluster)))
         .collect();
+    let available = answer.available_cluster_version;
     Members {
+        version,
+        available_version: (available != 0).then_some(ClusterVersion(available)),
         revision: answer.revision,
         nodes,
         shards: answer.shards.iter().map(shard).collect(),
@@ -420,9 +452,32 @@ fn shard(shard: &ShardStatus) -> Shard {
 
 #[cfg(test)]
 mod tests {
-    use lockstep_proto::cluster::v1::{GetStatusResponse, NodeStatus};
+    use lockstep_proto::cluster::v1::{GetStatusResponse, NodeSecurity, NodeStatus};
 
-    use super::{is_disk_low, ordinal, unheard};
+    use super::{agreed_version, is_disk_low, ordinal, unheard};
+
+    #[test]
+    fn the_version_is_known_although_old_nodes_report_none() {
+        let answer = |cluster_version, reachable, is_protected: bool| GetStatusResponse {
+            cluster_version,
+            nodes: vec![NodeStatus {
+                reachable,
+                security: is_protected.then(NodeSecurity::default),
+                ..NodeStatus::default()
+            }],
+            ..GetStatusResponse::default()
+        };
+        let (first, second) = (answer(0, true, false), answer(0, true, true));
+        let (raised, alone) = (answer(3, true, true), answer(0, false, false));
+        for (answers, expected) in [
+            ([&first, &second], Some(1)),
+            ([&second, &alone], Some(2)),
+            ([&second, &raised], Some(3)),
+            ([&alone, &alone], None),
+        ] {
+            assert_eq!(agreed_version(&answers).map(|found| found.0), expected);
+        }
+    }
 
     #[test]
     fn a_disk_is_low_before_its_node_refuses_writes() {

@@ -223,6 +223,7 @@ fn digest(members: Option<&Members>) -> u64 {
         (shard.id, shard.leader.is_some(), members.is_whole(shard)).hash(&mut hasher);
     }
     (members.is_settled, &members.obstacles).hash(&mut hasher);
+    (members.version, members.available_version).hash(&mut hasher);
     hasher.finish()
 }
 

@@ -6,6 +6,7 @@
 
 mod action;
 mod certificates;
+mod image_check;
 
 use std::{
     collections::BTreeMap,
@@ -29,16 +30,18 @@ use serde_json::json;
 
 use super::{
     build::{
-        CLUSTER_ID_ANNOTATION, ENCRYPTED_ANNOTATION, MANAGER, NODE_SERVICE_LABEL, Objects,
-        RESTORING_ANNOTATION, TLS_ANNOTATION, VOLUME, ZONE_ANNOTATION, pod_monitor_resource,
-        selector,
+        CLUSTER_ID_ANNOTATION, CLUSTER_VERSION_ANNOTATION, ENCRYPTED_ANNOTATION, IMAGE_ANNOTATION,
+        MANAGER, MIGRATING_ANNOTATION, NODE_SERVICE_LABEL, Objects, REPLICATION_FACTOR_ANNOTATION,
+        RESTORING_ANNOTATION, SHARDS_ANNOTATION, TLS_ANNOTATION, VOLUME, ZONE_ANNOTATION,
+        pod_monitor_resource, selector,
     },
     certificates::CertificateError,
     dereference::{Dereferenced, is_ours},
     identity::{ClusterId, Identity},
     machines::Unzoned,
     memory::Memory,
-    observed::{Claim, Observed, Ordinal},
+    observed::{Claim, Observed, Ordinal, Record},
+    plan::Release,
     validate::Valid,
 };
 use crate::{crd::v1alpha1::ReclaimPolicy, served::Served};
@@ -146,6 +149,7 @@ pub async fn apply(
     valid: &Valid,
     seen: &Dereferenced,
     objects: Objects,
+    release: &Release,
     served: Served,
     memory: &Memory,
 ) -> Result<Applied, ApplyError> {
@@ -161,6 +165,7 @@ pub async fn apply(
         network_policy,
         pod_monitor,
         stateful_set,
+        image_check,
     } = objects;
     let applier = Applier {
         client,
@@ -185,23 +190,23 @@ pub async fn apply(
     missing.extend(applier.ask_issuer(certificate.as_ref()).await.err());
     missing.extend(applier.apply_secrets(&secrets, &news).await.err());
     missing.extend(applier.keep_node_services(&node_services).await.err());
-    let budgets = Api::namespaced_with(client.clone(), &valid.namespace, &served.budget.resource());
-    let budget = applier
-        .apply_to("PodDisruptionBudget", &budgets, name, &budget)
-        .await;
-    let policies: Api<NetworkPolicy> = Api::namespaced(client.clone(), &valid.namespace);
-    let policy = applier
-        .keep("NetworkPolicy", &policies, name, network_policy.as_ref())
-        .await;
-    missing.extend([budget, policy].into_iter().filter_map(Result::err));
+    missing.extend(applier.apply_budget(&budget, served).await.err());
+    missing.extend(applier.keep_policy(network_policy.as_ref()).await.err());
     if served.pod_monitor {
         missing.extend(applier.keep_monitor(pod_monitor.as_ref()).await.err());
     }
-    let unchanged_set = match applier.apply("StatefulSet", name, &stateful_set).await {
-        Err(error) if seen.observed.set.is_none() => return Err(error),
-        applied => applied.err(),
-    };
-    missing.extend(own_volumes(client, valid, seen).await.err());
+    let check = applier.keep_image_check(release.check, &image_check, seen.check_uid.as_ref());
+    missing.extend(Box::pin(check).await.err());
+    // Without a set the claims stay as they are: their marks may be all that tells which release wrote them.
+    let mut unchanged_set = None;
+    if let Some(stateful_set) = &stateful_set {
+        unchanged_set = match applier.apply("StatefulSet", name, stateful_set).await {
+            Err(error) if seen.observed.set.is_none() => return Err(error),
+            applied => applied.err(),
+        };
+        let record = release.record().filter(|_| unchanged_set.is_none());
+        missing.extend(own_volumes(client, valid, seen, record).await.err());
+    }
     missing.extend(note_zones(client, valid, seen).await.err());
     Ok(Applied {
         missing,
@@ -257,17 +262,55 @@ pub async fn retain_volumes(
     if valid.spec.storage.reclaim_policy == ReclaimPolicy::Delete || seen.owned_claims.is_empty() {
         return Ok(());
     }
-    own_volumes(client, valid, seen).await
+    own_volumes(client, valid, seen, None).await
 }
 
 /// What a volume says of itself, for when it is all that is left.
-fn notes(valid: &Valid, cluster: Option<ClusterId>) -> [(&'static str, Option<String>); 4] {
+fn notes(
+    valid: &Valid,
+    cluster: Option<ClusterId>,
+    record: Option<&Record>,
+    found: Option<&PersistentVolumeClaim>,
+) -> [(&'static str, Option<String>); 9] {
+    let or_kept = |key: &'static str, value: Option<String>| {
+        (
+            key,
+            value.or_else(|| found?.annotations().get(key).cloned()),
+        )
+    };
+    // A claim gets these from its template, unless the first release's operator made that.
+    let founding = |number: u32| {
+        cluster
+            .as_ref()
+            .filter(|_| record.is_some())
+            .map(|_| number.to_string())
+    };
     [
+        or_kept(
+            CLUSTER_VERSION_ANNOTATION,
+            record.map(|one| one.version.to_string()),
+        ),
+        match record {
+            Some(record) => (
+                MIGRATING_ANNOTATION,
+                record.migrating_from.map(|from| from.to_string()),
+            ),
+            None => or_kept(MIGRATING_ANNOTATION, None),
+        },
+        or_kept(IMAGE_ANNOTATION, record.map(|one| one.image.clone())),
+        or_kept(SHARDS_ANNOTATION, founding(valid.spec.shards)),
+        or_kept(
+            REPLICATION_FACTOR_ANNOTATION,
+            founding(valid.spec.replication_factor),
+        ),
         (
             ENCRYPTED_ANNOTATION,
             valid.spec.encryption.as_ref().map(|_| true.to_string()),
         ),
-        (CLUSTER_ID_ANNOTATION, cluster.map(|id| id.to_string())),
+        (
+            CLUSTER_ID_ANNOTATION,
+            cluster.as_ref().map(ToString::to_string),
+        ),
         (TLS_ANNOTATION, valid.has_tls().then(|| true.to_string())),
         (
             RESTORING_ANNOTATION,
@@ -282,6 +325,7 @@ async fn own_volumes(
     client: &Client,
     valid: &Valid,
     seen: &Dereferenced,
+    record: Option<Record>,
 ) -> Result<(), ApplyError> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &valid.namespace);
     let wanted = match valid.spec.storage.reclaim_policy {
@@ -292,7 +336,7 @@ async fn own_volumes(
     labels.extend(selector(&valid.name));
     for (ordinal, claim) in &seen.observed.claims {
         let cluster = cluster_on(&seen.observed, *ordinal, claim);
-        let notes = notes(valid, cluster);
+        let notes = notes(valid, cluster, record.as_ref(), seen.volumes.get(ordinal));
         let is_marked = seen.volumes.get(ordinal).is_some_and(|found| {
             labels
                 .iter()
@@ -359,6 +403,19 @@ struct Applier<'a> {
 }
 
 impl Applier<'_> {
+    async fn apply_budget(&self, budget: &DynamicObject, served: Served) -> Result<(), ApplyError> {
+        let resource = served.budget.resource();
+        let api = Api::namespaced_with(self.client.clone(), &self.valid.namespace, &resource);
+        self.apply_to("PodDisruptionBudget", &api, &self.valid.name, budget)
+            .await
+    }
+
+    async fn keep_policy(&self, wanted: Option<&NetworkPolicy>) -> Result<(), ApplyError> {
+        let api = Api::namespaced(self.client.clone(), &self.valid.namespace);
+        self.keep("NetworkPolicy", &api, &self.valid.name, wanted)
+            .await
+    }
+
     async fn keep_monitor(&self, wanted: Option<&DynamicObject>) -> Result<(), ApplyError> {
         let api = Api::namespaced_with(
             self.client.clone(),

@@ -9,6 +9,8 @@ mod budget;
 mod cert_manager;
 mod defaults;
 mod encryption;
+mod first_release;
+pub(crate) mod image_check;
 mod keygen;
 mod network;
 mod overlay;
@@ -22,7 +24,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
-        core::v1::{Secret, Service, ServiceAccount},
+        core::v1::{Pod, Secret, Service, ServiceAccount},
         networking::v1::NetworkPolicy,
     },
     apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference},
@@ -76,6 +78,16 @@ pub const TLS_ANNOTATION: &str = "lockstep.dev/tls";
 pub const ENCRYPTED_ANNOTATION: &str = "lockstep.dev/encrypted";
 /// On a StatefulSet and its claims, until the backup that they start from is restored.
 pub const RESTORING_ANNOTATION: &str = "lockstep.dev/restoring";
+/// On a StatefulSet and its claims: see [`super::observed::Record::version`].
+pub const CLUSTER_VERSION_ANNOTATION: &str = "lockstep.dev/cluster-version";
+/// On a StatefulSet and its claims: see [`super::observed::Record::image`]. On the pod that checks an image: that image.
+pub const IMAGE_ANNOTATION: &str = "lockstep.dev/image";
+/// On a StatefulSet and its claims: see [`super::observed::Record::migrating_from`].
+pub const MIGRATING_ANNOTATION: &str = "lockstep.dev/migrating-from";
+/// On the pod that checks an image: the generation of the spec that it was made for.
+pub const GENERATION_ANNOTATION: &str = "lockstep.dev/generation";
+/// On pods that work for a cluster and are not its nodes: the name of that cluster.
+pub const CLUSTER_LABEL: &str = "lockstep.dev/cluster";
 /// On the Service of one node: the name of its cluster.
 pub const NODE_SERVICE_LABEL: &str = "lockstep.dev/node-service";
 
@@ -102,8 +114,10 @@ pub struct Objects {
     pub network_policy: Option<NetworkPolicy>,
     /// What Prometheus is told; none if not wanted or not served.
     pub pod_monitor: Option<DynamicObject>,
-    /// The nodes.
-    pub stateful_set: StatefulSet,
+    /// The nodes; none while no image may run.
+    pub stateful_set: Option<StatefulSet>,
+    /// The pod that checks the wanted image, for when the plan starts it.
+    pub image_check: Box<Pod>,
 }
 
 /// Why there are no objects.
@@ -137,7 +151,9 @@ pub fn build(
     keeper: &str,
     certificates: Option<&Renewed>,
 ) -> Result<Objects, BuildError> {
+    let template = pod::template(valid, &plan.release, served)?;
     Ok(Objects {
+        image_check: Box::new(image_check::pod(valid, &template)),
         secrets: certificates.map_or_else(Vec::new, |made| tls::secrets(valid, made)),
         news: certificates
             .map(|made| made.news.clone())
@@ -152,7 +168,11 @@ pub fn build(
             .then(|| network::policy(valid, keeper)),
         pod_monitor: (served.pod_monitor && valid.spec.monitoring.pod_monitor)
             .then(|| network::pod_monitor(valid)),
-        stateful_set: stateful_set::stateful_set(valid, plan, served, keeper)?,
+        stateful_set: plan
+            .release
+            .image
+            .is_some()
+            .then(|| stateful_set::stateful_set(valid, plan, template, keeper)),
     })
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use super::validate::duration;
-use crate::crd::v1alpha1::{DesiredState, ReclaimPolicy, SyncClusterSpec};
+use crate::crd::v1alpha1::{DesiredState, ReclaimPolicy, SyncClusterSpec, Upgrade};
 
 /// The `last` valid spec, with whatever is more cautious in the `invalid` one.
 pub(super) fn merge(mut last: SyncClusterSpec, invalid: &SyncClusterSpec) -> SyncClusterSpec {
@@ -29,6 +29,15 @@ pub(super) fn merge(mut last: SyncClusterSpec, invalid: &SyncClusterSpec) -> Syn
         .is_none_or(|allowed| kube::core::Selector::try_from(allowed).is_ok())
     {
         last.allowed_namespaces.clone_from(allowed);
+    }
+    // Neither a raised version nor a migration can be undone.
+    let (before, asked) = (last.upgrade.take(), invalid.upgrade.clone());
+    if before.is_some() || asked.is_some() {
+        let (before, asked) = (before.unwrap_or_default(), asked.unwrap_or_default());
+        last.upgrade = Some(Upgrade {
+            hold_cluster_version: before.hold_cluster_version || asked.hold_cluster_version,
+            allow_full_stop: before.allow_full_stop && asked.allow_full_stop,
+        });
     }
     last.maintenance.in_progress |= invalid.maintenance.in_progress;
     last

@@ -48,6 +48,9 @@ pub(super) fn decide(
     valid.is_restoring = seen.restore.is_some();
     autogrow::adjust(&mut valid, &seen.observed);
     let mut plan = info_span!("plan").in_scope(|| plan::plan(&valid.desired, &seen.observed));
+    if plan.release.is_first() {
+        valid.confine_to_first_release();
+    }
     // The plan has judged the StatefulSet of the spec before: a roll may be about to begin.
     let last = seen.last_spec.as_ref();
     let is_new = valid.is_changing_stage || last.is_some_and(|last| *last != valid.spec);

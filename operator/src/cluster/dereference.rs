@@ -5,6 +5,7 @@
 //! seen has had its volume asked for.
 
 mod pods;
+mod releases;
 mod secrets;
 mod tls;
 
@@ -33,7 +34,7 @@ use super::{
     identity::{ClusterId, Electorate},
     machines::{self, Unzoned},
     memory::Memory,
-    observed::{Claim, Observed, Ordinal, Set},
+    observed::{Claim, ClusterVersion, Observed, Ordinal, Set},
     restore::{self, Restore},
     stage::{Progress, Stage},
     validate::{Founded, FoundedStorage, bytes},
@@ -54,6 +55,8 @@ pub struct Dereferenced {
     pub founded: Option<Founded>,
     /// The StatefulSet's unique id, if there is one.
     pub set_uid: Option<String>,
+    /// The unique id of the pod that checks an image, if there is one.
+    pub check_uid: Option<String>,
     /// The version of the SyncCluster whose annotations were read.
     pub cluster_version: String,
     /// Where nodes may be asked, the ready ones first.
@@ -132,7 +135,7 @@ pub async fn dereference(
     let shown = credentials(client, &namespace, &name, &pods).await;
     let shown = shown.map_err(unreadable("the operator's certificate"))?;
     let doors = doors(&pods, &name, shown.as_ref());
-    let founded = founded(set, &pods, &volumes);
+    let founded = founded(&name, set, &pods, &volumes);
     let offers = tls::offers(set, &pods);
     let last_spec = set.and_then(last_spec);
     let last = last_spec.as_ref();
@@ -140,10 +143,7 @@ pub async fn dereference(
     let pinned = noted_cluster(&live);
     let answers = members::ask(&doors, &name, pinned.as_ref()).await;
     let heard = members::hear(answers, &name, pinned.as_ref(), electorate(cluster, set));
-    let by_ordinal = pods
-        .iter()
-        .filter_map(|pod| Some((members::ordinal(&pod.name_any(), &name)?, pod)));
-    let by_ordinal: BTreeMap<Ordinal, &KubePod> = by_ordinal.collect();
+    let by_ordinal = by_ordinal(&pods, &name);
     let sight = Sight {
         client,
         cluster: &ObjectRef::from_obj(cluster),
@@ -154,7 +154,9 @@ pub async fn dereference(
     let owned = volumes.iter().filter(|(_, claim)| is_owned(*claim, &uid));
     let claims = volumes.iter().map(|(at, one)| (*at, observe_claim(one)));
     let claims = claims.collect();
+    let (releases, check_uid) = releases::read(&sight, cluster, set, &volumes).await?;
     Ok(Dereferenced {
+        check_uid,
         certificates: secrets::read(&sight, cluster, last, founded.as_ref(), offers).await?,
         founded,
         set_uid: set.and_then(|set| set.metadata.uid.clone()),
@@ -174,12 +176,18 @@ pub async fn dereference(
             identity: heard.identity,
             strangers: heard.strangers,
             members: heard.members,
+            releases,
         },
         cluster_version: live.metadata.resource_version.unwrap_or_default(),
         volumes,
         doors,
         addresses: heard.addresses,
     })
+}
+
+fn by_ordinal<'a>(pods: &'a [KubePod], cluster: &str) -> BTreeMap<Ordinal, &'a KubePod> {
+    let numbered = |pod: &'a KubePod| Some((members::ordinal(&pod.name_any(), cluster)?, pod));
+    pods.iter().filter_map(numbered).collect()
 }
 
 /// What the API server says of the SyncCluster itself, now: which cluster is believed depends on it.
@@ -434,6 +442,7 @@ fn requested(claim: &PersistentVolumeClaim) -> u64 {
 
 /// What was decided before, if the cluster was made.
 fn founded(
+    cluster: &str,
     set: Option<&StatefulSet>,
     pods: &[KubePod],
     volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>,
@@ -442,11 +451,16 @@ fn founded(
     let stays = |metadata: &ObjectMeta| metadata.deletion_timestamp.is_none();
     let running = pods.iter().find(|pod| stays(&pod.metadata));
     let founded = set.map(founded_by).or_else(|| {
-        let kept = volumes
+        let mut kept = volumes
             .values()
             .filter(|claim| running.is_some() || stays(&claim.metadata));
-        kept.map(founded_on)
-            .find(|founded| founded.shards.is_some())
+        // The first release noted nothing, and its clients do not expect TLS.
+        let is_first = |claim| releases::presumed(claim, cluster) == Some(ClusterVersion::FIRST);
+        let noted = kept
+            .clone()
+            .map(founded_on)
+            .find(|founded| founded.shards.is_some());
+        noted.or_else(|| kept.find(|claim| is_first(claim)).map(founded_on))
     })?;
     Some(Founded {
         tls: tls::progress(set, pods).or(founded.tls),
@@ -466,6 +480,7 @@ fn founded_by(set: &StatefulSet) -> Founded {
         storage: Some(FoundedStorage {
             class: template.and_then(|template| template.spec.as_ref()?.storage_class_name.clone()),
             bytes: template.map_or(0, requested),
+            is_annotated: template.is_none_or(|one| !one.annotations().is_empty()),
         }),
         tls: None,
         encrypts: pod.map(encrypts),
@@ -501,6 +516,7 @@ fn observe_set(set: &StatefulSet) -> Set {
         revision: status
             .and_then(|status| status.update_revision.clone())
             .unwrap_or_default(),
+        image: releases::node_image(spec.and_then(|spec| spec.template.spec.as_ref())),
         is_current: status.is_some_and(|status| {
             status.observed_generation == set.metadata.generation
                 && status.update_revision.is_some()

@@ -4,15 +4,16 @@
 
 use kube::runtime::events::EventType;
 
-use super::{publish, stage::Stage, validate::Valid};
+use super::{plan::Plan, publish, stage::Stage, validate::Valid};
 use crate::{context::Context, crd::v1alpha1::SyncCluster};
 
-pub(super) async fn warn(context: &Context, cluster: &SyncCluster, valid: &Valid) {
-    let observed = cluster
-        .status
-        .as_ref()
-        .and_then(|status| status.observed_generation);
-    if valid.authenticates() || observed == cluster.metadata.generation {
+pub(super) async fn warn(context: &Context, cluster: &SyncCluster, valid: &Valid, plan: &Plan) {
+    let status = cluster.status.as_ref();
+    let observed = status.and_then(|status| status.observed_generation);
+    // That an image has no TLS is known only after its check.
+    let is_revealed =
+        plan.release.is_first() && status.is_none_or(|status| status.cluster_version.is_none());
+    if valid.authenticates() || (observed == cluster.metadata.generation && !is_revealed) {
         return;
     }
     let remedy = match valid.stage {

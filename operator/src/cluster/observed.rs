@@ -3,7 +3,11 @@
 //! Invariant: nothing here can act, and there is no clock: durations are part of the observation.
 //! What the nodes report is kept apart from what pods look like.
 
+mod release;
+
 use std::{collections::BTreeMap, time::Duration};
+
+pub use release::{CheckResult, ClusterVersion, ImageCheck, Record, Releases, Support};
 
 use super::identity::{ClusterId, Identity, Stranger};
 
@@ -37,6 +41,8 @@ pub struct Observed {
     pub strangers: Vec<Stranger>,
     /// What the members say; none if none of them answers.
     pub members: Option<Members>,
+    /// What is known about its release and the wanted one.
+    pub releases: Releases,
 }
 
 /// The StatefulSet.
@@ -49,6 +55,8 @@ pub struct Set {
     pub recorded: Option<u32>,
     /// The revision of its template: pods of another one are outdated.
     pub revision: String,
+    /// The image in its template.
+    pub image: String,
     /// False while its controller has not seen its latest template: then `revision` is an old one.
     pub is_current: bool,
     /// The size of the volumes that it makes, in bytes.
@@ -78,6 +86,10 @@ pub struct Pod {
     pub troubled: Duration,
     /// The image that its node runs; none while it runs none.
     pub image: Option<String>,
+    /// The image that it was made with.
+    pub spec_image: String,
+    /// Its node has run, and ended.
+    pub has_crashed: bool,
 }
 
 /// A pod that should be there and is not.
@@ -146,8 +158,12 @@ pub struct Claim {
 }
 
 /// What the members say about the cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members {
+    /// Which formats they write.
+    pub version: ClusterVersion,
+    /// What that could be raised to now.
+    pub available_version: Option<ClusterVersion>,
     /// Of the cluster's tables: changes are asked for under it, so that none is made by an old picture.
     pub revision: u64,
     /// All, by number.

@@ -7,7 +7,7 @@
 //!
 //! Urgency decides the order: pods that a bad template keeps from starting, larger volumes (nothing
 //! else cures a full disk), repairs, whatever was begun, more nodes, fewer nodes, and only then new
-//! templates for serving pods. A lost quorum is never repaired by guessing. Sources: the predicates
+//! templates for serving pods, and the cluster version last. A lost quorum is never repaired by guessing. Sources: the predicates
 //! of Elastic's StatefulSet driver (a named refusal each), and Strimzi's check of the quorum
 //! without the node.
 
@@ -17,11 +17,15 @@ mod repair;
 mod roll;
 mod scale;
 mod step;
+mod upgrade;
 mod volumes;
 
 use std::time::Duration;
 
 pub use step::{Action, Plan, Refusal, Step, Waiting};
+pub use upgrade::{CheckOrder, Obstacle, Release};
+
+use upgrade::Admission;
 
 use super::{
     identity::Identity,
@@ -49,6 +53,14 @@ pub struct Desired {
     pub skips_checks: bool,
     /// Whether it runs at all.
     pub state: RunState,
+    /// The image of the nodes.
+    pub image: String,
+    /// The cluster version is not raised.
+    pub holds_version: bool,
+    /// All pods may stop at once for an upgrade that needs it.
+    pub allows_full_stop: bool,
+    /// A field of the spec that the first release would ignore, to its owner's harm.
+    pub beyond_first_release: Option<&'static str>,
 }
 
 /// Whether a cluster runs.
@@ -68,19 +80,23 @@ struct Situation<'a> {
     observed: &'a Observed,
     set: &'a Set,
     members: &'a Members,
+    /// Why no pod is rolled now.
+    hold: Option<Step>,
 }
 
 /// What to do next.
 #[must_use]
 pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
-    let plan = decide(desired, observed);
+    let admission = upgrade::admit(desired, observed);
+    let plan = decide(desired, observed, &admission);
+    let plan = admission.limit(plan, desired, observed);
     Plan {
         step: volumes::check(plan.step, observed),
         ..plan
     }
 }
 
-fn decide(desired: &Desired, observed: &Observed) -> Plan {
+fn decide(desired: &Desired, observed: &Observed, admission: &Admission) -> Plan {
     let Some(set) = &observed.set else {
         return found(desired, observed);
     };
@@ -88,13 +104,17 @@ fn decide(desired: &Desired, observed: &Observed) -> Plan {
         replicas: set.replicas,
         storage_bytes: set.storage_bytes,
         leaving: set.leaving,
+        release: Release::default(),
         step,
     };
     if let Some(plan) = number_of_pods(desired, observed, set) {
         return plan;
     }
     // Serves nobody: it may go at any time, and has to, or a bad template could never be taken back.
-    if let Some(action) = roll::release_outdated(set, observed) {
+    let hold = admission.hold(observed);
+    if let Some(action) =
+        roll::release_outdated(set, observed, admission).filter(|_| hold.is_none())
+    {
         return keep(Step::Act(action));
     }
     if let Some(action) = repair::release_without_volume(observed) {
@@ -115,6 +135,7 @@ fn decide(desired: &Desired, observed: &Observed) -> Plan {
         observed,
         set,
         members,
+        hold,
     };
     let begun = situation
         .without_majority()
@@ -143,6 +164,7 @@ fn number_of_pods(desired: &Desired, observed: &Observed, set: &Set) -> Option<P
         replicas: set.replicas,
         storage_bytes: set.storage_bytes,
         leaving: set.leaving,
+        release: Release::default(),
         step,
     };
     if desired.state == RunState::Paused {
@@ -201,6 +223,7 @@ fn found(desired: &Desired, observed: &Observed) -> Plan {
         replicas,
         storage_bytes: desired.storage_bytes,
         leaving: None,
+        release: Release::default(),
         step,
     }
 }
@@ -373,7 +396,9 @@ impl Situation<'_> {
                 (step, _) => step,
             };
         }
-        self.recreate_set()
+        self.hold
+            .clone()
+            .or_else(|| self.recreate_set())
             .or_else(|| self.roll_serving())
             .or_else(|| impaired(self.observed).map(Step::Refuse))
             .or_else(|| theirs.map(Step::Refuse))
@@ -419,9 +444,10 @@ impl Situation<'_> {
             .shards
             .iter()
             .find(|shard| !self.members.is_whole(shard));
-        whole.map_or(Step::Done, |shard| {
-            Step::Wait(Waiting::CatchingUp(shard.id))
-        })
+        match whole {
+            Some(shard) => Step::Wait(Waiting::CatchingUp(shard.id)),
+            None => self.raise_version().unwrap_or(Step::Done),
+        }
     }
 }
 

@@ -5,8 +5,7 @@
 //! `Available` is about serving, `Progressing` about reaching the spec.
 
 mod ready;
-
-use std::collections::BTreeMap;
+mod versions;
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use serde_json::{Value, json};
@@ -135,12 +134,14 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
     status
 }
 
-/// A status as a merge patch. That keeps what it does not name, so it has to say that no image runs any more.
+/// A status as a merge patch. That keeps what it does not name, so it has to name what is gone.
 #[must_use]
 pub fn patch(status: &SyncClusterStatus) -> Value {
     let mut status = json!(status);
     if let Some(fields) = status.as_object_mut() {
-        fields.entry("currentImage").or_insert(Value::Null);
+        for name in ["currentImage", "clusterVersion", "availableClusterVersion"] {
+            fields.entry(name).or_insert(Value::Null);
+        }
     }
     json!({"status": status})
 }
@@ -223,7 +224,7 @@ fn describe(status: &mut SyncClusterStatus, valid: &Valid, observed: &Observed, 
         .collect();
     status.selector = labels.join(",");
     status.endpoint = endpoint(valid);
-    status.current_image = running_image(observed).unwrap_or_default();
+    versions::describe(status, observed, plan);
     status.current_nodes = plan.replicas;
     let ready = observed
         .pods
@@ -262,20 +263,6 @@ fn describe(status: &mut SyncClusterStatus, valid: &Valid, observed: &Observed, 
                 .count(),
         ),
     };
-}
-
-/// The image that most nodes run.
-fn running_image(observed: &Observed) -> Option<String> {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for image in observed
-        .pods
-        .values()
-        .filter_map(|pod| pod.image.as_deref())
-    {
-        *counts.entry(image).or_default() += 1;
-    }
-    let most = counts.into_iter().max_by_key(|(_, count)| *count);
-    most.map(|(image, _)| image.to_owned())
 }
 
 fn report(members: &Members) -> Vec<NodeReport> {

@@ -10,12 +10,13 @@ pub(crate) mod services;
 use std::time::Duration;
 
 use super::{
+    build::CONTAINER,
     plan::{Desired, RunState},
     stage::{Progress, Stage},
 };
 use crate::crd::v1alpha1::{
     ClientService, DesiredState, MAX_HOSTS, MAX_NODES, MAX_SHARDS, ServiceKind, SyncCluster,
-    SyncClusterSpec, Tls,
+    SyncClusterSpec, Tls, TlsMode,
 };
 
 pub use amount::{bytes, duration};
@@ -32,8 +33,8 @@ pub struct Valid {
     pub namespace: String,
     /// It, and no other of its name.
     pub uid: String,
-    /// The image of its nodes.
-    pub image: String,
+    /// The generation of its spec.
+    pub generation: i64,
     /// What the planner has to know.
     pub desired: Desired,
     /// Where its certificates come from; none: it needs none.
@@ -44,11 +45,20 @@ pub struct Valid {
     pub is_changing_stage: bool,
     /// Clients are kept out, because a backup is yet to be restored.
     pub is_restoring: bool,
+    /// The claims' template keeps its annotations, or gets them; see [`FoundedStorage::is_annotated`].
+    pub annotates_claims: bool,
     /// The rest.
     pub spec: SyncClusterSpec,
 }
 
 impl Valid {
+    /// Leaves out what the first release does not know, whatever the spec says or defaults to.
+    pub fn confine_to_first_release(&mut self) {
+        self.tls = None;
+        self.stage = Stage::Plain;
+        self.is_changing_stage = false;
+    }
+
     /// Whether new pods have certificates.
     #[must_use]
     pub fn has_tls(&self) -> bool {
@@ -107,6 +117,8 @@ pub struct FoundedStorage {
     pub class: Option<String>,
     /// The size in bytes.
     pub bytes: u64,
+    /// Whether it has annotations. The first release's operator wrote none, and they cannot be added in place.
+    pub is_annotated: bool,
 }
 
 /// One thing that is wrong with a spec.
@@ -138,20 +150,11 @@ pub fn validate(
     let storage_bytes = checker.storage(spec);
     checker.service(&spec.service);
     let replace_after = checker.replace_after(spec);
-    let image = spec
-        .image
-        .clone()
-        .unwrap_or_else(|| default_image.to_owned());
-    if image.is_empty() || image.len() > 512 || image.contains(char::is_whitespace) {
-        checker.problem(
-            "spec.image",
-            format!(
-                "{image:?} is no image; name one, such as registry.example.com/lockstep-node:1.0"
-            ),
-        );
-    }
+    let image = checker.image(spec, default_image);
+    let upgrade = spec.upgrade.clone().unwrap_or_default();
     let (stage, goal) = stages(spec, founded);
     let progress = founded.and_then(|founded| founded.tls.as_ref());
+    let storage = founded.and_then(|founded| founded.storage.as_ref());
     checker.hosts(spec.tls.as_ref());
     checker.issuer(spec);
     checker.auth(spec, goal);
@@ -168,8 +171,12 @@ pub fn validate(
         name: cluster.metadata.name.clone().unwrap_or_default(),
         namespace: cluster.metadata.namespace.clone().unwrap_or_default(),
         uid: cluster.metadata.uid.clone().unwrap_or_default(),
-        image,
+        generation: cluster.metadata.generation.unwrap_or(0),
         desired: Desired {
+            image,
+            holds_version: upgrade.hold_cluster_version,
+            allows_full_stop: upgrade.allow_full_stop,
+            beyond_first_release: beyond_first_release(spec),
             nodes: spec.nodes,
             replication_factor: spec.replication_factor,
             storage_bytes,
@@ -183,11 +190,31 @@ pub fn validate(
             },
         },
         is_restoring: false,
+        annotates_claims: storage.is_none_or(|storage| storage.is_annotated),
         tls: tls(spec, founded),
         stage,
         is_changing_stage: progress.is_some_and(|progress| progress.current != goal),
         spec: spec.clone(),
     })
+}
+
+/// A field that asks for protection or data which the first release cannot give.
+fn beyond_first_release(spec: &SyncClusterSpec) -> Option<&'static str> {
+    let (tls, auth) = (spec.tls.as_ref(), spec.auth.as_ref());
+    let fields = [
+        (
+            "spec.tls",
+            tls.is_some_and(|tls| tls.mode != TlsMode::Disabled),
+        ),
+        (
+            "spec.auth",
+            auth.is_some_and(|auth| auth.enabled != Some(false)),
+        ),
+        ("spec.encryption", spec.encryption.is_some()),
+        ("spec.bootstrap", spec.bootstrap.is_some()),
+    ];
+    let mut fields = fields.into_iter();
+    fields.find_map(|(field, is_set)| is_set.then_some(field))
 }
 
 /// Collects problems.
@@ -217,6 +244,27 @@ impl Checker {
         if !good {
             self.problem("metadata.name", format!("{name:?} cannot name services: use at most {MAX_NAME} of a-z, 0-9 and -, beginning with a letter; create the cluster under another name"));
         }
+    }
+
+    /// The image that nodes would run: `podTemplate` can name one too, and must not get it past the check.
+    fn image(&mut self, spec: &SyncClusterSpec, default: &str) -> String {
+        let overlay = spec.pod_template.as_ref();
+        let containers = overlay.and_then(|pod| pod.get("spec")?.get("containers")?.as_array());
+        let nodes = containers.into_iter().flatten();
+        let mut nodes = nodes
+            .filter(|container| container["name"] == CONTAINER)
+            .rev();
+        let overlaid = nodes.find_map(|node| node["image"].as_str());
+        let image = overlaid.or(spec.image.as_deref()).unwrap_or(default);
+        if image.is_empty() || image.len() > 512 || image.contains(char::is_whitespace) {
+            self.problem(
+                "spec.image",
+                format!(
+                    "{image:?} is no image; name one, such as registry.example.com/lockstep-node:1.0"
+                ),
+            );
+        }
+        image.to_owned()
     }
 
     fn counts(&mut self, spec: &SyncClusterSpec) {

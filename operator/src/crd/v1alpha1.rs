@@ -49,7 +49,7 @@ pub use services::{CacheDefaults, CacheService, QueueService, Services};
 pub use status::{Condition, ConditionKind, NodeReport, ShardSummary, SyncClusterStatus};
 pub use store::{Bootstrap, Bucket, Recovery, Source, Store, StoreVolume};
 pub use tls::{IssuerRef, MAX_HOSTS, Tls, TlsMode};
-pub use upkeep::{Autogrow, Rollout};
+pub use upkeep::{Autogrow, Rollout, Upgrade};
 pub use user::{
     AccountRef, Authentication, Permission, Proof, Service, SyncUser, SyncUserSpec, Verb,
 };
@@ -237,6 +237,9 @@ pub struct SyncClusterSpec {
     /// The pace of a roll.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
+    /// How the cluster moves to another release. Default: a roll, after which the cluster version is raised.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<Upgrade>,
     /// While `true`, Kubernetes 1.30 and later refuses to delete this object, unless its namespace is deleted. Default
     /// `false`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -33,6 +33,8 @@ enum Cause {
     VolumeLost,
     Stop,
     Start,
+    Upgrade,
+    FullStop,
 }
 
 impl Cause {
@@ -41,6 +43,8 @@ impl Cause {
         match self {
             Self::ScaleDown | Self::ScaleDownTakenBack => json!({"nodes": 4}),
             Self::Start => json!({"state": "Stopped"}),
+            Self::Upgrade => json!({"image": "second"}),
+            Self::FullStop => json!({"image": "first"}),
             Self::Create
             | Self::ScaleUp
             | Self::Roll
@@ -64,6 +68,11 @@ impl Cause {
             Self::VolumeLost => world.lose_volume(2),
             Self::Stop => world.patch_spec(&json!({"state": "Stopped"})),
             Self::Start => world.patch_spec(&json!({"state": "Running"})),
+            Self::Upgrade => world.patch_spec(&json!({"image": null})),
+            Self::FullStop => {
+                world.unmark();
+                world.patch_spec(&json!({"image": null, "upgrade": {"allowFullStop": true}}));
+            }
         }
     }
 
@@ -80,7 +89,9 @@ impl Cause {
             | Self::MachineLost
             | Self::VolumeLost
             | Self::Stop
-            | Self::Start => {}
+            | Self::Start
+            | Self::Upgrade
+            | Self::FullStop => {}
         }
     }
 }
@@ -135,7 +146,13 @@ async fn history(cause: Cause, network: Ipv4Addr, kill: Option<u32>) -> (Value, 
         Cause::ScaleDownTakenBack | Cause::BadTemplateTakenBack
     ) {
         let context = operator(&client, &world);
-        for _ in 0..2 {
+        // An image is checked before any pod gets it.
+        let rounds = if matches!(cause, Cause::BadTemplateTakenBack) {
+            4
+        } else {
+            2
+        };
+        for _ in 0..rounds {
             let (cluster, killed): (SyncCluster, _) = {
                 let mut world = world.lock();
                 world.tick();
@@ -198,4 +215,6 @@ kinds! {
     a_volume_is_lost: VolumeLost,
     a_cluster_is_stopped: Stop,
     a_cluster_is_started: Start,
+    a_cluster_is_upgraded: Upgrade,
+    a_cluster_is_upgraded_by_a_full_stop: FullStop,
 }

@@ -13,6 +13,7 @@ mod member;
 mod objects;
 mod queues;
 mod random;
+mod releases;
 mod states;
 mod tls;
 mod upkeep;

@@ -6,8 +6,9 @@ use futures::stream::Empty;
 use lockstep_operator::cluster::ports::CLIENT_PORT;
 use lockstep_proto::cluster::v1::{
     ActivateNodeRequest, ActivateNodeResponse, BackupRequest, BackupResponse, DrainNodeRequest,
-    DrainNodeResponse, GetStatusRequest, GetStatusResponse, NodeLifecycle, RemoveNodeRequest,
-    RemoveNodeResponse, ReplaceNodeRequest, ReplaceNodeResponse, RestoreRequest, RestoreResponse,
+    DrainNodeResponse, GetStatusRequest, GetStatusResponse, NodeLifecycle,
+    RaiseClusterVersionRequest, RaiseClusterVersionResponse, RemoveNodeRequest, RemoveNodeResponse,
+    ReplaceNodeRequest, ReplaceNodeResponse, RestoreRequest, RestoreResponse,
     TransferLeadersRequest, TransferLeadersResponse, WatchPlacementRequest, WatchPlacementResponse,
     WatchStatusRequest, WatchStatusResponse,
     cluster_service_server::{ClusterService, ClusterServiceServer},
@@ -214,6 +215,17 @@ impl ClusterService for Door {
             })
             .await?;
         Ok(Response::new(RemoveNodeResponse { revision }))
+    }
+
+    async fn raise_cluster_version(
+        &self,
+        request: Request<RaiseClusterVersionRequest>,
+    ) -> Result<Response<RaiseClusterVersionResponse>, Status> {
+        let version = request.get_ref().version;
+        let revision = Some(self.world.lock().revision);
+        self.change(request.metadata(), revision, |world| world.raise(version))
+            .await?;
+        Ok(Response::new(RaiseClusterVersionResponse { version }))
     }
 
     async fn transfer_leaders(

@@ -13,16 +13,18 @@ use std::{
 use k8s_openapi::jiff::Timestamp;
 use lockstep_operator::cluster::validate::bytes;
 use lockstep_proto::cluster::v1::{
-    GetStatusResponse, NodeLifecycle, NodeStatus, ReplicaStatus, ShardStatus,
+    GetStatusResponse, NodeLifecycle, NodeSecurity, NodeStatus, ReplicaStatus, ShardStatus,
 };
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::sync::Notify;
 
-use crate::{caches::Namespaces, member::address, queues::Queues, users::Users};
+use crate::{caches::Namespaces, member::address, queues::Queues, releases, users::Users};
 
 pub(crate) type Shared = Arc<Mutex<World>>;
 
+/// The pod that checks an image.
+const CHECK: &str = "demo-image-check";
 const SHARDS: u32 = 3;
 const REPLICATION_FACTOR: u32 = 3;
 /// How much time passes at a tick: more than the operator waits for machines.
@@ -77,6 +79,8 @@ pub(crate) struct World {
     shards: Vec<BTreeSet<u64>>,
     /// Of the members' tables.
     pub(crate) revision: u64,
+    /// The cluster version of the data; 0 before the first pod.
+    version: u32,
     /// Volumes on machines that are gone.
     lost: BTreeSet<String>,
     /// Volumes whose pods do not become ready.
@@ -132,6 +136,7 @@ impl World {
             members: BTreeMap::new(),
             shards: Vec::new(),
             revision: 1,
+            version: 0,
             lost: BTreeSet::new(),
             stopped: BTreeSet::new(),
             next: 0,
@@ -296,6 +301,19 @@ impl World {
         metadata.remove("labels");
         metadata.remove("annotations");
         self.put(&path, claim);
+    }
+
+    /// The StatefulSet and the claims lose their annotations, as the operator of the first release left them.
+    pub(crate) fn unmark(&mut self) {
+        let kinds = ["statefulsets/", "persistentvolumeclaims/"];
+        for (path, object) in &mut self.objects {
+            if kinds.iter().any(|kind| path.starts_with(kind)) {
+                merge(object, &json!({"metadata": {"annotations": null}}));
+            }
+            if let Some(claim) = object.pointer_mut("/spec/volumeClaimTemplates/0/metadata") {
+                merge(claim, &json!({"annotations": null}));
+            }
+        }
     }
 
     /// A pod is deleted, as by a crash of its machine's kubelet.
@@ -481,6 +499,7 @@ impl World {
         if is_apply && let Some(Value::Object(notes)) = object.pointer_mut("/metadata/annotations")
         {
             notes.remove("lockstep.dev/restoring");
+            notes.remove("lockstep.dev/migrating-from");
         }
         merge(&mut object, patch);
         let size = "/spec/volumeClaimTemplates/0/spec/resources/requests/storage";
@@ -534,7 +553,7 @@ impl World {
             }
         }
         match plural {
-            "pods" => self.check_pod(name),
+            "pods" if name != CHECK => self.check_pod(name),
             "persistentvolumeclaims" => {
                 self.check_claim(name);
                 if self.objects.contains_key(&pod_path(ordinal(name))) {
@@ -574,7 +593,7 @@ impl World {
         if self.is_eviction_denied {
             return Err(Refused::TooManyRequests);
         }
-        let others = self.list("pods");
+        let others = self.nodes();
         if others
             .iter()
             .any(|pod| pod["metadata"]["name"] != name && !is_ready(pod))
@@ -633,6 +652,19 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// A new pod's image must read the volumes, or migrate them when no other pod is left.
+    fn check_image(&mut self, pod: &Value) {
+        let (least, most) = releases::versions(image(pod));
+        if self.members.is_empty() {
+            self.version = most;
+        } else if self.version == 1 && most > 2 && self.nodes().is_empty() {
+            self.version = least;
+        } else if !(least..=most).contains(&self.version) {
+            self.harm
+                .push(format!("{} runs on version {}", image(pod), self.version));
+        }
     }
 
     fn check_pod(&mut self, name: &str) {
@@ -720,6 +752,29 @@ impl World {
         }
     }
 
+    /// The pods of the nodes.
+    fn nodes(&self) -> Vec<Value> {
+        let mut pods = self.list("pods");
+        pods.retain(|pod| pod["metadata"]["name"] != CHECK);
+        pods
+    }
+
+    /// The highest cluster version that the images of all pods support.
+    fn supported(&self) -> u32 {
+        let pods = self.nodes();
+        let most = pods.iter().map(|pod| releases::versions(image(pod)).1);
+        most.min().unwrap_or(0)
+    }
+
+    pub(crate) fn raise(&mut self, version: u32) {
+        if version > self.supported() {
+            self.harm
+                .push(format!("version {version} is not supported"));
+        }
+        self.version = version;
+        self.changed();
+    }
+
     /// What is answered at a pod's address, if anything.
     pub(crate) fn status(&mut self, ordinal: u32) -> Option<GetStatusResponse> {
         if let Some(foreign) = self.foreign.get(&ordinal) {
@@ -756,6 +811,7 @@ impl World {
                 node_id: *id,
                 name: format!("demo-{}", member.ordinal),
                 version: "1".to_owned(),
+                security: (self.version > 1).then(NodeSecurity::default),
                 reachable: self.is_serving(*id),
                 ready: self.is_serving(*id),
                 shards_led: u32::try_from(led.count()).unwrap(),
@@ -782,7 +838,11 @@ impl World {
                     .collect(),
                 ..ShardStatus::default()
             });
+        // The first two releases report no cluster version.
+        let most = self.supported();
         GetStatusResponse {
+            cluster_version: if most > 2 { self.version } else { 0 },
+            available_cluster_version: if most > self.version { most } else { 0 },
             cluster_id: self.cluster_id.clone(),
             nodes: nodes.collect(),
             shards: shards.collect(),
@@ -819,11 +879,20 @@ impl World {
         self.now += TICK;
         let before = (self.objects.clone(), self.revision);
         self.unprotect();
+        self.run_check();
         self.pods();
         self.join();
         self.move_one_replica();
         if (&self.objects, self.revision) != (&before.0, before.1) {
             self.moves += 1;
+        }
+    }
+
+    fn run_check(&mut self) {
+        let pod = self.get("pods", CHECK).ok();
+        if let Some(mut pod) = pod.filter(|pod| pod["status"].is_null()) {
+            pod["status"] = releases::checked(&pod);
+            self.put(&format!("pods/{CHECK}"), pod);
         }
     }
 
@@ -852,7 +921,7 @@ impl World {
             self.put("statefulsets/demo", set.clone());
         }
         let template = set["spec"]["template"].clone();
-        for pod in self.list("pods") {
+        for pod in self.nodes() {
             let name = pod["metadata"]["name"].as_str().unwrap().to_owned();
             if ordinal(&name) >= replicas(&set) {
                 self.objects.remove(&format!("pods/{name}"));
@@ -882,6 +951,7 @@ impl World {
             if self.is_pod_denied {
                 return;
             }
+            self.check_image(template);
             let mut made = template.clone();
             made["metadata"]["name"] = json!(format!("demo-{ordinal}"));
             made["metadata"]["uid"] = json!(self.number());
@@ -1088,6 +1158,10 @@ fn uid(object: &Value) -> String {
         .as_str()
         .unwrap_or_default()
         .to_owned()
+}
+
+fn image(pod: &Value) -> &str {
+    pod["spec"]["containers"][0]["image"].as_str().unwrap()
 }
 
 fn is_ready(pod: &Value) -> bool {

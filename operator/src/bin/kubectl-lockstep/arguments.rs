@@ -16,7 +16,7 @@ const OWN: &str = "The plugin's own commands: hibernate on|off, restart, logs, c
 /// All that follows the options below is for lockstepctl: kubectl lockstep status --watch. Needed are
 /// the rights to list SyncClusters and pods and to create pods/portforward.
 #[derive(Debug, Parser)]
-#[command(name = "kubectl-lockstep", bin_name = "kubectl lockstep", version, after_help = OWN)]
+#[command(name = "kubectl-lockstep", bin_name = "kubectl lockstep", version = lockstep_operator::VERSION, after_help = OWN)]
 pub(crate) struct Arguments {
     /// The cluster's namespace [default: the context's]
     #[arg(long, short, value_name = "NAMESPACE")]

@@ -19,7 +19,7 @@ use kube::{
     api::{ApiResource, DynamicObject, ListParams, LogParams},
 };
 use lockstep_operator::{
-    cluster::build::{CONTAINER, INSTANCE_LABEL, SPEC_ANNOTATION},
+    cluster::build::{CLUSTER_LABEL, CONTAINER, INSTANCE_LABEL, SPEC_ANNOTATION},
     crd::v1alpha1::{SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncUser},
 };
 use serde_json::{Value, json};
@@ -58,10 +58,11 @@ pub(crate) async fn write(
     let file = file.with_context(|| format!("cannot create {}", path.display()))?;
     let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
     let version = client.apiserver_version().await;
+    let releases = releases(client, namespace, cluster).await;
     let versions = version.map(|found| {
         format!(
-            "plugin {}\nKubernetes {}\n",
-            env!("CARGO_PKG_VERSION"),
+            "plugin {}\nKubernetes {}\n{releases}",
+            lockstep_operator::VERSION,
             found.git_version
         )
     });
@@ -102,6 +103,25 @@ pub(crate) async fn write(
     Ok(())
 }
 
+/// The lines about the cluster version and the nodes' releases, as far as the status tells them.
+async fn releases(client: &Client, namespace: &str, cluster: &str) -> String {
+    let clusters: Api<SyncCluster> = Api::namespaced(client.clone(), namespace);
+    let found = Box::pin(clusters.get(cluster)).await.ok();
+    let status = found.and_then(|found| found.status).unwrap_or_default();
+    let versions = [
+        ("cluster version", status.cluster_version),
+        (
+            "available cluster version",
+            status.available_cluster_version,
+        ),
+    ];
+    let versions = versions.into_iter();
+    let versions = versions.filter_map(|(name, version)| Some(format!("{name} {}\n", version?)));
+    let nodes = status.nodes.iter();
+    let nodes = nodes.map(|node| format!("{} {}\n", node.name, node.version));
+    versions.chain(nodes).collect()
+}
+
 /// Events come last: they are chosen by what they are about.
 fn kinds() -> [ApiResource; 14] {
     [
@@ -134,7 +154,7 @@ fn belongs(
         || field("/spec/clusterRef/name") == Some(cluster)
         || field("/involvedObject/uid").is_some_and(|uid| uids.contains(uid))
         || (has("app.kubernetes.io/name", "lockstep")
-            && (has(INSTANCE_LABEL, cluster) || has("lockstep.dev/cluster", cluster)))
+            && (has(INSTANCE_LABEL, cluster) || has(CLUSTER_LABEL, cluster)))
 }
 
 fn redact(value: &mut Value) {

@@ -73,7 +73,8 @@ pub async fn carry_out(
     };
     match action {
         // The StatefulSet was applied with the new number.
-        Action::Resize { .. } | Action::UndoScale { .. } => Ok(()),
+        Action::Resize { .. } | Action::UndoScale { .. } | Action::StopAll(_) => Ok(()),
+        Action::RaiseVersion { to, .. } => hands.change(Change::RaiseVersion(*to)).await,
         Action::Drain { node, .. } => hands.change(Change::Drain(*node)).await,
         Action::Activate { node, .. } | Action::Reinstate { node, .. } => {
             hands.change(Change::Activate(*node)).await

@@ -16,7 +16,7 @@ use super::{
 
 /// Environment variables of the template that a user may set to something else: they say nothing about who
 /// a node is and where its data are.
-const FREE: [&str; 2] = ["LOCKSTEP_LOG", "LOCKSTEP_LOG_FORMAT"];
+const FREE: [&str; 3] = ["LOCKSTEP_LOG", "LOCKSTEP_LOG_FORMAT", "LOCKSTEP_ZONE"];
 
 /// Lays a patch over a template.
 pub(super) fn lay(

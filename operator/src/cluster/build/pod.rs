@@ -20,10 +20,13 @@ use k8s_openapi::{
 
 use super::{
     BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, defaults, encryption, external_host,
-    keygen, label_selector, labels, non_empty, overlay, pod_host, tls,
+    first_release, keygen, label_selector, labels, non_empty, overlay, pod_host, tls,
 };
 use crate::{
-    cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT},
+    cluster::{
+        plan::Release,
+        ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT},
+    },
     served::Served,
 };
 
@@ -45,17 +48,37 @@ const GRACE_SECONDS: i64 = 60;
 /// How long a node may take to open its data, in probes of 2 s: ten minutes, after which it hangs.
 const STARTUP_PROBES: i32 = 300;
 
-pub(super) fn template(valid: &Valid, served: Served) -> Result<PodTemplateSpec, BuildError> {
-    let mut template = overlaid(valid, served)?;
-    if let Some(pod) = template.spec.as_mut().filter(|_| valid.has_tls()) {
-        keygen::add(pod);
+pub(super) fn template(
+    valid: &Valid,
+    release: &Release,
+    served: Served,
+) -> Result<PodTemplateSpec, BuildError> {
+    let mut template = preset(valid, served);
+    if let Some(pod) = template.spec.as_mut().filter(|_| release.is_first()) {
+        first_release::confine(pod);
+    }
+    if let Some(patch) = &valid.spec.pod_template {
+        template = overlay::lay(template, patch, &valid.name)?;
+    }
+    if let Some(pod) = &mut template.spec {
+        // After the overlay, so that only the plan chooses the image.
+        for node in pod
+            .containers
+            .iter_mut()
+            .filter(|one| one.name == CONTAINER)
+        {
+            node.image.clone_from(&release.image);
+        }
+        if valid.has_tls() {
+            keygen::add(pod);
+        }
     }
     Ok(template)
 }
 
-fn overlaid(valid: &Valid, served: Served) -> Result<PodTemplateSpec, BuildError> {
+fn preset(valid: &Valid, served: Served) -> PodTemplateSpec {
     let user = (!served.assigns_users).then_some(USER);
-    let template = PodTemplateSpec {
+    PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(labels(valid)),
             annotations: Some(
@@ -111,10 +134,6 @@ fn overlaid(valid: &Valid, served: Served) -> Result<PodTemplateSpec, BuildError
             ),
             ..PodSpec::default()
         }),
-    };
-    match &valid.spec.pod_template {
-        Some(patch) => overlay::lay(template, patch, &valid.name),
-        None => Ok(template),
     }
 }
 
@@ -156,7 +175,6 @@ fn container(valid: &Valid, served: Served) -> Container {
     };
     Container {
         name: CONTAINER.to_owned(),
-        image: Some(valid.image.clone()),
         image_pull_policy: Some(valid.spec.image_pull_policy.name().to_owned()),
         args: Some(vec!["serve".to_owned()]),
         env: Some(environment(valid, served)),

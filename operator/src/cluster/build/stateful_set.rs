@@ -9,17 +9,20 @@ use std::collections::BTreeMap;
 use k8s_openapi::{
     api::{
         apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdateStrategy},
-        core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements},
+        core::v1::{
+            PersistentVolumeClaim, PersistentVolumeClaimSpec, PodTemplateSpec,
+            VolumeResourceRequirements,
+        },
     },
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta},
 };
 
 use super::{
-    BuildError, LEAVING_ANNOTATION, OPERATOR_ANNOTATION, Plan, REPLICAS_ANNOTATION,
-    REPLICATION_FACTOR_ANNOTATION, RESTORING_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION,
-    VOLUME, Valid, label_selector, metadata, peers_name, pod, selector,
+    CLUSTER_VERSION_ANNOTATION, IMAGE_ANNOTATION, LEAVING_ANNOTATION, MIGRATING_ANNOTATION,
+    OPERATOR_ANNOTATION, Plan, REPLICAS_ANNOTATION, REPLICATION_FACTOR_ANNOTATION,
+    RESTORING_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION, VOLUME, Valid, label_selector,
+    metadata, peers_name, selector,
 };
-use crate::served::Served;
 
 /// Longest spec that is noted, in bytes: all annotations of an object have 256 KiB.
 const MAX_NOTED_SPEC: usize = 128 << 10;
@@ -27,12 +30,12 @@ const MAX_NOTED_SPEC: usize = 128 << 10;
 pub(super) fn stateful_set(
     valid: &Valid,
     plan: &Plan,
-    served: Served,
+    template: PodTemplateSpec,
     keeper: &str,
-) -> Result<StatefulSet, BuildError> {
+) -> StatefulSet {
     let mut metadata = metadata(valid, valid.name.clone());
     metadata.annotations = Some(annotations(valid, plan, keeper));
-    Ok(StatefulSet {
+    StatefulSet {
         metadata,
         spec: Some(StatefulSetSpec {
             replicas: Some(i32::try_from(plan.replicas).unwrap_or(i32::MAX)),
@@ -43,12 +46,12 @@ pub(super) fn stateful_set(
                 rolling_update: None,
             }),
             selector: label_selector(&valid.name),
-            template: pod::template(valid, served)?,
+            template,
             volume_claim_templates: Some(vec![claim(valid, plan)]),
             ..StatefulSetSpec::default()
         }),
         status: None,
-    })
+    }
 }
 
 /// What is for ever: volumes that are left have it too.
@@ -71,6 +74,14 @@ fn annotations(valid: &Valid, plan: &Plan, keeper: &str) -> BTreeMap<String, Str
     {
         annotations.insert(SPEC_ANNOTATION.to_owned(), spec);
     }
+    if let Some(record) = plan.release.record() {
+        let version = record.version.to_string();
+        annotations.insert(CLUSTER_VERSION_ANNOTATION.to_owned(), version);
+        annotations.insert(IMAGE_ANNOTATION.to_owned(), record.image);
+        if let Some(from) = record.migrating_from {
+            annotations.insert(MIGRATING_ANNOTATION.to_owned(), from.to_string());
+        }
+    }
     if valid.is_restoring {
         annotations.insert(RESTORING_ANNOTATION.to_owned(), true.to_string());
     }
@@ -91,7 +102,7 @@ fn claim(valid: &Valid, plan: &Plan) -> PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(VOLUME.to_owned()),
             labels: Some(selector(&valid.name)),
-            annotations: Some(founding(valid)),
+            annotations: valid.annotates_claims.then(|| founding(valid)),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {

@@ -8,7 +8,7 @@ use super::{BuildError, Objects, Served, build};
 use crate::{
     cluster::{
         certificates,
-        plan::{Plan, Step, Waiting},
+        plan::{Plan, Release, Step, Waiting},
         validate::{Valid, validate},
     },
     crd::v1alpha1::SyncCluster,
@@ -28,6 +28,10 @@ fn plan(replicas: u32) -> Plan {
         replicas,
         storage_bytes: 10 << 30,
         leaving: None,
+        release: Release {
+            image: Some("lockstep-node:1".to_owned()),
+            ..Release::default()
+        },
         step: Step::Wait(Waiting::Creating),
     }
 }
@@ -103,6 +107,7 @@ fn everything_is_owned_and_labelled() {
         network_policy,
         pod_monitor,
         stateful_set,
+        image_check: _,
     } = build(
         &valid,
         &plan(3),
@@ -424,4 +429,47 @@ fn nodes_ask_nobody_while_tls_is_optional() {
     assert_eq!(environment(&made, "LOCKSTEP_TLS_MODE"), "prefer");
     let pod = pod(&made).to_string();
     assert!(!pod.contains("AUTH_DIR") && !pod.contains("AUDIENCE"));
+}
+
+#[test]
+fn an_image_is_checked_where_a_node_could_run_but_without_its_data() {
+    let apart =
+        json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "host"}]});
+    let objects = objects(json!({
+        "image": "wanted", "imagePullSecrets": [{"name": "registry"}], "tolerations": [{"key": "db"}],
+        "affinity": {"podAntiAffinity": apart}, "podTemplate": {"spec": {"nodeSelector": {"pool": "db"}}},
+    }))
+    .unwrap();
+    let (node, check) = (pod(&objects), json!(objects.image_check));
+    for same in [
+        "/spec/imagePullSecrets",
+        "/spec/tolerations",
+        "/spec/nodeSelector",
+        "/spec/securityContext",
+        "/spec/serviceAccountName",
+        "/spec/containers/0/securityContext",
+        "/spec/containers/0/imagePullPolicy",
+    ] {
+        assert_eq!(
+            check.pointer(same),
+            Some(node.pointer(same).unwrap()),
+            "{same}"
+        );
+    }
+    for absent in [
+        "/spec/volumes",
+        "/spec/initContainers",
+        "/spec/affinity/podAntiAffinity",
+        "/metadata/labels/app.kubernetes.io~1instance",
+    ] {
+        assert!(
+            node.pointer(absent).is_some() && check.pointer(absent).is_none(),
+            "{absent}"
+        );
+    }
+    assert_eq!(check["spec"]["containers"][0]["image"], "wanted");
+    assert_eq!(
+        node["spec"]["initContainers"][0]["image"],
+        "lockstep-node:1"
+    );
 }

@@ -10,7 +10,7 @@ use k8s_openapi::api::{
 };
 use kube::{Api, Client, ResourceExt as _, api::ListParams, runtime::reflector::ObjectRef};
 
-use super::observe_set;
+use super::{observe_set, releases::node_image};
 use crate::{
     cluster::{
         build::CONTAINER,
@@ -167,7 +167,19 @@ fn observe_pod(pod: &KubePod, away: Option<Duration>) -> Pod {
         away,
         troubled: Duration::ZERO,
         image: running_image(pod),
+        spec_image: node_image(pod.spec.as_ref()),
+        has_crashed: has_crashed(pod),
     }
+}
+
+fn has_crashed(pod: &KubePod) -> bool {
+    let statuses = pod
+        .status
+        .iter()
+        .flat_map(|status| &status.container_statuses);
+    let nodes = statuses.flatten().filter(|status| status.name == CONTAINER);
+    let mut states = nodes.flat_map(|node| node.state.iter().chain(&node.last_state));
+    states.any(|state| state.terminated.is_some())
 }
 
 /// The image that the node of a pod runs, in the words of its spec: the container's status may name it by

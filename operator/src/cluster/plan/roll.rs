@@ -13,7 +13,7 @@
 
 use std::cmp::Reverse;
 
-use super::{Action, Refusal, Situation, Step, Waiting, impaired, volumes};
+use super::{Action, Admission, Refusal, Situation, Step, Waiting, impaired, volumes};
 use crate::cluster::observed::{Observed, Ordinal, Pod, PodPhase, Set};
 
 fn is_outdated(set: &Set, pod: &Pod) -> bool {
@@ -36,7 +36,11 @@ fn idle<'a>(set: &'a Set, observed: &'a Observed) -> impl Iterator<Item = (Ordin
 
 /// An outdated pod whose node does not serve: another template may be what it lacks. Not one that the
 /// members still reach, if they need its vote, or while another pod is about to stop.
-pub(super) fn release_outdated(set: &Set, observed: &Observed) -> Option<Action> {
+pub(super) fn release_outdated(
+    set: &Set,
+    observed: &Observed,
+    admission: &Admission,
+) -> Option<Action> {
     let mut pods = observed.pods.values();
     let is_one_stopping = pods.any(|pod| pod.phase == PodPhase::Terminating);
     let is_needed = |ordinal: Ordinal| {
@@ -45,8 +49,10 @@ pub(super) fn release_outdated(set: &Set, observed: &Observed) -> Option<Action>
             members.reaches(ordinal) && (is_one_stopping || members.relies_on(ordinal))
         })
     };
-    let mut free = idle(set, observed).filter(|(ordinal, _)| {
-        !is_needed(*ordinal) && volumes::lost_with(observed, *ordinal).is_none()
+    let mut free = idle(set, observed).filter(|(ordinal, pod)| {
+        !admission.is_stranded(pod)
+            && !is_needed(*ordinal)
+            && volumes::lost_with(observed, *ordinal).is_none()
     });
     let (ordinal, pod) = free.next()?;
     Some(Action::ReleasePod {

@@ -4,7 +4,7 @@
 //! nodes themselves report that it is empty. Several pods may be added at once, because they
 //! disturb nobody.
 
-use super::{Action, Plan, Refusal, Situation, Step, Waiting, foreign, volumes};
+use super::{Action, Plan, Refusal, Release, Situation, Step, Waiting, foreign, volumes};
 use crate::cluster::observed::{Lifecycle, Ordinal};
 
 impl Situation<'_> {
@@ -69,6 +69,7 @@ impl Situation<'_> {
             replicas: self.set.replicas,
             storage_bytes: self.set.storage_bytes,
             leaving,
+            release: Release::default(),
             step,
         }
     }

@@ -3,12 +3,12 @@
 //! Invariant: reasons are stable names that users may rely on; messages are for people and say what
 //! to do.
 
-use std::fmt;
+mod messages;
 
-use super::super::{
-    build::CLUSTER_ID_ANNOTATION,
+use super::{Obstacle, Release};
+use crate::cluster::{
     identity::{ClusterId, Stranger},
-    observed::Ordinal,
+    observed::{ClusterVersion, Ordinal},
 };
 
 /// What the set is to be, and the one thing to do besides.
@@ -20,6 +20,8 @@ pub struct Plan {
     pub storage_bytes: u64,
     /// To be noted at the set; see [`super::super::observed::Set::leaving`].
     pub leaving: Option<Ordinal>,
+    /// Which image the template has.
+    pub release: Release,
     /// What to do.
     pub step: Step,
 }
@@ -134,6 +136,15 @@ pub enum Action {
     },
     /// Delete the set and leave its pods, so that it is made with the larger volumes in its template.
     RecreateSet,
+    /// Stop all pods, so that this image can migrate their volumes: applying the set does it.
+    StopAll(String),
+    /// Let the nodes write newer formats. The set notes it first.
+    RaiseVersion {
+        /// The version so far.
+        from: ClusterVersion,
+        /// The new one.
+        to: ClusterVersion,
+    },
 }
 
 /// Something that comes about by itself.
@@ -186,6 +197,10 @@ pub enum Waiting {
     RolloutDelay,
     /// A backup is being restored.
     Restoring,
+    /// A pod finds out what this image supports.
+    CheckingImage(String),
+    /// These pods have to stop before any starts with the new image.
+    FullStop(Vec<Ordinal>),
 }
 
 /// Why nothing is done although something is not as wanted.
@@ -193,6 +208,8 @@ pub enum Waiting {
 pub enum Refusal {
     /// The backup that the cluster starts from is not restored; why, in words.
     NotRestored(String),
+    /// The wanted image is not used.
+    Image(Obstacle),
     /// The user said so.
     Paused,
     /// Pods are ready, and no member answers.
@@ -297,6 +314,8 @@ impl Waiting {
             Self::TemplateUnseen => "TemplateUnseen",
             Self::RolloutDelay => "RolloutDelay",
             Self::Restoring => "Restoring",
+            Self::CheckingImage(_) => "CheckingImage",
+            Self::FullStop(_) => "FullStop",
         }
     }
 }
@@ -315,6 +334,7 @@ impl Refusal {
     pub const fn reason(&self) -> &'static str {
         match self {
             Self::Paused => "Paused",
+            Self::Image(obstacle) => obstacle.reason(),
             Self::NotRestored(_) => "NotRestored",
             Self::MembersSilent => "MembersSilent",
             Self::ForeignAnswer { .. } => "ForeignAnswer",
@@ -348,6 +368,8 @@ impl Action {
             Self::RestartPod { .. } => "PodRestarted",
             Self::GrowVolumes { .. } => "VolumesGrown",
             Self::RecreateSet => "StatefulSetRecreated",
+            Self::StopAll(_) => "FullStopStarted",
+            Self::RaiseVersion { .. } => "ClusterVersionRaised",
         }
     }
 }
@@ -361,7 +383,9 @@ impl Action {
             Self::Resize { .. }
             | Self::UndoScale { .. }
             | Self::Drain { .. }
-            | Self::RecreateSet => true,
+            | Self::RecreateSet
+            | Self::StopAll(_)
+            | Self::RaiseVersion { .. } => true,
             Self::PinCluster(_)
             | Self::Activate { .. }
             | Self::Replace { .. }
@@ -372,208 +396,6 @@ impl Action {
             | Self::RestartPod { .. }
             | Self::GrowVolumes { .. } => false,
         }
-    }
-}
-
-impl fmt::Display for Waiting {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Creating => write!(out, "the cluster's objects are being created"),
-            Self::SetTerminating => {
-                write!(out, "the StatefulSet is being recreated; its pods stay")
-            }
-            Self::Stopping => write!(out, "pods stop, because spec.state is Stopped"),
-            Self::Stopped => write!(out, "there are no pods, because spec.state is Stopped"),
-            Self::PodsStarting(pods) => write!(out, "pods {} are not ready yet", List(pods)),
-            Self::Joining(pods) => write!(
-                out,
-                "the nodes of pods {} are not ready in the cluster yet",
-                List(pods)
-            ),
-            Self::Draining {
-                ordinal,
-                replicas,
-                obstacles,
-            } => {
-                write!(
-                    out,
-                    "pod {ordinal} is being emptied before it is removed: {replicas} replicas left"
-                )?;
-                obstacles
-                    .first()
-                    .map_or(Ok(()), |first| write!(out, "; {first}"))
-            }
-            Self::Replacing { name, replicas } => {
-                write!(
-                    out,
-                    "{name} is lost: {replicas} of its replicas still have to be replaced"
-                )
-            }
-            Self::PodLeaving(pod) => write!(out, "pod {pod} is empty and stops"),
-            Self::CatchingUp(shard) => write!(out, "replicas of shard {shard} are catching up"),
-            Self::Balancing(obstacles) => match obstacles.first() {
-                Some(first) => write!(out, "replicas are being moved: {first}"),
-                None => write!(
-                    out,
-                    "replicas and leadership are being moved to where they belong"
-                ),
-            },
-            Self::Unheard { from, to } => write!(
-                out,
-                "{from} does not reach {to} yet, although others do: no pod is taken away until it does"
-            ),
-            Self::RolloutDelay => write!(out, "the next pod waits for spec.rollout.delay"),
-            Self::Restoring => write!(out, "a Job restores the backup"),
-            Self::TemplateUnseen => write!(
-                out,
-                "the StatefulSet controller has not seen the new template yet"
-            ),
-        }
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Paused => write!(out, "nothing changes while spec.state is Paused"),
-            Self::MembersSilent => write!(
-                out,
-                "all pods are ready, but none answers the operator on port 7400: check the pods' logs and network policies"
-            ),
-            Self::ForeignAnswer {
-                stranger: Stranger { ordinal, cluster },
-                pinned: Some(pinned),
-            } => write!(
-                out,
-                "the node of pod {ordinal} belongs to cluster {cluster}, not to this one ({pinned}), so the operator ignores what it says. If you have recovered the cluster under that id, set the annotation {CLUSTER_ID_ANNOTATION} of the SyncCluster to it. Otherwise the volume of pod {ordinal} is from another cluster, or was left out of a recovery: save what you need from it, then delete its claim and the pod"
-            ),
-            Self::ForeignAnswer {
-                stranger: Stranger { ordinal, cluster },
-                pinned: None,
-            } => write!(
-                out,
-                "the pods do not agree on which cluster this is: no id has a majority, and pod {ordinal} answers with {cluster}. Bring the other pods back, or set the annotation {CLUSTER_ID_ANNOTATION} of the SyncCluster to the right id"
-            ),
-            Self::QuorumLost {
-                shards,
-                nodes,
-                left,
-            } => write!(
-                out,
-                "shards {} have no majority, because {} do not answer: bring them back. If they are gone for good, you have to decide what to give up: `kubectl lockstep recover` makes a new cluster of the remaining nodes ({}); see \"Lost quorum\" in docs/kubernetes.md",
-                List(shards),
-                nodes.join(", "),
-                left.join(", ")
-            ),
-            Self::PodStuck { ordinal, why } => write!(
-                out,
-                "pod {ordinal} does not start: {why}. Correct the spec, or undo the change"
-            ),
-            Self::PodNotCreated { ordinal, why } => write!(
-                out,
-                "pod {ordinal} is not created: {}. Check the namespace's quotas, pod security and admission webhooks, or correct the spec",
-                why.as_deref()
-                    .unwrap_or("Kubernetes does not say why (see the events of the StatefulSet)")
-            ),
-            Self::ForeignVolume { ordinal, owner } => write!(
-                out,
-                "the volume claim that pod {ordinal} uses, or would use, belongs to {owner}, so it is left as it is: save what you need from it and delete it, or create the cluster under another name"
-            ),
-            Self::VolumeLeftOut {
-                ordinal,
-                claim,
-                noted,
-                pinned,
-            } => write!(
-                out,
-                "pod {ordinal} has a volume of cluster {noted}, and this is {pinned}: it was left out of a recovery, or is another cluster's, and the operator does not delete it. Save what you need from it, then run `kubectl delete pvc {claim} --wait=false`"
-            ),
-            Self::NotRestored(why) => write!(out, "the backup is not restored: {why}"),
-            Self::VolumeTerminating { ordinal } => write!(
-                out,
-                "somebody has deleted the volume claim of pod {ordinal}: its data goes as soon as that pod stops, so the operator does not stop it. With spec.state Running and every other node ready, delete the pod, and its replicas are made anew. With spec.replicationFactor 1 nobody else has them: save them first (`lockstepctl backup save`), or move them (`lockstepctl node drain`)"
-            ),
-            Self::GrowthRefused { why } => write!(
-                out,
-                "the volumes do not grow: {why}. Everything else continues; undo the change of spec.storage.size, or let the storage class allow it (allowVolumeExpansion)"
-            ),
-            Self::WouldLoseMajority { name, shard } => write!(
-                out,
-                "{name} is away and cannot be replaced: without it shard {shard} would have no majority of up-to-date replicas"
-            ),
-        }
-    }
-}
-
-impl fmt::Display for Action {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::PinCluster(id) => write!(
-                out,
-                "this is cluster {id}; nodes of other clusters are ignored from now on"
-            ),
-            Self::Resize { from, to } => write!(out, "from {from} to {to} pods"),
-            Self::UndoScale { found, recorded } if found < recorded => write!(
-                out,
-                "somebody else scaled the StatefulSet to {found} pods; it is back at {recorded}: set spec.nodes of the SyncCluster instead"
-            ),
-            Self::UndoScale { found, recorded } => write!(
-                out,
-                "somebody else scaled the StatefulSet from {recorded} to {found} pods; the extra ones leave in order: set spec.nodes of the SyncCluster instead"
-            ),
-            Self::Drain { ordinal, node } => write!(
-                out,
-                "node {node} (pod {ordinal}) is being emptied, because the spec asks for fewer nodes"
-            ),
-            Self::Activate { ordinal, node } => {
-                write!(out, "node {node} (pod {ordinal}) stays after all")
-            }
-            Self::Replace { node, name, .. } => write!(
-                out,
-                "node {node} ({name}) is lost; its replicas are being replaced elsewhere"
-            ),
-            Self::Reinstate { node, name } => write!(
-                out,
-                "node {node} ({name}) was declared lost, has come back, and stays: another node is away, and its vote is needed"
-            ),
-            Self::Remove { node, name } => {
-                write!(out, "node {node} ({name}) is empty and left the cluster")
-            }
-            Self::DiscardVolume { ordinal, .. } => write!(
-                out,
-                "the volume of pod {ordinal} was deleted: its node is no longer a member"
-            ),
-            Self::ReleasePod { ordinal, .. } => write!(
-                out,
-                "pod {ordinal}, which did not serve, is being recreated from the new template"
-            ),
-            Self::RestartPod { ordinal, .. } => write!(
-                out,
-                "pod {ordinal} handed its leadership over and is being recreated from the new template"
-            ),
-            Self::GrowVolumes { ordinals, bytes } => write!(
-                out,
-                "the volumes of pods {} are growing to {bytes} bytes",
-                List(ordinals)
-            ),
-            Self::RecreateSet => write!(
-                out,
-                "the StatefulSet is being recreated with larger volumes; its pods stay"
-            ),
-        }
-    }
-}
-
-/// Numbers with commas.
-struct List<'a>(&'a [u32]);
-
-impl fmt::Display for List<'_> {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, number) in self.0.iter().enumerate() {
-            let sign = if at == 0 { "" } else { ", " };
-            write!(out, "{sign}{number}")?;
-        }
-        Ok(())
     }
 }
 

@@ -2,12 +2,13 @@
 
 mod scenarios;
 mod stuck;
+mod upgrades;
 mod volumes;
 mod world;
 
 use proptest::{prelude::*, test_runner::Config};
 
-use world::{Event, Template, World};
+use world::{ABSENT, CURRENT, Event, FIRST, SECOND, Template, World};
 
 /// What users and machines do, in any order.
 fn event() -> impl Strategy<Value = Event> {
@@ -40,6 +41,10 @@ fn event() -> impl Strategy<Value = Event> {
         1 => Just(Event::Run),
         1 => (0_u32..7).prop_map(Event::DrainByHand),
         1 => Just(Event::ActivateAll),
+        2 => proptest::sample::select(&[FIRST, SECOND, CURRENT, ABSENT]).prop_map(Event::SetImage),
+        1 => any::<bool>().prop_map(Event::HoldVersion),
+        1 => any::<bool>().prop_map(Event::AllowFullStop),
+        1 => (0_u32..7).prop_map(Event::DeletePod),
     ]
 }
 
@@ -67,8 +72,10 @@ proptest! {
     fn every_history_keeps_the_invariants_and_ends_as_wanted(
         events in proptest::collection::vec(event(), 0..40),
         is_host_lost in any::<bool>(),
+        image in proptest::sample::select(&[FIRST, SECOND, CURRENT]),
     ) {
         let mut world = World::new(3);
+        world.happen(Event::SetImage(image));
         for event in events {
             world.happen(event);
         }

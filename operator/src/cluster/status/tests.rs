@@ -7,7 +7,7 @@ use super::{Outcome, coarse, status};
 use crate::{
     cluster::{
         observed::Observed,
-        plan::{Plan, Refusal, Step, Waiting},
+        plan::{Plan, Refusal, Release, Step, Waiting},
         validate::validate,
     },
     crd::v1alpha1::{ConditionKind, SyncCluster, SyncClusterStatus},
@@ -29,6 +29,7 @@ fn after(cluster: &SyncCluster, step: Step, at: &str) -> SyncClusterStatus {
         replicas: 3,
         storage_bytes: 1,
         leaving: None,
+        release: Release::default(),
         step,
     };
     let outcome = Outcome::Valid {

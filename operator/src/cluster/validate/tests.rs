@@ -56,6 +56,7 @@ fn what_is_for_ever_cannot_change() {
         storage: Some(FoundedStorage {
             class: None,
             bytes: 10 << 30,
+            is_annotated: true,
         }),
         tls: Some(super::Progress::stopped(super::Stage::Plain)),
         encrypts: Some(false),

@@ -43,6 +43,12 @@ pub struct SyncClusterStatus {
     /// The image that most nodes run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub current_image: String,
+    /// Which formats the nodes write. Only an image that supports this version is used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_version: Option<u32>,
+    /// What the cluster version could be raised to now; absent if there is nothing to raise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub available_cluster_version: Option<u32>,
     /// Changes with each step of a new certificate authority, so that the Secrets of users follow.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub trust_revision: String,

@@ -1,4 +1,4 @@
-//! How a `SyncCluster` is rolled, and how its volumes grow.
+//! How a `SyncCluster` is rolled and upgraded, and how its volumes grow.
 //!
 //! Invariant: no setting here lets a shard lose its majority.
 
@@ -17,6 +17,20 @@ pub struct Rollout {
     /// cures just that. Every shard must still have a majority without the pod. Default `false`.
     #[serde(default)]
     pub skip_checks: bool,
+}
+
+/// How the cluster moves to another release.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Upgrade {
+    /// While `true`, the operator does not raise the cluster version after a roll: the previous image can come back, and
+    /// features that need the new version stay off. Default `false`.
+    #[serde(default)]
+    pub hold_cluster_version: bool,
+    /// Lets the operator stop all pods at once if the new image cannot serve together with the old one. The cluster is
+    /// down until they have restarted, and cannot be rolled back afterwards. Default `false`.
+    #[serde(default)]
+    pub allow_full_stop: bool,
 }
 
 /// How far volumes grow by themselves.

@@ -5,6 +5,7 @@ mod kubernetes;
 mod nodes;
 mod observe;
 mod operator;
+mod releases;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,12 +13,13 @@ use std::{
 };
 
 pub(super) use kubernetes::{Host, Template};
+pub(super) use releases::{ABSENT, CURRENT, FIRST, SECOND};
 
 use crate::cluster::{
     identity::{ClusterId, Identity, Stranger},
     observed::{
-        Claim, Lifecycle, Member, Members, Observed, Pod, PodPhase, RefusedGrowth, Replica, Set,
-        Shard, Uncreated,
+        Claim, ClusterVersion, Lifecycle, Member, Members, Observed, Pod, PodPhase, Record,
+        RefusedGrowth, Replica, Set, Shard, Uncreated,
     },
     plan::{Action, Desired, Plan, RunState, Step, plan},
 };
@@ -68,12 +70,17 @@ pub(super) enum Event {
     Run,
     DrainByHand(u32),
     ActivateAll,
+    SetImage(&'static str),
+    HoldVersion(bool),
+    AllowFullStop(bool),
+    DeletePod(u32),
 }
 
 #[derive(Clone, Debug)]
 struct WorldPod {
     uid: u64,
     revision: u32,
+    image: String,
     host: Option<usize>,
     is_serving: bool,
     away: Duration,
@@ -101,6 +108,8 @@ struct WorldClaim {
     is_terminating: bool,
     /// A node of another cluster is on it.
     is_foreign: bool,
+    /// The second release has run on data of the first, which neither can open now.
+    is_damaged: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -114,6 +123,7 @@ struct WorldSet {
     replicas: u32,
     recorded: u32,
     revision: u32,
+    image: String,
     storage: u64,
     leaving: Option<u32>,
 }
@@ -140,6 +150,15 @@ pub(super) struct World {
     can_grow: bool,
     refused_growth: Option<RefusedGrowth>,
     dies_discarding: bool,
+    /// Of the data; none before the first pod.
+    pub(super) version: Option<ClusterVersion>,
+    /// What is noted on the set, and on the claims.
+    record: Option<Record>,
+    claims_record: Option<Record>,
+    presumed: Option<ClusterVersion>,
+    /// The image of the pod that checks one.
+    check: Option<String>,
+    was_full_stop_allowed: bool,
     next: u64,
     pub(super) last: Option<Plan>,
 }
@@ -155,6 +174,10 @@ impl World {
                 storage_bytes: 1,
                 replace_after: Some(REPLACE_AFTER),
                 state: RunState::Running,
+                image: CURRENT.to_owned(),
+                holds_version: false,
+                allows_full_stop: false,
+                beyond_first_release: None,
             },
             set: None,
             template: 0,
@@ -171,6 +194,12 @@ impl World {
             can_grow: true,
             refused_growth: None,
             dies_discarding: false,
+            version: None,
+            record: None,
+            claims_record: None,
+            presumed: None,
+            check: None,
+            was_full_stop_allowed: false,
             next: 1,
             last: None,
         }
@@ -303,6 +332,16 @@ impl World {
                 }
             }
             Event::ActivateAll => self.activate_by_hand(),
+            Event::SetImage(image) => image.clone_into(&mut self.desired.image),
+            Event::HoldVersion(holds) => self.desired.holds_version = holds,
+            Event::AllowFullStop(allows) => self.desired.allows_full_stop = allows,
+            Event::DeletePod(ordinal) => {
+                let claim = self.claims.get(&ordinal);
+                if claim.is_some_and(|claim| !claim.is_terminating) && self.all_hosts_are_up() {
+                    self.pods.remove(&ordinal);
+                    self.kubernetes();
+                }
+            }
         }
     }
 
@@ -347,6 +386,8 @@ impl World {
         self.hosts = [Host::Up; HOSTS];
         self.desired.state = RunState::Running;
         self.templates.remove(&self.template);
+        CURRENT.clone_into(&mut self.desired.image);
+        (self.desired.holds_version, self.desired.allows_full_stop) = (false, true);
         self.denied = None;
         self.can_grow = true;
         self.refused_growth = None;
@@ -391,11 +432,9 @@ impl World {
         let mut members: Vec<u32> = self.members.values().map(|member| member.ordinal).collect();
         members.sort_unstable();
         assert_eq!(members, wanted);
-        assert!(
-            self.pods
-                .values()
-                .all(|pod| pod.is_serving && pod.revision == self.template)
-        );
+        assert!(self.pods.values().all(|pod| pod.is_serving
+            && pod.revision == self.template
+            && pod.image == self.desired.image));
         assert!(
             self.claims
                 .values()

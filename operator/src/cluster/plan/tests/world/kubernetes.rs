@@ -62,6 +62,7 @@ impl World {
             .retain(|_, pod| pod.host.is_none_or(|host| hosts[host] != Host::Gone));
         let Some(set) = &self.set else { return };
         let (replicas, revision, storage) = (set.replicas, set.revision, set.storage);
+        let image = set.image.clone();
         for (_, pod) in self.pods.range_mut(replicas..) {
             pod.is_deleted = true;
         }
@@ -80,14 +81,19 @@ impl World {
                 is_full: false,
                 is_terminating: false,
                 is_foreign: false,
+                is_damaged: false,
             });
             if self.denied.is_some() {
                 continue;
+            }
+            if !self.pods.contains_key(&ordinal) {
+                self.admit_pod(ordinal, &image);
             }
             let uid = self.number();
             self.pods.entry(ordinal).or_insert(WorldPod {
                 uid,
                 revision,
+                image: image.clone(),
                 host: None,
                 is_serving: false,
                 away: Duration::ZERO,
@@ -106,7 +112,10 @@ impl World {
                 None | Some(Template::Good | Template::Sidecar) => true,
                 Some(Template::Bad | Template::Hangs) => false,
             };
-            let runs = pod.host.is_some_and(|host| hosts[host].is_up()) && starts && !claim.is_full;
+            let runs = pod.host.is_some_and(|host| hosts[host].is_up())
+                && starts
+                && !claim.is_full
+                && !claim.is_damaged;
             if !runs {
                 pod.is_serving = false;
                 pod.away += TICK;
@@ -148,6 +157,7 @@ impl World {
             pod.host.is_some_and(|host| self.hosts[host].is_up())
                 && starts(pod)
                 && !self.claims[&ordinal].is_full
+                && self.can_open(ordinal)
         })
     }
 

@@ -32,11 +32,13 @@ impl World {
                 Pod {
                     uid: pod.uid.to_string(),
                     version: pod.version(),
-                    revision: pod.revision.to_string(),
+                    revision: format!("{} {}", pod.revision, pod.image),
                     phase,
                     away: self.absences.get(&self.claims[ordinal].uid).copied(),
                     troubled: pod.away,
                     image: None,
+                    spec_image: pod.image.clone(),
+                    has_crashed: !self.can_open(*ordinal),
                 },
             )
         });
@@ -59,7 +61,8 @@ impl World {
             set: self.set.as_ref().map(|set| Set {
                 replicas: set.replicas,
                 recorded: Some(set.recorded),
-                revision: set.revision.to_string(),
+                revision: format!("{} {}", set.revision, set.image),
+                image: set.image.clone(),
                 is_current: true,
                 storage_bytes: set.storage,
                 leaving: set.leaving,
@@ -72,6 +75,7 @@ impl World {
             foreign_claims: BTreeMap::new(),
             identity: self.identity(),
             strangers: self.strangers(),
+            releases: self.releases(),
             members: self
                 .pods
                 .values()
@@ -186,6 +190,8 @@ impl World {
             .flatten()
             .all(|(id, _)| self.members[id].lifecycle == Lifecycle::Active);
         Members {
+            version: self.version.unwrap(),
+            available_version: self.available_version(),
             revision: 1,
             nodes: nodes.collect(),
             shards: shards.collect(),

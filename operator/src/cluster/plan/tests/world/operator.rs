@@ -4,7 +4,14 @@ use super::{Action, Event, Lifecycle, Plan, RefusedGrowth, RunState, World, Worl
 
 impl World {
     pub(super) fn apply(&mut self, decided: &Plan) {
+        self.apply_release(&decided.release);
+        let Some(image) = decided.release.image.clone() else {
+            return;
+        };
+        let is_full_stop =
+            decided.replicas == 0 && self.desired.allows_full_stop && decided.release.is_first();
         if let Some(set) = &self.set
+            && !is_full_stop
             && decided.replicas < set.replicas
             && self.desired.state == RunState::Running
         {
@@ -27,6 +34,7 @@ impl World {
             replicas: 0,
             recorded: 0,
             revision: self.template,
+            image: image.clone(),
             storage: decided.storage_bytes,
             leaving: None,
         });
@@ -37,6 +45,7 @@ impl World {
         set.replicas = decided.replicas;
         set.recorded = decided.replicas;
         set.revision = self.template;
+        set.image = image;
         set.leaving = decided.leaving;
         self.kubernetes();
     }
@@ -74,12 +83,14 @@ impl World {
             | Action::Replace { .. }
             | Action::Remove { .. }
             | Action::DiscardVolume { .. }
+            | Action::RaiseVersion { .. }
             | Action::RestartPod { .. } => true,
             Action::PinCluster(_)
             | Action::Resize { .. }
             | Action::UndoScale { .. }
             | Action::ReleasePod { .. }
             | Action::GrowVolumes { .. }
+            | Action::StopAll(_)
             | Action::RecreateSet => false,
         };
         assert!(
@@ -89,7 +100,8 @@ impl World {
         match action {
             Action::PinCluster(_) => self.is_pinned = true,
             // Already applied.
-            Action::Resize { .. } | Action::UndoScale { .. } => {}
+            Action::Resize { .. } | Action::UndoScale { .. } | Action::StopAll(_) => {}
+            Action::RaiseVersion { to, .. } => self.raise(*to),
             Action::Drain { node, ordinal } => {
                 if self.set.as_ref().is_some_and(|set| *ordinal < set.replicas) {
                     self.assert_nothing_else_is_away(*ordinal, "a drain");
@@ -203,7 +215,7 @@ impl World {
                     claim.is_full = false;
                 }
             }
-            Action::RecreateSet => self.set = None,
+            Action::RecreateSet => (self.set, self.record) = (None, None),
         }
     }
 }
