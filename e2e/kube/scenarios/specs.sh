@@ -40,8 +40,8 @@ eventless() {
 scenario_bad_image() {
     start_load demo --sessions-survive
     patch_cluster demo '{"image":"lockstep-node:there-is-no-such-tag"}'
-    check 'bad image: the roll stops and says why' await 120 'the pod is reported' unlike demo Degraded 'True PodStuck *'
-    check 'bad image: two nodes serve' test "$(field demo .status.readyNodes)" = 2
+    check 'bad image: the check fails and says why' await 120 'it is reported' unlike demo Degraded 'True ImageCheckFailed *'
+    check 'bad image: all nodes serve' test "$(field demo .status.readyNodes)" = 3
     patch_cluster demo '{"image":null}'
     await "$change_limit" 'demo is as wanted' unsettled demo 3
     check 'bad image: no violations' end_load

@@ -13,6 +13,7 @@ scenario_report() {
     "$PLUGIN" --namespace "$namespace" --cluster told report "$archive"
     tar --extract --to-stdout --file "$archive" >"$logs/report"
     check 'report: it has the log' tar --list --file "$archive" lockstep-report/told-0.log
+    check 'report: it has the cluster version' grep --quiet 'cluster version [0-9]' "$logs/report"
     check 'report: it has the pod' grep --quiet PASSWORD "$logs/report"
     check 'report: it has no secret' test -z "$(grep -e planted -e 'PRIVATE KEY' -e "$(entry told-admin-tls token)" "$logs/report")"
     k delete synccluster told --timeout 60s >/dev/null
