@@ -21,6 +21,8 @@ use crate::{
 
 /// Few, so that each release writes snapshots that the other has to read.
 const SNAPSHOT_ENTRIES: u32 = 500;
+/// Of the queue, and of the cache. With fewer, the queue's backlog is spread over so few keys that it drains slowly.
+const CLIENTS: usize = 16;
 
 /// What the earlier release's command line does after every step, as `$ctl`.
 const OLD_CLIENT: &str = r#"
@@ -58,7 +60,7 @@ pub async fn upgrade(
     cluster: ClusterOptions,
     earlier: &Path,
 ) -> anyhow::Result<Outcome> {
-    let (cycles, clients) = (options.cycles, options.clients.div_ceil(4));
+    let cycles = options.cycles;
     let earlier = std::path::absolute(earlier)?;
     let cluster = ClusterOptions {
         program: Some(earlier.join("lockstep-node")),
@@ -71,8 +73,8 @@ pub async fn upgrade(
     let (endpoints, rng) = (exercise.cluster.endpoints(), &mut exercise.rng);
     let policy = WritePolicy::Back;
     let mut upgrade = Upgrade {
-        queue: QueueLoad::start(&endpoints, "drill", clients, rng.random()).await?,
-        cache: CacheLoad::start(&endpoints, "drill", clients, policy, rng.random()).await?,
+        queue: QueueLoad::start(&endpoints, "drill", CLIENTS, rng.random()).await?,
+        cache: CacheLoad::start(&endpoints, "drill", CLIENTS, policy, rng.random()).await?,
         exercise,
         earlier,
         gaps: Vec::new(),
