@@ -15,6 +15,8 @@ mod arrows;
 mod examples;
 #[path = "tidy/links.rs"]
 mod links;
+#[path = "tidy/outside.rs"]
+mod outside;
 
 use std::{
     collections::BTreeSet,
