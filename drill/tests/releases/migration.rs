@@ -8,7 +8,7 @@ use std::{fs, time::Duration};
 
 use anyhow::ensure;
 use lockstep_harness::{
-    cluster::{ClusterOptions, Protection, READY_LIMIT, with_cluster},
+    cluster::{ClusterOptions, Medium, Protection, READY_LIMIT, with_cluster},
     poll::until,
 };
 
@@ -120,6 +120,32 @@ async fn a_directory_that_is_in_use_or_damaged_stays_as_it_is() -> anyhow::Resul
         ensure!(old.files(at)? == before, "{words}");
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_delays_the_migration_and_changes_nothing() -> anyhow::Result<()> {
+    let volume = Medium::Memory(128);
+    if let Some(obstacle) = volume.obstacle() {
+        eprintln!("skipped: {obstacle}");
+        return Ok(());
+    }
+    let mut old = Old::unpack("plain", options().with_volumes(volume)).await?;
+    let before = old.files(AHEAD)?;
+    old.cluster.fill(AHEAD)?;
+    old.spawn(AHEAD, &[])?;
+    old.wait_not_ready(AHEAD, "disk full").await?;
+    old.cluster.kill(AHEAD).await?;
+    let now = old.files(AHEAD)?;
+    ensure!(
+        before
+            .iter()
+            .all(|(path, bytes)| now.get(path) == Some(bytes))
+    );
+    old.spawn(AHEAD, &[])?;
+    old.wait_not_ready(AHEAD, "disk full").await?;
+    old.cluster.relieve(AHEAD)?;
+    old.start(&[BEHIND]).await?;
+    check_state(&old.cluster, AHEAD, Some(true)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

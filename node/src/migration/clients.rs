@@ -6,7 +6,10 @@ use std::collections::BTreeSet;
 
 use lockstep_model::{Mode, Owner, session::MAX_LABELS};
 
-use super::state::{Goal, Presence, Role, State};
+use super::{
+    format1::EMPTY_OWNER,
+    state::{Goal, Presence, Role, State},
+};
 use crate::locks::legacy;
 
 /// Labels the sessions as those of old clients, and turns campaigns into elections.
@@ -25,6 +28,7 @@ pub(super) fn adapt(state: &mut State) {
         }
     }
     hold_elections(state);
+    name_empty_owners(state);
 }
 
 /// An exclusive lock with a value becomes an election, unless somebody waits for it as a plain lock.
@@ -38,12 +42,15 @@ fn hold_elections(state: &mut State) {
         let (mut owner, mut locks) = (as_sent(&asked.owner), asked.locks.clone());
         let value = asked.value.clone();
         legacy::translate(&mut owner, &mut locks, &value);
-        if locks == asked.locks {
-            plain.extend(locks.into_iter().map(|spec| spec.name));
-        } else {
+        let is_campaign = locks != asked.locks;
+        if is_campaign || owner != asked.owner {
             // Its client repeats it after the restart, and it then arrives translated.
             wait.identify(&owner, &locks, &value);
+        }
+        if is_campaign {
             campaigns.push((*key, owner, locks));
+        } else {
+            plain.extend(locks.into_iter().map(|spec| spec.name));
         }
     }
     for (name, lock) in &mut state.locks {
@@ -66,12 +73,38 @@ fn hold_elections(state: &mut State) {
     }
 }
 
-/// An owner as its client named it: so far only the empty one is marked.
+/// An owner as its client named it.
 fn as_sent(owner: &Owner) -> Owner {
-    let empty = Owner::default();
-    if *owner == legacy::mark(&empty) {
-        empty
+    if owner.as_str() == EMPTY_OWNER {
+        Owner::default()
     } else {
         owner.clone()
+    }
+}
+
+/// Replaces the replay's stand-in for the empty owner.
+fn name_empty_owners(state: &mut State) {
+    let holds = state
+        .locks
+        .values_mut()
+        .flat_map(|lock| lock.holds.values_mut());
+    let mut owners: Vec<_> = holds.map(|hold| &mut hold.owner).collect();
+    for wait in state.waits.values_mut() {
+        if let Goal::Acquire(asked) = &mut wait.goal {
+            owners.push(&mut asked.owner);
+        }
+    }
+    for owner in owners
+        .into_iter()
+        .filter(|owner| owner.as_str() == EMPTY_OWNER)
+    {
+        *owner = legacy::mark(&Owner::default());
+    }
+    for deadlock in &mut state.deadlocks {
+        let edges = deadlock.cycle.iter_mut();
+        let parties = edges.flat_map(|edge| [&mut edge.wait.party, &mut edge.holder.party]);
+        for party in parties.chain([&mut deadlock.victim]) {
+            party.owner = as_sent(&party.owner);
+        }
     }
 }

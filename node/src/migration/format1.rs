@@ -11,8 +11,6 @@ use lockstep_model::{
     session::Touch,
 };
 
-use crate::locks::legacy;
-
 /// Reads the next field.
 pub(super) fn get<T: Decode>(input: &mut Reader<'_>) -> Result<T, DecodeError> {
     T::decode_from(input)
@@ -22,13 +20,16 @@ pub(super) const fn unknown(what: &'static str, tag: u8) -> DecodeError {
     DecodeError::UnknownTag { what, tag }
 }
 
-/// An owner as it is stored today. The empty one was an owner like any other; now it would mean a new one each time.
+/// Stands for the empty owner during the replay. That was an owner like any other, and would now mean a new one each
+/// time. The stand-in also sorts first, because the order of owners decides between the victims of a deadlock.
+pub(super) const EMPTY_OWNER: &str = "\0";
+
+/// An owner as the replay names it.
 pub(super) fn owner(old: &Owner) -> Owner {
-    if old.as_str().is_empty() {
-        legacy::mark(old)
-    } else {
-        old.clone()
-    }
+    let stand_in = Owner::new(EMPTY_OWNER)
+        .ok()
+        .filter(|_| old.as_str().is_empty());
+    stand_in.unwrap_or_else(|| old.clone())
 }
 
 /// What decoding has to know of the entries before.

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use lockstep_model::{
     Batch, Command, DecodeError, LockCommand, LockRefusal, LogIndex, Machine, Outcome, Refusal,
-    Reply, Serial, ShardId, ShardTime,
+    Reply, Serial, ShardId, ShardTime, snapshot::Point,
 };
 
 use self::hidden::Hidden;
@@ -102,6 +102,7 @@ impl Replay {
     /// Applies a command, even if it converts a lock that its owner holds more than once, or takes one again that its
     /// owner waits to upgrade. 7544b96 allowed both.
     fn allow_as_before(&mut self, command: &LockCommand) -> Result<(), DecodeError> {
+        let before = self.point_before(command);
         let outcome = self.execute(Some(command.clone().into()));
         let Some(Outcome::Done(Reply::Refused(Refusal::Lock(
             LockRefusal::HeldAgain { .. } | LockRefusal::UpgradePending { .. },
@@ -109,9 +110,19 @@ impl Replay {
         else {
             return Ok(());
         };
+        // An acquisition may have used up tokens before it was refused.
+        if let Some(before) = before {
+            self.machine = Machine::restore(&before.snapshot())?;
+        }
         let hidden = self.edit(|state| Hidden::obstacles_to(command, state))?;
         self.execute(Some(command.clone().into()));
         self.edit(|state| hidden.put_back(state))
+    }
+
+    /// The present state, if the command may have to wait where others already do. Takes constant time.
+    fn point_before(&mut self, command: &LockCommand) -> Option<Point> {
+        let others_wait = matches!(&self.machine, Machine::Data(shard) if shard.has_waits());
+        (others_wait && command.waits().is_some()).then(|| self.machine.point())
     }
 
     /// Applies a command, or only the time of its batch.
@@ -129,5 +140,54 @@ impl Replay {
         let result = change(&mut state);
         self.machine = Machine::restore(&state.encode())?;
         Ok(result)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+
+    use flate2::read::ZlibDecoder;
+    use lockstep_model::codec::Reader;
+
+    use super::*;
+    use crate::migration::format1::get;
+
+    /// Logs of random commands, each with the snapshot that the model of 7544b96 made of it.
+    fn histories() -> Vec<(Vec<Vec<u8>>, Vec<u8>)> {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../testdata/releases/7544b96/histories.zlib"
+        );
+        let mut bytes = Vec::new();
+        let mut file = ZlibDecoder::new(std::fs::File::open(path).unwrap());
+        file.read_to_end(&mut bytes).unwrap();
+        get(&mut Reader::new(&bytes)).unwrap()
+    }
+
+    #[test]
+    fn a_log_leads_to_the_holds_and_waits_that_it_led_to_then() {
+        let shown = |snapshot: &[u8]| {
+            let state = State::decode(snapshot).unwrap();
+            let waits: Vec<_> = state
+                .waits
+                .iter()
+                .map(|(key, wait)| (key, &wait.goal))
+                .collect();
+            format!("{:#?}", (state.last_token, &state.locks, waits))
+        };
+        let histories = histories();
+        assert!(histories.len() > 10);
+        for (nth, (log, snapshot)) in histories.iter().enumerate() {
+            let mut replay = Replay::new(ShardId(1), None).unwrap();
+            log.iter().for_each(|batch| replay.apply(batch).unwrap());
+            assert_eq!(
+                shown(&replay.machine.snapshot()),
+                shown(snapshot),
+                "history {nth}"
+            );
+            let last_token = State::decode(snapshot).unwrap().last_token;
+            assert!(replay.token_bound >= last_token.0, "history {nth}");
+        }
     }
 }

@@ -45,7 +45,7 @@ pub(super) struct State {
     last_wait: u64,
     revision: u64,
     deadlock_count: u64,
-    deadlocks: Vec<Deadlock>,
+    pub(super) deadlocks: Vec<Deadlock>,
     pub(super) sessions: BTreeMap<SessionId, Presence>,
     pub(super) locks: BTreeMap<LockName, Lock>,
     pub(super) waits: BTreeMap<RequestKey, Waiting>,

@@ -337,6 +337,7 @@ mod tests {
             applied: Some(310),
             sending: false,
             failed: false,
+            migrated: false,
         };
         assert_eq!(decide(LIMITS, small).purge, Some(250));
         let few = Seen {

@@ -20,11 +20,10 @@ impl Replay {
         &mut self,
         command: &LockCommand,
     ) -> Result<(), DecodeError> {
-        let others_wait = matches!(&self.machine, Machine::Data(shard) if shard.has_waits());
-        if !others_wait || command.waits().is_none() {
+        let Some(before) = self.point_before(command) else {
             return self.allow_as_before(command);
-        }
-        let (before, count) = (self.machine.point(), self.deadlock_count());
+        };
+        let count = self.deadlock_count();
         self.allow_as_before(command)?;
         if self.deadlock_count() == count {
             return Ok(());

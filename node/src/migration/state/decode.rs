@@ -111,13 +111,8 @@ impl State {
                 epoch: get(input)?,
                 goal: get(input)?,
             };
-            if let Goal::Acquire(asked) = &mut wait.goal
-                && asked.owner.as_str().is_empty()
-            {
+            if let Goal::Acquire(asked) = &mut wait.goal {
                 asked.owner = format1::owner(&asked.owner);
-                let (owner, locks) = (asked.owner.clone(), asked.locks.clone());
-                let value = asked.value.clone();
-                wait.identify(&owner, &locks, &value);
             }
             self.waits.insert((session, serial), wait);
         }
