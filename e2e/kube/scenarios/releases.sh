@@ -75,7 +75,7 @@ found_first() {
         del(.status, .spec.volumeClaimTemplates[0].metadata.annotations)
         | .metadata |= {name, labels, ownerReferences, annotations: (.annotations | {"lockstep.dev/shards", "lockstep.dev/replication-factor"})}
         | .spec.template.spec.containers[0].image = $image' >"$logs/set.json"
-    quietly k delete statefulset "$cluster" --cascade orphan --timeout 60s
+    quietly k delete statefulset "$cluster" --cascade=orphan --timeout 60s
     quietly k apply --server-side --field-manager lockstep-operator --filename "$logs/set.json"
     quietly k annotate pvc --selector "app.kubernetes.io/instance=$cluster" \
         lockstep.dev/{cluster-id,cluster-version,image,shards,replication-factor}-
