@@ -17,31 +17,24 @@ pub(crate) async fn act(
     action: UpgradeAction,
     output: &Output,
 ) -> Result<(), Failure> {
-    let status = client.upgrade_status().await?;
-    match (action, output.format()) {
-        (UpgradeAction::Status, Format::Json) => output.json(&Upgrade::from(&status)),
-        (UpgradeAction::Status, Format::Table) => {
-            let nodes = node_table(&status).render(output.has_colour());
-            output.write(&format!("{nodes}\n{}", summary(&status)))
-        }
-        (UpgradeAction::Finalize { to }, _) => finalize(client, &status, to, output).await,
+    match action {
+        UpgradeAction::Status => show(client, output).await,
+        UpgradeAction::Finalize { to } => finalize(client, to, output).await,
     }
 }
 
-async fn finalize(
-    client: &Client,
-    status: &UpgradeStatus,
-    to: Option<u32>,
-    output: &Output,
-) -> Result<(), Failure> {
-    // Such a node would only say that it does not know the call.
-    if status.version.is_none() {
-        let node = name(&status.cluster, status.cluster.answered_by);
-        return Err(Failure::Other(format!(
-            "{} runs a release from before cluster versions: upgrade every node first",
-            printable(&node)
-        )));
+async fn show(client: &Client, output: &Output) -> Result<(), Failure> {
+    let status = client.upgrade_status().await?;
+    match output.format() {
+        Format::Json => output.json(&Upgrade::from(&status)),
+        Format::Table => {
+            let nodes = node_table(&status).render(output.has_colour());
+            output.write(&format!("{nodes}\n{}", summary(&status)))
+        }
     }
+}
+
+async fn finalize(client: &Client, to: Option<u32>, output: &Output) -> Result<(), Failure> {
     let cluster_version = client.raise_cluster_version(to).await?;
     if to.is_some_and(|to| to < cluster_version) {
         return Err(Failure::Other(format!(

@@ -3,9 +3,14 @@
 //! Invariant: each is safe to repeat.
 
 use lockstep_proto::cluster::v1::{GetStatusRequest, RaiseClusterVersionRequest};
+use tonic::Code;
 
 use super::Client;
-use crate::{error::RequestError, placement::Key, status::UpgradeStatus};
+use crate::{
+    error::{Reason, RequestError},
+    placement::Key,
+    status::UpgradeStatus,
+};
 
 impl Client {
     /// [`Client::status`], with the cluster version and what each node supports.
@@ -37,7 +42,22 @@ impl Client {
                 let mut service = self.channels().cluster(&address);
                 async move { service.raise_cluster_version(request).await }
             })
-            .await?;
+            .await
+            .map_err(explain_old_node)?;
         Ok(response.into_inner().version)
     }
+}
+
+/// A node from before cluster versions only says that it does not know the call.
+fn explain_old_node(mut error: RequestError) -> RequestError {
+    if let RequestError::Refused(refusal) = &mut error
+        && refusal.code == Code::Unimplemented
+    {
+        refusal.code = Code::FailedPrecondition;
+        refusal.reason = Reason::NodeTooOld;
+        refusal.message =
+            "a node runs a release from before cluster versions: upgrade every node first"
+                .to_owned();
+    }
+    error
 }
