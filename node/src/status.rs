@@ -230,16 +230,9 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
     }
 }
 
-/// What the cluster version could be raised to. Only a lost node may be silent.
+/// What the cluster version could be raised to; nothing while a node is silent.
 fn available_version(view: &ClusterView, nodes: &[NodeAnswer]) -> Option<ClusterVersion> {
-    let counts = |node: &&NodeAnswer| {
-        node.supported.is_some() || view.lifecycle(node.record.node) != Lifecycle::Lost
-    };
-    let ranges: Option<Vec<_>> = nodes
-        .iter()
-        .filter(counts)
-        .map(|node| node.supported)
-        .collect();
+    let ranges: Option<Vec<_>> = nodes.iter().map(|node| node.supported).collect();
     VersionRange::newest_shared(ranges?).filter(|shared| *shared > view.version)
 }
 

@@ -1,6 +1,6 @@
 //! `upgrade status` and `upgrade finalize`.
 
-use lockstep_client::{Client, Lifecycle, UpgradeStatus};
+use lockstep_client::{Client, UpgradeStatus};
 
 use crate::{
     args::{Format, UpgradeAction},
@@ -71,25 +71,30 @@ pub(crate) fn summary(status: &UpgradeStatus) -> String {
     let Some(version) = status.version else {
         let node = name(status.cluster.answered_by);
         return format!(
-            "cluster version unknown: {node} runs a release from before cluster versions\n"
+            "cluster version unknown: {node}, which answered, runs a release from before cluster versions\n"
         );
     };
     let newest = status.supported.values().map(|range| *range.end()).max();
     let newest = newest.unwrap_or(version).max(version);
-    let nodes = status.cluster.nodes.iter();
-    let behind = nodes.filter(|node| match status.supported.get(&node.id) {
-        Some(range) => *range.end() < newest,
-        None => newest > version && node.lifecycle != Lifecycle::Lost,
-    });
-    let behind: Vec<String> = behind.map(|node| name(node.id)).collect();
+    let mut waits = Vec::new();
+    for node in &status.cluster.nodes {
+        match status.supported.get(&node.id) {
+            Some(range) if *range.end() < newest => {
+                waits.push(format!("{} runs an older release", name(node.id)));
+            }
+            None if newest > version => waits.push(format!("{} does not answer", name(node.id))),
+            Some(_) | None => {}
+        }
+    }
     let advice = match status.available {
         Some(available) => format!(
-            ": `lockstepctl upgrade finalize` raises it to {available}; until then you can roll back"
+            ": `lockstepctl upgrade finalize` raises it to {available}; until then you can roll back to a release that \
+             supports version {version}"
         ),
-        None if behind.is_empty() => String::new(),
+        None if waits.is_empty() => String::new(),
         None => format!(
-            ": not running a release that supports version {newest}: {}",
-            behind.join(", ")
+            ", and cannot be raised to {newest} yet: {}",
+            waits.join(", ")
         ),
     };
     format!("cluster version {version}{advice}\n")

@@ -32,7 +32,7 @@ impl Client {
     /// is unchanged if it was as high already.
     ///
     /// # Errors
-    /// If a node that is not lost does not answer or does not support the version.
+    /// If a node does not answer or does not support the version.
     pub async fn raise_cluster_version(&self, version: Option<u32>) -> Result<u32, RequestError> {
         let request = RaiseClusterVersionRequest {
             version: version.unwrap_or_default(),

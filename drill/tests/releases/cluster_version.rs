@@ -55,14 +55,16 @@ async fn an_upgraded_cluster_keeps_its_version_until_it_is_finalized() -> anyhow
     // Every node can still be rolled back.
     assert_eq!(marks(&cluster)?, ["cluster_version = 2"; 3]);
 
-    // A lost node does not hold the others back, and follows when it returns.
+    // A lost node could come back with the old release.
     cluster.replace(2).await?;
+    let refused = refusal(&cluster, "upgrade finalize").await?;
+    assert!(refused.contains("does not answer"), "{refused}");
+
+    recorded.start_all(&mut cluster).await?;
     for _ in 0..2 {
         let raised = ask(&cluster, "upgrade finalize").await?;
         assert_eq!(raised, json!({ "cluster_version": 3 }));
     }
-    assert_eq!(marks(&cluster)?[..2], ["cluster_version = 3"; 2]);
-    recorded.start_all(&mut cluster).await?;
     assert_eq!(marks(&cluster)?, ["cluster_version = 3"; 3]);
 
     cluster.kill_all().await?;

@@ -149,7 +149,8 @@ impl Founded {
         Ok(self.changed())
     }
 
-    /// A node may have joined, or come back, since the others were prepared: it could be of an older release.
+    /// A node may have joined since the others were prepared, and a lost one may come back: either could be of an
+    /// older release.
     pub(super) fn raise_version(
         &mut self,
         version: ClusterVersion,
@@ -158,11 +159,7 @@ impl Founded {
         if version <= self.version {
             return Ok(Reply::Done);
         }
-        let mut nodes = self.nodes.keys().copied();
-        let is_missing = |node: &NodeId| {
-            !prepared.contains(node) && self.lifecycle(*node) != Ok(Lifecycle::Lost)
-        };
-        if let Some(node) = nodes.find(is_missing) {
+        if let Some(&node) = self.nodes.keys().find(|node| !prepared.contains(node)) {
             return Err(Refusal::Meta(MetaRefusal::NodeNotPrepared { node }));
         }
         self.version = version;

@@ -45,7 +45,7 @@ pub enum MetaCommand {
     RaiseVersion {
         /// The new one, at least [`ClusterVersion::V3`].
         version: ClusterVersion,
-        /// The nodes that have marked their directories with it. All that are not lost must be among them.
+        /// The nodes that have marked their directories with it. All nodes of the registry must be among them.
         prepared: Vec<NodeId>,
     },
     /// A node reports its current addresses, version and zone.

@@ -105,10 +105,8 @@ pub enum MetaRefusal {
         /// By which.
         by: NodeId,
     },
-    /// The node joined or came back while the cluster version was being raised.
-    #[error(
-        "node {node} joined or came back while the cluster version was being raised: try again"
-    )]
+    /// The node joined while the cluster version was being raised.
+    #[error("node {node} joined while the cluster version was being raised: try again")]
     NodeNotPrepared {
         /// The node.
         node: NodeId,

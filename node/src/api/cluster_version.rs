@@ -4,14 +4,15 @@
 //! which changes nothing; then each marks its data directory, after which no older release starts on it; and only then
 //! is the command proposed.
 //!
-//! Invariant: the meta shard raises the version only if every node that is not lost has marked its directory.
+//! Invariant: the meta shard raises the version only if every node has marked its directory. That includes lost
+//! ones: until it is removed, a node may come back with its replicas, and lead them.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use lockstep_model::{
     ClusterVersion, Command, MetaCommand, NodeId, Reply, ShardId, VersionRange,
-    meta::{ClusterView, Lifecycle, NodeRecord},
+    meta::{ClusterView, NodeRecord},
 };
 use lockstep_proto::raft::v1 as pb;
 use tokio::time::timeout;
@@ -40,13 +41,13 @@ pub async fn raise(
     if version <= view.version {
         return Ok(view.version);
     }
-    let asked = view.nodes.iter();
-    let asked = asked.map(|node| takes_part(router, &view, node, version));
-    let nodes = join_all(asked).await.into_iter();
-    let nodes: Vec<_> = nodes
-        .filter_map(Result::transpose)
-        .collect::<Result<_, _>>()?;
-    let preparing = nodes.iter().map(|node| prepare(router, node, version));
+    let nodes = || view.nodes.iter();
+    let checking = nodes().map(|node| check_support(router, &view, node, version));
+    join_all(checking)
+        .await
+        .into_iter()
+        .collect::<Result<(), _>>()?;
+    let preparing = nodes().map(|node| prepare(router, node, version));
     let prepared = join_all(preparing).await.into_iter();
     let prepared = prepared.collect::<Result<_, _>>()?;
     let raise = Command::Meta(MetaCommand::RaiseVersion { version, prepared });
@@ -85,13 +86,12 @@ pub async fn prepare_here(router: &Router, version: ClusterVersion) -> Result<()
     })
 }
 
-/// The node, if it supports the version; none if it is lost and does not answer.
-async fn takes_part<'a>(
+async fn check_support(
     router: &Router,
     view: &ClusterView,
-    record: &'a NodeRecord,
+    record: &NodeRecord,
     version: ClusterVersion,
-) -> Result<Option<&'a NodeRecord>, Fault> {
+) -> Result<(), Fault> {
     let node = record.node;
     let (release, supported) = if node == router.directory().me {
         (crate::VERSION.to_owned(), VersionRange::SUPPORTED)
@@ -102,11 +102,10 @@ async fn takes_part<'a>(
         };
         match answer.filter(is_it) {
             Some(answer) => (answer.version, version::reported(answer.cluster_versions)),
-            None if view.lifecycle(node) == Lifecycle::Lost => return Ok(None),
             None => {
                 let words = format!(
                     "node {node} ({:?}) does not answer, so it is not known to support cluster version {version}: \
-                     start it, or declare it lost with `lockstepctl node replace`. Nothing was changed",
+                     start it, or replace it by another node and remove it. Nothing was changed",
                     record.name
                 );
                 return Err(Fault::unavailable("NODE_UNREACHABLE", words).with("node", node));
@@ -114,7 +113,7 @@ async fn takes_part<'a>(
         }
     };
     if supported.contains(version) {
-        Ok(Some(record))
+        Ok(())
     } else {
         Err(too_old(node, &release, supported, version))
     }

@@ -102,7 +102,7 @@ impl Lobby {
             if answer.removed {
                 return Ok(false);
             }
-            // This node may have been lost, and so not asked, when the version was raised.
+            // The node may have been stopped before it heard of the raise, or started on an earlier copy.
             if answer.cluster_version > identity.plan.version.0 {
                 let raised = ClusterVersion(answer.cluster_version);
                 version::check_own(raised)?;

@@ -703,7 +703,7 @@ pub mod cluster_service_client {
         }
         /// Finishes an upgrade: nodes may write the formats of the new version from now on, and releases that do not support
         /// it can no longer run in this cluster. It cannot be undone. Refused with reason NODE_TOO_OLD or NODE_UNREACHABLE
-        /// unless every node that is not lost answers and supports the version.
+        /// unless every node, even a lost one, answers and supports the version.
         pub async fn raise_cluster_version(
             &mut self,
             request: impl tonic::IntoRequest<super::RaiseClusterVersionRequest>,
@@ -887,7 +887,7 @@ pub mod cluster_service_server {
         >;
         /// Finishes an upgrade: nodes may write the formats of the new version from now on, and releases that do not support
         /// it can no longer run in this cluster. It cannot be undone. Refused with reason NODE_TOO_OLD or NODE_UNREACHABLE
-        /// unless every node that is not lost answers and supports the version.
+        /// unless every node, even a lost one, answers and supports the version.
         async fn raise_cluster_version(
             &self,
             request: tonic::Request<super::RaiseClusterVersionRequest>,

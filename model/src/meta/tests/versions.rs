@@ -14,8 +14,14 @@ fn version(meta: &Meta) -> ClusterVersion {
 }
 
 #[test]
-fn it_is_raised_only_when_every_node_that_is_not_lost_is_prepared() {
+fn it_is_raised_only_when_every_node_is_prepared_even_a_lost_one() {
     let mut meta = founded();
+    let lose = MetaCommand::SetLifecycle {
+        node: NodeId(3),
+        lifecycle: Lifecycle::Lost,
+        expected: None,
+    };
+    run(&mut meta, lose);
     let before = meta.clone();
     let missing = MetaRefusal::NodeNotPrepared { node: NodeId(3) };
     assert_eq!(
@@ -24,14 +30,8 @@ fn it_is_raised_only_when_every_node_that_is_not_lost_is_prepared() {
     );
     assert_eq!(meta, before);
 
-    let lose = MetaCommand::SetLifecycle {
-        node: NodeId(3),
-        lifecycle: Lifecycle::Lost,
-        expected: None,
-    };
-    run(&mut meta, lose);
     let revision = meta.cluster().unwrap().revision;
-    assert_eq!(run(&mut meta, raise(3, &[1, 2])), Reply::Done);
+    assert_eq!(run(&mut meta, raise(3, &[1, 2, 3])), Reply::Done);
     assert_eq!(version(&meta), ClusterVersion::V3);
     // Nodes take only tables of a newer revision.
     assert_eq!(meta.cluster().unwrap().revision, revision + 1);
