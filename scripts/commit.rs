@@ -2,6 +2,11 @@
 //!
 //! It comes from the variable of that name, for builds without the repository such as those of images, or else from git.
 
+#![expect(
+    clippy::print_stdout,
+    reason = "that is how a build script talks to cargo"
+)]
+
 use std::{env, path::Path, process::Command};
 
 /// Digits of the commit that are kept.

@@ -67,7 +67,7 @@ fn node_table(status: &UpgradeStatus) -> Table {
 
 /// The cluster version, and what is to be done about it, as a line.
 pub(crate) fn summary(status: &UpgradeStatus) -> String {
-    let name = |id| printable(&name(&status.cluster, id)).to_string();
+    let name = |id| printable(&name(&status.cluster, id));
     let Some(version) = status.version else {
         let node = name(status.cluster.answered_by);
         return format!(
