@@ -17,7 +17,8 @@ use crate::coherence::outbox::{Outgoing, outbox};
 
 const SHARD: ShardId = ShardId(1);
 const TIMING: Timing = Timing {
-    agent_lease: Millis(60_000),
+    // Longer than any test, even an unoptimized one: none here is about a lease that runs out.
+    agent_lease: Millis(600_000),
     leader_lease: Millis(1_000),
     patience: Millis(500),
 };
@@ -314,7 +315,7 @@ async fn more_is_committed_than_may_wait_at_once() {
         name.resize(MAX_KEY_BYTES, 0);
         let pending = agent.begin(Asked {
             key: CacheKey::new(NamespaceId(1), &name).unwrap(),
-            policy: Policy::Local(Millis(60_000)),
+            policy: Policy::Local(TIMING.agent_lease),
             ..asked(0, put.clone())
         });
         grant(&agent, &mut outgoing).await;
