@@ -303,7 +303,8 @@ async fn all_who_scan_wait_for_what_was_acknowledged() {
 /// A node that stops commits all of it, and a scan sees all.
 #[tokio::test]
 async fn more_is_committed_than_may_wait_at_once() {
-    let (agent, mut outgoing) = agent(1 << 20);
+    // Room for all lines. None can be evicted, so with less each write would only search all segments in vain.
+    let (agent, mut outgoing) = agent(1 << 30);
     let put = Operation::Put {
         value: CacheValue::new(b"new").unwrap(),
         ttl: Ttl::Unchanged,
