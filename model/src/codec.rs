@@ -11,6 +11,7 @@
 
 mod primitives;
 mod reader;
+pub mod sections;
 
 pub use reader::Reader;
 

@@ -74,9 +74,9 @@ impl Command {
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Meta(command) => command.min_cluster_version(),
-            Self::Session(_) | Self::Lock(_) | Self::Queue(_) | Self::Cache(_) | Self::Expire => {
-                ClusterVersion::V2
-            }
+            Self::Queue(command) => command.min_cluster_version(),
+            Self::Cache(command) => command.min_cluster_version(),
+            Self::Session(_) | Self::Lock(_) | Self::Expire => ClusterVersion::V2,
         }
     }
 

@@ -54,7 +54,10 @@ impl Encode for Founded {
         self.as_of.encode_into(out);
         self.queues.encode_into(out);
         self.namespaces.encode_into(out);
-        // Left out until the first user, so that snapshots from before there were users stay valid.
+        // Version 2 tells by the end of the input that there are no accounts. Later ones have sections after them.
+        if self.version != ClusterVersion::V2 {
+            (self.accounts.revision > 0).encode_into(out);
+        }
         if self.accounts.revision > 0 {
             self.accounts.encode_into(out);
         }
@@ -75,7 +78,7 @@ impl Founded {
             as_of: Decode::decode_from(input)?,
             queues: Decode::decode_from(input)?,
             namespaces: Decode::decode_from(input)?,
-            accounts: decode_accounts(input)?,
+            accounts: decode_accounts(version, input)?,
             version,
         };
         founded.check()?;
@@ -83,8 +86,16 @@ impl Founded {
     }
 }
 
-fn decode_accounts(input: &mut Reader<'_>) -> Result<Accounts, DecodeError> {
-    if input.remaining() == 0 {
+fn decode_accounts(
+    version: ClusterVersion,
+    input: &mut Reader<'_>,
+) -> Result<Accounts, DecodeError> {
+    let has_accounts = if version == ClusterVersion::V2 {
+        input.remaining() > 0
+    } else {
+        bool::decode_from(input)?
+    };
+    if !has_accounts {
         return Ok(Accounts::default());
     }
     let accounts = Accounts::decode_from(input)?;

@@ -13,7 +13,7 @@ use super::{
         QueueId, Sequence,
     },
 };
-use crate::{body::Body, id::Millis};
+use crate::{body::Body, cluster_version::ClusterVersion, id::Millis};
 
 /// Most messages in one command: bounds the work of one step, and what one answer says.
 pub const MAX_MESSAGES: usize = 4_096;
@@ -142,6 +142,27 @@ pub enum QueueCommand {
 }
 
 impl QueueCommand {
+    /// See [`crate::Command::min_cluster_version`].
+    #[must_use]
+    pub const fn min_cluster_version(&self) -> ClusterVersion {
+        match self {
+            Self::Publish { .. }
+            | Self::ReceiveMoved { .. }
+            | Self::Set { .. }
+            | Self::Remove { .. }
+            | Self::OpenProducer { .. }
+            | Self::Attach { .. }
+            | Self::Detach { .. }
+            | Self::Offer { .. }
+            | Self::Settle { .. }
+            | Self::ConfirmMoves { .. }
+            | Self::AbandonMoves { .. }
+            | Self::Redrive { .. }
+            | Self::Purge { .. }
+            | Self::ExpireDue => ClusterVersion::V2,
+        }
+    }
+
     /// True if the state may need more room afterwards: see [`crate::Command::grows`].
     #[must_use]
     pub const fn grows(&self) -> bool {

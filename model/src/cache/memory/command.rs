@@ -13,6 +13,7 @@ use crate::{
         id::{AgentId, CacheKey, CacheValue, Change, NamespaceId, Version},
         operation::{Store, Ttl},
     },
+    cluster_version::ClusterVersion,
     id::{Millis, ShardTime},
 };
 
@@ -132,6 +133,23 @@ pub enum ValueWrite {
 }
 
 impl CacheCommand {
+    /// See [`crate::Command::min_cluster_version`].
+    #[must_use]
+    pub const fn min_cluster_version(&self) -> ClusterVersion {
+        match self {
+            Self::Set { .. }
+            | Self::Remove { .. }
+            | Self::Write { .. }
+            | Self::Expire { .. }
+            | Self::Admit { .. }
+            | Self::Dismiss { .. }
+            | Self::Load { .. }
+            | Self::Saved { .. }
+            | Self::Release { .. }
+            | Self::Forget => ClusterVersion::V2,
+        }
+    }
+
     /// True if the state may need more room afterwards.
     #[must_use]
     pub const fn grows(&self) -> bool {
