@@ -18,7 +18,9 @@ use lockstep_client::SessionId;
 
 pub(crate) use self::{
     accounts::{RoleAction, TokenAction, UserAction},
-    cache::{CacheAction, NamespaceAction, NamespaceOptions, PolicyOption, PutOptions},
+    cache::{
+        CacheAction, EvictionOption, NamespaceAction, NamespaceOptions, PolicyOption, PutOptions,
+    },
     certs::{CertsAction, Init, Issue},
     lock::{BarrierAction, ElectAction, LockAction, SemaphoreAction},
     queue::{ConsumeOptions, OverflowOption, PublishOptions, QueueAction, SettingOptions},

@@ -25,7 +25,8 @@ pub use self::{
     activity::CacheActivity,
     entry::{CacheEntry, CacheKeyInfo, CacheLine, CacheRow, LineState, Written},
     namespaces::{
-        Namespace, NamespaceInfo, NamespaceSettings, Namespaces, Redis, RedisStatus, WritePolicy,
+        Eviction, Namespace, NamespaceDescription, NamespaceInfo, NamespaceSettings, Namespaces,
+        Redis, RedisStatus, WritePolicy,
     },
     near::NearCacheStats,
     typed::{TypedCache, TypedEntry, TypedReadError},

@@ -104,9 +104,9 @@ pub use self::{
     barrier::BarrierRequest,
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
-        CacheRow, CacheWatch, Delete, Increment, LineState, Namespace, NamespaceInfo,
-        NamespaceSettings, Namespaces, NearCacheStats, Put, Redis, RedisStatus, TypedCache,
-        TypedEntry, TypedReadError, WritePolicy, Written,
+        CacheRow, CacheWatch, Delete, Eviction, Increment, LineState, Namespace,
+        NamespaceDescription, NamespaceInfo, NamespaceSettings, Namespaces, NearCacheStats, Put,
+        Redis, RedisStatus, TypedCache, TypedEntry, TypedReadError, WritePolicy, Written,
     },
     client::{Client, Release},
     config::ClientConfig,

@@ -18,6 +18,11 @@ const POLICIES = {
   WRITE_POLICY_THROUGH: 'through',
 };
 
+function whenFull({ maxBytes = '0', eviction }) {
+  if (maxBytes === '0') return 'no limit';
+  return `${eviction === 'EVICTION_LRU' ? 'evicts (LRU)' : 'refuses'} at ${bytes(maxBytes)} a shard`;
+}
+
 function Activity({ seen }) {
   const before = useRef();
   const of = seen.data;
@@ -72,8 +77,8 @@ function Namespaces({ at }) {
   return html`
     <h2>Namespaces</h2>
     <${Problem} seen=${seen} />
-    <${Table} caption="Namespaces" columns=${['Namespace', { name: 'Keys', number: true }, { name: 'Size', number: true }, 'Writes go', 'Values live']}>
-      ${seen.data && namespaces.length === 0 && html`<${Nothing} columns="5">There is no namespace. <code>lockstepctl cache ns create NAME</code> makes one.<//>`}
+    <${Table} caption="Namespaces" columns=${['Namespace', { name: 'Keys', number: true }, { name: 'Size', number: true }, 'Writes go', 'Values live', 'When full']}>
+      ${seen.data && namespaces.length === 0 && html`<${Nothing} columns="6">There is no namespace. <code>lockstepctl cache ns create NAME</code> makes one.<//>`}
       ${namespaces.map(
         (one, place) => html`<tr key=${one.name}>
           <th scope="row">${one.name}</th>
@@ -81,6 +86,7 @@ function Namespaces({ at }) {
           <td class="number">${sizes[place] ? bytes(sizes[place].bytes) : '–'}</td>
           <td>${POLICIES[one.settings.writePolicy] ?? 'back'}</td>
           <td>${one.settings.defaultTtlMs === '0' ? 'for ever' : span(one.settings.defaultTtlMs)}</td>
+          <td>${whenFull(one.settings)}</td>
         </tr>`,
       )}
     <//>

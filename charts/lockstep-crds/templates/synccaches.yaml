@@ -115,6 +115,14 @@ spec:
                 - Delete
                 - DeleteIfEmpty
                 type: string
+              eviction:
+                description: |-
+                  What happens to a write at `maxSizePerShard`. `None` (default): it is refused. `LRU`: the least recently used
+                  keys are deleted to make room; needs `maxSizePerShard`, and not with `backing`.
+                enum:
+                - None
+                - LRU
+                type: string
               maxSizePerShard:
                 description: "Most bytes of keys and values in each shard, such as `256Mi`. Default: as many as there is room for."
                 nullable: true

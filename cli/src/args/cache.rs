@@ -207,6 +207,9 @@ pub(crate) struct NamespaceOptions {
     /// Most bytes of keys and values in each shard; 0 for no limit [default: 0]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_bytes: Option<u64>,
+    /// What happens to a write at --max-bytes [default: none]
+    #[arg(long, value_name = "POLICY")]
+    pub(crate) eviction: Option<EvictionOption>,
     /// Whether clients may keep copies in their own processes. One that hangs delays a writer by up to 420ms
     /// [default: true]
     #[arg(long, value_name = "BOOL")]
@@ -236,6 +239,15 @@ pub(crate) enum PolicyOption {
     BackLocal,
     /// The leader of the key's shard, once it is committed
     Through,
+}
+
+/// What happens to a write that would take a namespace above its limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum EvictionOption {
+    /// It is refused
+    None,
+    /// The least recently used keys are deleted to make room
+    Lru,
 }
 
 /// How long a value lives.

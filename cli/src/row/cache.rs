@@ -3,8 +3,8 @@
 //! Invariant: as in [`super`]. Keys and values are text; where bytes are none, they follow in hexadecimal.
 
 use lockstep_client::{
-    CacheEntry, CacheEvent, CacheKeyInfo, CacheRow, LineState, NamespaceInfo, NamespaceSettings,
-    WritePolicy, Written,
+    CacheEntry, CacheEvent, CacheKeyInfo, CacheRow, Eviction, LineState, NamespaceDescription,
+    NamespaceSettings, WritePolicy, Written,
 };
 use serde::Serialize;
 
@@ -169,6 +169,8 @@ pub(crate) struct Settings {
     pub(crate) default_ttl_ms: Option<u64>,
     pub(crate) max_value_bytes: u32,
     pub(crate) max_bytes: Option<u64>,
+    /// `none` or `lru`.
+    pub(crate) eviction: &'static str,
     pub(crate) near_cache: bool,
     pub(crate) require_encryption: bool,
     /// The URL of the Redis behind it.
@@ -297,7 +299,8 @@ impl From<&lockstep_client::CacheActivity> for CacheActivity {
 
 impl Namespace {
     /// With what it holds.
-    pub(crate) fn with_size(info: &NamespaceInfo) -> Self {
+    pub(crate) fn with_size(found: &NamespaceDescription) -> Self {
+        let info = &found.info;
         Self {
             keys: Some(info.keys),
             bytes: Some(info.bytes),
@@ -310,18 +313,17 @@ impl Namespace {
                     message: failure.map(|(_, words)| words.clone()),
                 }
             }),
-            ..Self::from(&info.namespace)
+            ..Self::new(&info.namespace, found.eviction)
         }
     }
-}
 
-impl From<&lockstep_client::Namespace> for Namespace {
-    fn from(namespace: &lockstep_client::Namespace) -> Self {
+    /// Without what it holds.
+    pub(crate) fn new(namespace: &lockstep_client::Namespace, eviction: Eviction) -> Self {
         Self {
             name: namespace.name.clone(),
             revision: namespace.revision,
             manager: namespace.manager.clone(),
-            settings: (&namespace.settings).into(),
+            settings: Settings::new(&namespace.settings, eviction),
             keys: None,
             bytes: None,
             redis: None,
@@ -329,8 +331,8 @@ impl From<&lockstep_client::Namespace> for Namespace {
     }
 }
 
-impl From<&NamespaceSettings> for Settings {
-    fn from(settings: &NamespaceSettings) -> Self {
+impl Settings {
+    fn new(settings: &NamespaceSettings, eviction: Eviction) -> Self {
         let delay = match settings.write_policy {
             WritePolicy::BackLocal { delay } => Some(millis(delay)),
             WritePolicy::Unspecified | WritePolicy::Back | WritePolicy::Through => None,
@@ -341,6 +343,7 @@ impl From<&NamespaceSettings> for Settings {
             default_ttl_ms: settings.default_ttl.map(millis),
             max_value_bytes: settings.max_value_bytes,
             max_bytes: settings.max_bytes,
+            eviction: eviction.as_str(),
             near_cache: settings.near_cache,
             require_encryption: settings.require_encryption,
             redis: settings.redis.as_ref().map(|redis| redis.url.clone()),

@@ -111,6 +111,17 @@ async fn namespaces_are_looked_after() {
     assert_eq!(settings["default_ttl_ms"], 3_600_000);
     let table = text(&run(&fake, &["cache", "ns", "describe", "n"]).await.stdout);
     assert!(table.contains("write-back delay"), "{table}");
+    for (options, eviction) in [
+        (&["--max-bytes", "9"][..], "none"),
+        (&["--eviction", "lru"], "lru"),
+        (&["--max-bytes", "8"], "lru"),
+        (&["--eviction", "none"], "none"),
+    ] {
+        let updated = run(&fake, &[&update[..], options, &["-o", "json"]].concat()).await;
+        assert_eq!(json(&updated)["settings"]["eviction"], eviction);
+        let found = json(&run(&fake, &described).await);
+        assert_eq!(found["settings"]["eviction"], eviction);
+    }
     {
         let mut state = fake.state();
         let namespace = state.caches.by_name.get_mut("n").unwrap();

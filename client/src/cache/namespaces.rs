@@ -10,11 +10,12 @@ use lockstep_proto::cache::v1::{
     self as wire, CreateNamespaceRequest, DeleteNamespaceRequest, GetNamespaceRequest,
     ListNamespacesRequest, UpdateNamespaceRequest,
 };
+use tonic::Code;
 
 use super::{call, call_for};
 use crate::{
     client::Client,
-    error::{Reason, RequestError},
+    error::{Reason, RequestError, ServerError},
     millis::{millis, to_millis},
     view::Page,
 };
@@ -54,6 +55,46 @@ pub struct NamespaceInfo {
     pub bytes: u64,
     /// How the cluster and the Redis behind the namespace get on; none if there is none.
     pub redis: Option<RedisStatus>,
+}
+
+/// All that is known of a namespace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NamespaceDescription {
+    /// Its settings, and what it holds.
+    pub info: NamespaceInfo,
+    /// What happens at [`NamespaceSettings::max_bytes`].
+    pub eviction: Eviction,
+}
+
+/// What happens to a write that would take a namespace above [`NamespaceSettings::max_bytes`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Eviction {
+    /// It is refused with [`Reason::NamespaceFull`].
+    #[default]
+    None,
+    /// The least recently used keys are deleted to make room. Needs a limit, and excludes a Redis.
+    Lru,
+}
+
+impl Eviction {
+    /// Its name, as `lockstepctl` takes it.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Lru => "lru",
+        }
+    }
+
+    fn of(namespace: &wire::Namespace) -> Self {
+        let settings = namespace.settings.as_ref();
+        match settings.map(wire::NamespaceSettings::eviction) {
+            None | Some(wire::Eviction::Unspecified | wire::Eviction::None) => Self::None,
+            Some(wire::Eviction::Lru) => Self::Lru,
+        }
+    }
 }
 
 /// How the cluster and the Redis behind a namespace get on.
@@ -164,16 +205,30 @@ impl Namespaces {
         name: &str,
         settings: &NamespaceSettings,
     ) -> Result<Namespace, RequestError> {
+        self.create_with_eviction(name, settings, Eviction::None)
+            .await
+    }
+
+    /// As [`Self::create`], and says what happens when the namespace is full.
+    ///
+    /// # Errors
+    /// As [`Self::create`]; and [`Reason::ClusterVersionTooLow`] until an upgrade is finalized.
+    pub async fn create_with_eviction(
+        &self,
+        name: &str,
+        settings: &NamespaceSettings,
+        eviction: Eviction,
+    ) -> Result<Namespace, RequestError> {
         let request = CreateNamespaceRequest {
             name: name.to_owned(),
-            settings: Some(settings.into()),
+            settings: Some(to_wire(settings, Some(eviction))),
             manager: String::new(),
         };
         let created = call(&self.client, |mut service| {
             let request = request.clone();
             async move { service.create_namespace(request).await }
         });
-        Ok(created.await?.namespace.unwrap_or_default().into())
+        confirmed(created.await?.namespace, Some(eviction))
     }
 
     /// Changes some settings of a namespace, whatever the others are: `change` may be called again if
@@ -187,15 +242,41 @@ impl Namespaces {
         name: &str,
         change: impl Fn(&mut NamespaceSettings),
     ) -> Result<Namespace, RequestError> {
+        self.change_to(name, None, change).await
+    }
+
+    /// As [`Self::change`], and sets in the same step what happens when the namespace is full.
+    ///
+    /// # Errors
+    /// As [`Self::change`]; and [`Reason::ClusterVersionTooLow`] until an upgrade is finalized.
+    pub async fn change_with_eviction(
+        &self,
+        name: &str,
+        eviction: Eviction,
+        change: impl Fn(&mut NamespaceSettings),
+    ) -> Result<Namespace, RequestError> {
+        self.change_to(name, Some(eviction), change).await
+    }
+
+    async fn change_to(
+        &self,
+        name: &str,
+        eviction: Option<Eviction>,
+        change: impl Fn(&mut NamespaceSettings),
+    ) -> Result<Namespace, RequestError> {
         let mut tries = 1;
         loop {
-            let namespace = self.get(name).await?.namespace;
+            let found = self.describe(name).await?;
+            let namespace = found.info.namespace;
             let mut settings = namespace.settings.clone();
             change(&mut settings);
-            if settings == namespace.settings {
+            if settings == namespace.settings && eviction.is_none_or(|it| it == found.eviction) {
                 return Ok(namespace);
             }
-            match self.update(name, namespace.revision, &settings).await {
+            match self
+                .replace(name, namespace.revision, &settings, eviction)
+                .await
+            {
                 // It may be our own change, if its answer was lost.
                 Err(RequestError::Refused(error))
                     if error.reason == Reason::OtherRevision && tries < CHANGE_TRIES =>
@@ -208,7 +289,7 @@ impl Namespaces {
     }
 
     /// Replaces the settings of a namespace, if it is still at the revision that the decision is based on
-    /// ([`Namespace::revision`]). Returns the namespace as it is now.
+    /// ([`Namespace::revision`]). Its [`Eviction`] stays. Returns the namespace as it is now.
     ///
     /// # Errors
     /// If it has changed since ([`Reason::OtherRevision`]); otherwise as [`Self::change`].
@@ -218,9 +299,19 @@ impl Namespaces {
         expected_revision: u64,
         settings: &NamespaceSettings,
     ) -> Result<Namespace, RequestError> {
+        self.replace(name, expected_revision, settings, None).await
+    }
+
+    async fn replace(
+        &self,
+        name: &str,
+        expected_revision: u64,
+        settings: &NamespaceSettings,
+        eviction: Option<Eviction>,
+    ) -> Result<Namespace, RequestError> {
         let request = UpdateNamespaceRequest {
             name: name.to_owned(),
-            settings: Some(settings.into()),
+            settings: Some(to_wire(settings, eviction)),
             expected_revision,
             manager: String::new(),
         };
@@ -228,7 +319,7 @@ impl Namespaces {
             let request = request.clone();
             async move { service.update_namespace(request).await }
         });
-        Ok(updated.await?.namespace.unwrap_or_default().into())
+        confirmed(updated.await?.namespace, eviction)
     }
 
     /// Deletes a namespace with all its keys.
@@ -254,6 +345,14 @@ impl Namespaces {
     /// # Errors
     /// If there is no such namespace, or the cluster does not answer.
     pub async fn get(&self, name: &str) -> Result<NamespaceInfo, RequestError> {
+        Ok(self.describe(name).await?.info)
+    }
+
+    /// As [`Self::get`], with the namespace's [`Eviction`].
+    ///
+    /// # Errors
+    /// If there is no such namespace, or the cluster does not answer.
+    pub async fn describe(&self, name: &str) -> Result<NamespaceDescription, RequestError> {
         let request = GetNamespaceRequest {
             name: name.to_owned(),
         };
@@ -262,12 +361,15 @@ impl Namespaces {
             async move { service.get_namespace(request).await }
         });
         let found = found.await?;
-        Ok(NamespaceInfo {
-            namespace: found.namespace.unwrap_or_default().into(),
+        let namespace = found.namespace.unwrap_or_default();
+        let eviction = Eviction::of(&namespace);
+        let info = NamespaceInfo {
+            namespace: namespace.into(),
             keys: found.keys,
             bytes: found.bytes,
             redis: found.redis.map(Into::into),
-        })
+        };
+        Ok(NamespaceDescription { info, eviction })
     }
 
     /// A page of namespaces, by name: at most `page_size` (1 to 1,000) from `page_token`, which is empty for
@@ -296,6 +398,34 @@ impl Namespaces {
     }
 }
 
+/// Settings for a request. Without an `eviction`, the namespace keeps its own.
+fn to_wire(settings: &NamespaceSettings, eviction: Option<Eviction>) -> wire::NamespaceSettings {
+    let mut settings = wire::NamespaceSettings::from(settings);
+    settings.set_eviction(match eviction {
+        None => wire::Eviction::Unspecified,
+        Some(Eviction::None) => wire::Eviction::None,
+        Some(Eviction::Lru) => wire::Eviction::Lru,
+    });
+    settings
+}
+
+/// The namespace in an answer. A node of an older release ignores the eviction that was `asked` for.
+fn confirmed(
+    namespace: Option<wire::Namespace>,
+    asked: Option<Eviction>,
+) -> Result<Namespace, RequestError> {
+    let namespace = namespace.unwrap_or_default();
+    if asked.is_none_or(|asked| asked == Eviction::of(&namespace)) {
+        return Ok(namespace.into());
+    }
+    let words = "the node is too old to evict, and has applied only the other settings: upgrade the cluster, then update the namespace";
+    Err(RequestError::Refused(ServerError {
+        code: Code::FailedPrecondition,
+        reason: Reason::ClusterVersionTooLow,
+        ..ServerError::protocol(words)
+    }))
+}
+
 impl From<wire::Namespace> for Namespace {
     fn from(namespace: wire::Namespace) -> Self {
         Self {
@@ -321,6 +451,7 @@ impl From<&NamespaceSettings> for wire::NamespaceSettings {
             default_ttl_ms: settings.default_ttl.map_or(0, to_millis),
             max_value_bytes: settings.max_value_bytes,
             max_bytes: settings.max_bytes.unwrap_or_default(),
+            eviction: wire::Eviction::Unspecified.into(),
             no_near_cache: !settings.near_cache,
             require_encryption: settings.require_encryption,
             redis: settings.redis.as_ref().map(|redis| wire::Redis {

@@ -23,7 +23,7 @@ mod view;
 mod write;
 
 pub use command::CacheCommand;
-pub use definition::{Definition, WritePolicy};
+pub use definition::{Definition, Eviction, WritePolicy};
 pub use query::{CacheAnswer, CacheQuery};
 pub use reply::{CacheRefusal, CacheReply};
 

@@ -187,6 +187,7 @@ impl MetaCommand {
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Found { version, .. } => *version,
+            Self::DefineNamespace { definition, .. } => definition.min_cluster_version(),
             // Only sent once every node has shown that it reads the new version.
             Self::RaiseVersion { .. }
             | Self::DescribeNode { .. }
@@ -200,7 +201,6 @@ impl MetaCommand {
             | Self::CloseQueue { .. }
             | Self::ConcludeQueue { .. }
             | Self::QueueTold { .. }
-            | Self::DefineNamespace { .. }
             | Self::DeleteNamespace { .. }
             | Self::NamespaceTold { .. } => ClusterVersion::V2,
         }

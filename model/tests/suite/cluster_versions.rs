@@ -77,3 +77,34 @@ fn releases_serve_together_in_the_newest_version_that_they_share() {
     assert_eq!(shared(&[range(3, 4), range(2, 2)]), None);
     assert_eq!(shared(&[]), None);
 }
+
+#[test]
+fn a_namespace_that_evicts_needs_version_3() {
+    use lockstep_model::{
+        CacheCommand,
+        cache::{
+            id::{NamespaceId, NamespaceName},
+            memory::{Definition, Eviction},
+        },
+    };
+
+    let definition = Definition {
+        eviction: Eviction::Lru,
+        ..Definition::default()
+    };
+    let define = MetaCommand::DefineNamespace {
+        name: NamespaceName::new("n").unwrap(),
+        manager: String::new(),
+        definition: definition.clone(),
+        expected: None,
+    };
+    let set = CacheCommand::Set {
+        namespace: NamespaceId(1),
+        revision: 1,
+        definition,
+    };
+    for command in [Command::from(define), set.into()] {
+        assert_eq!(command.min_cluster_version(), ClusterVersion::V3);
+        assert_eq!(Command::decode(&command.encode()), Ok(command));
+    }
+}

@@ -12,7 +12,7 @@ use lockstep_model::{
         },
         line::Mesi,
         memory::{
-            Definition, WritePolicy,
+            Definition, Eviction, WritePolicy,
             definition::{
                 DEFAULT_VALUE_BYTES, DEFAULT_WRITE_BACK_DELAY, MAX_BYTES, MAX_WRITE_BACK_DELAY,
             },
@@ -137,6 +137,34 @@ pub fn definition(
     })
 }
 
+/// What a namespace does at its limit. One that is changed had `present`.
+///
+/// # Errors
+/// If that does not go with the rest of its `definition`.
+pub fn eviction(
+    wire: i32,
+    definition: &Definition,
+    present: Option<&Definition>,
+) -> Result<Eviction, Fault> {
+    let bad = |words: &str| Err(Fault::invalid("settings.eviction", words));
+    let eviction = match pb::Eviction::try_from(wire) {
+        // A client that does not know the setting must not turn it off.
+        Ok(pb::Eviction::Unspecified) => present.map_or(Eviction::None, |it| it.eviction),
+        Ok(pb::Eviction::None) => Eviction::None,
+        Ok(pb::Eviction::Lru) => Eviction::Lru,
+        Err(_) => return bad("must be EVICTION_NONE or EVICTION_LRU"),
+    };
+    match eviction {
+        Eviction::Lru if definition.redis.is_some() => {
+            bad("cannot be LRU with a Redis, which keeps all keys: leave out one of the two")
+        }
+        Eviction::Lru if definition.max_bytes == MAX_BYTES => {
+            bad("cannot be LRU without a limit: set max_bytes, or turn eviction off")
+        }
+        Eviction::None | Eviction::Lru => Ok(eviction),
+    }
+}
+
 /// The Redis behind a namespace. One that is changed had `present`.
 ///
 /// # Errors
@@ -205,7 +233,12 @@ pub fn namespace(record: &NamespaceRecord) -> pb::Namespace {
         WritePolicy::BackLocal(delay) => (pb::WritePolicy::BackLocal, delay.0),
         WritePolicy::Through => (pb::WritePolicy::Through, 0),
     };
+    let eviction = match definition.eviction {
+        Eviction::None => pb::Eviction::None,
+        Eviction::Lru => pb::Eviction::Lru,
+    };
     let settings = pb::NamespaceSettings {
+        eviction: eviction.into(),
         write_policy: policy.into(),
         write_back_delay_ms: delay,
         default_ttl_ms: definition.default_ttl.map_or(0, |ttl| ttl.0),

@@ -91,12 +91,14 @@ impl CacheServer {
         let redis = settings
             .as_ref()
             .and_then(|settings| settings.redis.clone());
+        let eviction = settings.as_ref().map_or(0, |settings| settings.eviction);
         let mut definition = convert::definition(settings, self.write_policy)?;
         let present = match expected {
             Some(_) => Some(definitions::look_up(&router, &name).await?.definition),
             None => None,
         };
         definition.redis = convert::redis(&name, redis, present.as_ref())?;
+        definition.eviction = convert::eviction(eviction, &definition, present.as_ref())?;
         if definition.require_encryption {
             self.entry.demand_encryption().await?;
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::redis::Redis;
 use crate::{
     cluster::validate::{Problem, bytes, duration},
-    crd::v1alpha1::{CacheDefaults, SyncCache, WritePolicy},
+    crd::v1alpha1::{CacheDefaults, Eviction, SyncCache, WritePolicy},
     external::plan,
 };
 
@@ -34,6 +34,8 @@ pub struct Definition {
     pub max_value_bytes: u64,
     /// Most bytes in each shard; none: no bound but room.
     pub max_bytes: Option<u64>,
+    /// What happens at that bound.
+    pub eviction: Eviction,
     /// Clients may keep values.
     pub allows_near_cache: bool,
     /// Every node must encrypt its disk.
@@ -85,6 +87,8 @@ pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition,
     let max_value_bytes = bytes(&spec.max_value_size).unwrap_or(0);
     let max_bytes = spec.max_size_per_shard.as_deref();
     let max_bytes = max_bytes.map(|text| bytes(text).unwrap_or(0));
+    let eviction = spec.eviction.unwrap_or_default();
+    let has_limit = max_bytes.is_some_and(|most| most < MAX_BYTES);
     let name = name(cache);
     let checks = [
         (
@@ -112,6 +116,11 @@ pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition,
             max_bytes.is_none_or(|most| most >= max_value_bytes.max(1)),
             "must be a size such as 256Mi, enough for a value of spec.maxValueSize",
         ),
+        (
+            "spec.eviction",
+            eviction == Eviction::None || has_limit && spec.backing.is_none(),
+            "LRU needs spec.maxSizePerShard, and does not go with spec.backing",
+        ),
     ];
     let wrong = checks.into_iter().filter(|(_, is_good, _)| !is_good);
     let wrong = wrong.map(|(field, _, remedy)| Problem {
@@ -133,7 +142,8 @@ pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition,
         },
         ttl,
         max_value_bytes,
-        max_bytes: max_bytes.filter(|most| *most < MAX_BYTES),
+        max_bytes: max_bytes.filter(|_| has_limit),
+        eviction,
         allows_near_cache: spec.near_cache.unwrap_or(true),
         requires_encryption: spec.require_encryption.unwrap_or(false),
         // Filled in from its Secret.

@@ -16,9 +16,12 @@ use super::{
     definition::{Definition, Policy},
     redis::Redis,
 };
-use crate::external::{
-    Member,
-    plan::{Manager, Resource},
+use crate::{
+    crd::v1alpha1::Eviction,
+    external::{
+        Member,
+        plan::{Manager, Resource},
+    },
 };
 
 /// The namespace of this name, if there is one.
@@ -101,7 +104,12 @@ fn settings(definition: &Definition) -> NamespaceSettings {
         Policy::Through => (WritePolicy::Through, 0),
     };
     let ttl = definition.ttl.unwrap_or_default();
+    let eviction = match definition.eviction {
+        Eviction::None => pb::Eviction::None,
+        Eviction::Lru => pb::Eviction::Lru,
+    };
     NamespaceSettings {
+        eviction: eviction.into(),
         write_policy: write_policy.into(),
         write_back_delay_ms,
         // A definition is within its bounds.
@@ -133,6 +141,10 @@ fn definition(settings: NamespaceSettings) -> Definition {
         ttl: Some(Duration::from_millis(settings.default_ttl_ms)).filter(|ttl| !ttl.is_zero()),
         max_value_bytes: settings.max_value_bytes.into(),
         max_bytes: Some(settings.max_bytes).filter(|most| *most > 0),
+        eviction: match settings.eviction() {
+            pb::Eviction::Unspecified | pb::Eviction::None => Eviction::None,
+            pb::Eviction::Lru => Eviction::Lru,
+        },
         allows_near_cache: !settings.no_near_cache,
         requires_encryption: settings.require_encryption,
         redis: settings.redis.map(|redis| Redis {

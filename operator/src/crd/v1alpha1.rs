@@ -41,7 +41,7 @@ pub use backup::{
     BackupPhase, BackupStatus, Retention, ScheduleStatus, SyncBackup, SyncBackupSchedule,
     SyncBackupScheduleSpec, SyncBackupSpec,
 };
-pub use cache::{Backing, RedisBacking, SyncCache, SyncCacheSpec, WritePolicy};
+pub use cache::{Backing, Eviction, RedisBacking, SyncCache, SyncCacheSpec, WritePolicy};
 pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRef};
 pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};

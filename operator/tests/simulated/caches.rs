@@ -204,6 +204,7 @@ async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
     let mut expected = pb::NamespaceSettings {
         write_policy: pb::WritePolicy::Back.into(),
         default_ttl_ms: 3_600_000,
+        eviction: pb::Eviction::None.into(),
         max_value_bytes: 1 << 20,
         ..pb::NamespaceSettings::default()
     };
@@ -235,6 +236,16 @@ async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
         let present = (found.settings.as_ref(), found.revision);
         assert_eq!(present, (Some(&expected), 3));
     }
+    let patch = json!({"spec": {"eviction": "LRU", "maxSizePerShard": "8Mi"}});
+    let patched = world
+        .lock()
+        .patch("synccaches", "sessions", &patch, false, false);
+    assert!(patched.is_ok());
+    settle_held::<SyncCache>(&world, &client, "sessions").await;
+    expected.eviction = pb::Eviction::Lru.into();
+    expected.max_bytes = 8 << 20;
+    let found = world.lock().namespaces["sessions"].settings.clone();
+    assert_eq!(found.as_ref(), Some(&expected));
     world.lock().uproot("synccaches/sessions");
     settle_held::<SyncCache>(&world, &client, "sessions").await;
     assert!(world.lock().namespaces.is_empty());

@@ -27,6 +27,9 @@ pub struct NamespaceSettings {
     /// Refuse these settings unless every node encrypts its disk. Not with `redis`.
     #[prost(bool, tag = "8")]
     pub require_encryption: bool,
+    /// What happens at `max_bytes`.
+    #[prost(enumeration = "Eviction", tag = "60")]
+    pub eviction: i32,
 }
 /// Redis is a server that the nodes reach.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -668,6 +671,39 @@ pub struct LineCount {
     pub state: i32,
     #[prost(uint64, tag = "2")]
     pub keys: u64,
+}
+/// Eviction says what happens to a write that would take a namespace above its `max_bytes`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Eviction {
+    /// EVICTION_NONE in a new namespace. An update keeps what the namespace has.
+    Unspecified = 0,
+    /// The write is refused with NAMESPACE_FULL.
+    None = 1,
+    /// The least recently used keys are deleted to make room. Needs `max_bytes`. Not with `redis`.
+    Lru = 2,
+}
+impl Eviction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EVICTION_UNSPECIFIED",
+            Self::None => "EVICTION_NONE",
+            Self::Lru => "EVICTION_LRU",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EVICTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "EVICTION_NONE" => Some(Self::None),
+            "EVICTION_LRU" => Some(Self::Lru),
+            _ => None,
+        }
+    }
 }
 /// WritePolicy says who writes, and when a write is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -5,11 +5,12 @@
 use std::{env, fs, path::Path};
 
 use lockstep_client::{
-    Client, Namespace, NamespaceInfo, NamespaceSettings, Reason, Redis, RequestError, WritePolicy,
+    Client, Eviction, Namespace, NamespaceDescription, NamespaceSettings, Reason, Redis,
+    RequestError, WritePolicy,
 };
 
 use crate::{
-    args::{Format, NamespaceAction, NamespaceOptions, PolicyOption},
+    args::{EvictionOption, Format, NamespaceAction, NamespaceOptions, PolicyOption},
     command::collect,
     exit::Failure,
     output::Output,
@@ -32,21 +33,31 @@ pub(super) async fn act(
         } => {
             let mut settings = NamespaceSettings::default();
             options.apply(&mut settings)?;
-            let created = namespaces.create(&name, &settings).await?;
-            changed(&created, "is there", output)
+            let eviction = options.eviction().unwrap_or_default();
+            let created = namespaces.create_with_eviction(&name, &settings, eviction);
+            changed(&created.await?, eviction, "is there", output)
         }
         NamespaceAction::Update { name, settings } => {
             // Whether the options fit depends on the policy that the namespace has.
-            let mut present = namespaces.get(&name).await?.namespace.settings;
-            settings.apply(&mut present)?;
-            let updated = namespaces.change(&name, |of| {
+            let mut present = namespaces.describe(&name).await?;
+            settings.apply(&mut present.info.namespace.settings)?;
+            let change = |of: &mut NamespaceSettings| {
                 let _checked = settings.apply(of);
-            });
-            changed(&updated.await?, "is updated", output)
+            };
+            let updated = match settings.eviction() {
+                Some(eviction) => {
+                    namespaces
+                        .change_with_eviction(&name, eviction, change)
+                        .await
+                }
+                None => namespaces.change(&name, change).await,
+            };
+            let eviction = settings.eviction().unwrap_or(present.eviction);
+            changed(&updated?, eviction, "is updated", output)
         }
         NamespaceAction::Ls { limit } => list(client, limit, output).await,
         NamespaceAction::Describe { name } => {
-            let found = namespaces.get(&name).await?;
+            let found = namespaces.describe(&name).await?;
             match output.format() {
                 Format::Json => output.json(&row::Namespace::with_size(&found)),
                 Format::Table => output.write(&in_words(&found, output.has_colour())),
@@ -66,6 +77,13 @@ pub(super) async fn act(
 }
 
 impl NamespaceOptions {
+    fn eviction(&self) -> Option<Eviction> {
+        self.eviction.map(|option| match option {
+            EvictionOption::None => Eviction::None,
+            EvictionOption::Lru => Eviction::Lru,
+        })
+    }
+
     fn apply(&self, settings: &mut NamespaceSettings) -> Result<(), Failure> {
         let delay = match settings.write_policy {
             WritePolicy::BackLocal { delay } => delay,
@@ -150,9 +168,14 @@ fn read(option: &str, path: &Path) -> Result<String, Failure> {
     })
 }
 
-fn changed(namespace: &Namespace, how: &str, output: &Output) -> Result<(), Failure> {
+fn changed(
+    namespace: &Namespace,
+    eviction: Eviction,
+    how: &str,
+    output: &Output,
+) -> Result<(), Failure> {
     match output.format() {
-        Format::Json => output.json(&row::Namespace::from(namespace)),
+        Format::Json => output.json(&row::Namespace::new(namespace, eviction)),
         Format::Table => output.write(&format!("{} {how}\n", printable(&namespace.name))),
     }
 }
@@ -166,7 +189,7 @@ async fn list(client: &Client, limit: u32, output: &Output) -> Result<(), Failur
     let (listed, truncated) = collect(limit, page).await?;
     let mut found = Vec::with_capacity(listed.len());
     for namespace in &listed {
-        match namespaces.get(&namespace.name).await {
+        match namespaces.describe(&namespace.name).await {
             Ok(info) => found.push(info),
             // Removed meanwhile.
             Err(RequestError::Refused(error)) if error.reason == Reason::NamespaceNotFound => {}
@@ -180,7 +203,7 @@ async fn list(client: &Client, limit: u32, output: &Output) -> Result<(), Failur
         })?,
         Format::Table => {
             let mut table = Table::new(["NAMESPACE", "KEYS", "BYTES", "WRITES", "LIVES"]);
-            for info in &found {
+            for NamespaceDescription { info, .. } in &found {
                 let settings = &info.namespace.settings;
                 table.row([
                     info.namespace.name.as_str().into(),
@@ -208,7 +231,8 @@ fn life(settings: &NamespaceSettings) -> String {
     settings.default_ttl.map_or("for ever".to_owned(), show)
 }
 
-fn in_words(info: &NamespaceInfo, colour: bool) -> String {
+fn in_words(found: &NamespaceDescription, colour: bool) -> String {
+    let info = &found.info;
     let settings = &info.namespace.settings;
     let mut table = Table::new(["SETTING", "VALUE"]);
     let policy = row::write_policy(settings.write_policy).to_owned();
@@ -224,6 +248,7 @@ fn in_words(info: &NamespaceInfo, colour: bool) -> String {
             "max bytes in a shard",
             bound.map_or("none".to_owned(), |bytes| bytes.to_string()),
         ),
+        ("eviction", found.eviction.as_str().to_owned()),
         (
             "requires encryption",
             settings.require_encryption.to_string(),

@@ -123,7 +123,11 @@ impl CacheService for Node {
                 let code = Code::FailedPrecondition;
                 return Err(status(code, "OTHER_REVISION", words, HashMap::new()));
             }
-            found.settings = request.settings.unwrap_or_default();
+            let mut settings = request.settings.unwrap_or_default();
+            if settings.eviction() == cache::Eviction::Unspecified {
+                settings.eviction = found.settings.eviction;
+            }
+            found.settings = settings;
             found.revision += 1;
             Ok(cache::UpdateNamespaceResponse {
                 namespace: Some(shown(&request.name, found)),

@@ -102,18 +102,32 @@ class Cache:
         self.namespace = namespace
 
     async def create(
-        self, *, default_ttl: float = 0, write_policy: Literal["back", "back-local", "through"] | None = None
+        self,
+        *,
+        default_ttl: float = 0,
+        write_policy: Literal["back", "back-local", "through"] | None = None,
+        max_bytes: int = 0,
+        eviction: Literal["none", "lru"] = "none",
     ) -> None:
         """Create the namespace: that is no error if it exists with the same settings.
 
         `default_ttl` is for values whose writer names none; 0 is for ever. docs/cache.md explains the write policies.
+        `max_bytes` limits keys and values in each shard; 0 is no limit. A write beyond it is refused, unless
+        `eviction="lru"` deletes the least recently used keys to make room.
         """
+        if eviction not in ("none", "lru"):
+            raise ValueError(f'eviction must be "none" or "lru", not {eviction!r}')
         settings = cache.NamespaceSettings(
             write_policy="WRITE_POLICY_" + (write_policy or "unspecified").upper().replace("-", "_"),
             default_ttl_ms=round(default_ttl * 1000),
+            max_bytes=max_bytes,
+            eviction="EVICTION_" + eviction.upper(),
         )
         request = cache.CreateNamespaceRequest(name=self.namespace, settings=settings)
-        await self._caller.nodes.call(CACHE.CreateNamespace, request)
+        created = await self._caller.nodes.call(CACHE.CreateNamespace, request)
+        if eviction == "lru" and created.namespace.settings.eviction != settings.eviction:
+            message = "the node is too old to evict: upgrade the cluster, then update the namespace"
+            raise RefusedError(message, reason="CLUSTER_VERSION_TOO_LOW")
 
     async def get(self, key: bytes | str) -> Entry | None:
         """The value of a key, with its version; None if it has none."""

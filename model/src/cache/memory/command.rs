@@ -137,8 +137,8 @@ impl CacheCommand {
     #[must_use]
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
-            Self::Set { .. }
-            | Self::Remove { .. }
+            Self::Set { definition, .. } => definition.min_cluster_version(),
+            Self::Remove { .. }
             | Self::Write { .. }
             | Self::Expire { .. }
             | Self::Admit { .. }

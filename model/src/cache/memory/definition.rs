@@ -6,7 +6,8 @@
 use super::{command::MAX_TTL, redis::Redis};
 use crate::{
     cache::id::MAX_VALUE_BYTES,
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, flags, put, put_flags},
+    cluster_version::ClusterVersion,
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds, put},
     id::Millis,
 };
 
@@ -33,6 +34,16 @@ pub enum WritePolicy {
     Through,
 }
 
+/// What happens to a write that would take a namespace above its limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Eviction {
+    /// It is refused.
+    #[default]
+    None,
+    /// The least recently used keys are deleted to make room.
+    Lru,
+}
+
 /// A namespace's definition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Definition {
@@ -43,8 +54,10 @@ pub struct Definition {
     /// Largest value: 1..=[`MAX_VALUE_BYTES`].
     pub max_value_bytes: u32,
     /// Most bytes in one shard, keys among them: 1..=[`MAX_BYTES`]; with a Redis, only what that lacks counts.
-    /// Agents refuse to write more where it is reached; what they have taken on is always committed.
+    /// Agents enforce it before they write; what they have taken on is always committed.
     pub max_bytes: u64,
+    /// What happens at that limit.
+    pub eviction: Eviction,
     /// True if clients may have agents of their own.
     pub near_cache: bool,
     /// True if it may exist only where every node encrypts its disk.
@@ -61,9 +74,21 @@ impl Default for Definition {
             default_ttl: None,
             max_value_bytes: DEFAULT_VALUE_BYTES,
             max_bytes: MAX_BYTES,
+            eviction: Eviction::None,
             near_cache: true,
             require_encryption: false,
             redis: None,
+        }
+    }
+}
+
+impl Definition {
+    /// The oldest cluster version whose nodes can read it.
+    #[must_use]
+    pub const fn min_cluster_version(&self) -> ClusterVersion {
+        match self.eviction {
+            Eviction::None => ClusterVersion::V2,
+            Eviction::Lru => ClusterVersion::V3,
         }
     }
 }
@@ -103,6 +128,7 @@ impl Encode for Definition {
             default_ttl,
             max_value_bytes,
             max_bytes,
+            eviction,
             near_cache,
             require_encryption,
             redis,
@@ -111,7 +137,10 @@ impl Encode for Definition {
         default_ttl.encode_into(out);
         max_value_bytes.encode_into(out);
         max_bytes.encode_into(out);
-        put_flags(out, *near_cache, *require_encryption);
+        let evicts = *eviction == Eviction::Lru;
+        out.push(
+            u8::from(*near_cache) | u8::from(*require_encryption) << 1 | u8::from(evicts) << 2,
+        );
         redis.encode_into(out);
     }
 }
@@ -125,7 +154,15 @@ impl Decode for Definition {
             max_bytes: Decode::decode_from(input)?,
             ..Self::default()
         };
-        (definition.near_cache, definition.require_encryption) = flags(input)?;
+        let flags = match input.byte()? {
+            flags @ 0..=7 => flags,
+            tag => return Err(DecodeError::UnknownTag { what: "flags", tag }),
+        };
+        definition.near_cache = flags & 1 != 0;
+        definition.require_encryption = flags & 2 != 0;
+        if flags & 4 != 0 {
+            definition.eviction = Eviction::Lru;
+        }
         definition.redis = Decode::decode_from(input)?;
         let Self {
             default_ttl,

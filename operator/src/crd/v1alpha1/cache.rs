@@ -90,6 +90,11 @@ pub struct SyncCacheSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$"))]
     pub max_size_per_shard: Option<String>,
+    /// What happens to a write at `maxSizePerShard`. `None` (default): it is refused. `LRU`: the least recently used
+    /// keys are deleted to make room; needs `maxSizePerShard`, and not with `backing`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Eviction")]
+    pub eviction: Option<Eviction>,
     /// Whether clients may keep values in their own memory. With `false`, no client can delay a writer. Default `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub near_cache: Option<bool>,
@@ -134,6 +139,17 @@ pub enum WritePolicy {
     WriteBackLocal,
     /// By the leader of the key's shard, once a majority has it.
     WriteThrough,
+}
+
+/// What happens to a write that would take a cache above its limit.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Eviction {
+    /// It is refused.
+    #[default]
+    None,
+    /// The least recently used keys are deleted.
+    #[serde(rename = "LRU")]
+    Lru,
 }
 
 /// What a field is that is not given.
