@@ -6,6 +6,7 @@
 pub mod backup;
 pub mod cluster;
 pub mod cluster_version;
+pub mod health;
 pub mod layer;
 #[expect(
     clippy::wildcard_enum_match_arm,

@@ -5,9 +5,11 @@
 
 mod call;
 mod codec;
+mod encoding;
 pub(crate) mod host_check;
 mod openapi;
 pub(crate) mod refusal;
+mod screen;
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 pub use self::call::Calls;
-use self::{host_check::HostCheck, refusal::Refusal};
+use self::{encoding::Encoding, host_check::HostCheck, refusal::Refusal};
 use crate::{
     access::{Authorizer, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
     entry::EntryPoint,
@@ -128,9 +130,11 @@ async fn call(
 ) -> Result<Response, Refusal> {
     is_json(&head.headers)?;
     let patience = patience(&head.headers)?;
+    let encoding = Encoding::of(&head.headers)?;
     let length = body
         .size_hint()
         .exact()
+        .filter(|_| encoding == Encoding::Identity)
         .and_then(|length| usize::try_from(length).ok());
     let room = gateway
         .reserve(&head, length.unwrap_or(usize::MAX).min(MAX_REQUEST_BYTES))
@@ -145,6 +149,7 @@ async fn call(
                 ),
             )
         })?;
+        let message = encoding.decode(message)?;
         let _room = if length.is_some() {
             room
         } else {
@@ -193,7 +198,8 @@ fn patience(headers: &HeaderMap) -> Result<Duration, Fault> {
 pub(crate) fn is_json(headers: &HeaderMap) -> Result<(), Refusal> {
     let kind = headers.get(header::CONTENT_TYPE);
     let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    if kind.split(';').next().map(str::trim) == Some("application/json") {
+    let kind = kind.split(';').next().unwrap_or_default().trim();
+    if kind.eq_ignore_ascii_case("application/json") {
         return Ok(());
     }
     Err(Fault::invalid("content-type", "must be application/json").into())

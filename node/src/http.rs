@@ -3,6 +3,8 @@
 //! Invariants: no health check waits for a quorum, a peer or the disk. Health is everybody's to ask about; what is
 //! measured has names, and is for those who may read the cluster.
 
+mod unread;
+
 use std::sync::Arc;
 
 use axum::{
@@ -95,7 +97,9 @@ async fn answer(
     routes: Routes,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    let routes = routes.layer(from_fn(refuse_plain_text));
+    let routes = routes
+        .layer(from_fn(refuse_plain_text))
+        .layer(from_fn(unread::announce_close));
     let routes = routes.into_make_service_with_connect_info::<Remote>();
     axum::serve(listener, routes)
         .with_graceful_shutdown(stop.cancelled_owned())

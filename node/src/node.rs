@@ -24,13 +24,13 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::{Routes, interceptor::InterceptedService};
-use tonic_health::server::HealthReporter;
+use tonic_health::pb::health_server::HealthServer;
 use tower::Layer as _;
 
 use crate::{
     access::Authorizer,
     accounts::{following, service::AuthServer},
-    api::{cluster::ClusterServer, layer::CallLayer},
+    api::{cluster::ClusterServer, health::Readiness, layer::CallLayer},
     cache::{renewal, service::CacheServer, uplink},
     clock,
     coherence::Cache,
@@ -89,9 +89,7 @@ async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Resu
     let Some(security) = opened.transpose()? else {
         return Ok(());
     };
-    if let Some(endpoint) = &config.otlp_endpoint {
-        traces::start(endpoint, &config.name)?;
-    }
+    traces::start(config.otlp_endpoint.as_deref(), &config.name)?;
     let Some(storage) = opening::open(&config, shares.http, &security.tls, &stop).await? else {
         return Ok(());
     };
@@ -238,11 +236,10 @@ async fn open_listeners(
     ));
     let serving = serve_peers(peers, peer_server.clone(), stop.clone());
     tasks.spawn(listener("the listener for peers", serving));
-    let (reporter, services) = client_services(config, entry, &security.authorizer, stop)?;
+    let services = client_services(config, entry, &security.authorizer, stop)?;
     let calls = CallLayer::new(entry.clone(), security.authorizer.clone());
     let over_http = Calls::new(calls.layer(services.clone()))?;
-    let reporting = report_health(reporter, entry.clone(), stop.clone());
-    let serving = serve_clients(clients, calls, services, reporting, stop.clone());
+    let serving = serve_clients(clients, calls, services, stop.clone());
     tasks.spawn(listener("the listener for clients", serving));
     let authorizer = security.authorizer.clone();
     let storage = Arc::clone(storage);
@@ -289,31 +286,32 @@ async fn serve_clients(
     listener: transport::Acceptor,
     calls: CallLayer,
     services: Routes,
-    reporting: impl Future<Output = ()>,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let serving = transport::server()
         .layer(calls)
         .add_routes(services)
         .serve_with_incoming_shutdown(transport::incoming(listener), stop.cancelled_owned());
-    let (served, ()) = tokio::join!(serving, reporting);
-    served.map_err(anyhow::Error::new)
+    serving.await.map_err(anyhow::Error::new)
 }
 
-/// What clients can call, and who keeps the health service up to date.
+/// What clients can call.
 fn client_services(
     config: &Config,
     entry: &EntryPoint,
     authorizer: &Authorizer,
     stop: &CancellationToken,
-) -> anyhow::Result<(HealthReporter, Routes)> {
-    let (reporter, health) = tonic_health::server::health_reporter();
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(lockstep_proto::FILE_DESCRIPTOR_SET)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()?
-        .max_decoding_message_size(transport::MAX_OPEN_MESSAGE_BYTES);
-    let health = health.max_decoding_message_size(transport::MAX_OPEN_MESSAGE_BYTES);
+) -> anyhow::Result<Routes> {
+    let open = transport::MAX_OPEN_MESSAGE_BYTES;
+    let health = HealthServer::new(Readiness {
+        entry: entry.clone(),
+        stop: stop.clone(),
+    });
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(lockstep_proto::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
     let locks = LockServer {
         ends: SessionEnds::default(),
         owners: Owners::default(),
@@ -344,42 +342,20 @@ fn client_services(
         authorizer: authorizer.clone(),
     })
     .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
-    let services = Routes::new(health)
+    let services = Routes::new(health.max_decoding_message_size(open))
         .add_service(auth)
-        .add_service(reflection)
+        .add_service(reflection().build_v1()?.max_decoding_message_size(open))
+        .add_service(
+            reflection()
+                .build_v1alpha()?
+                .max_decoding_message_size(open),
+        )
         .add_service(sessions)
         .add_service(locks)
         .add_service(queues)
         .add_service(cache)
         .add_service(cluster);
-    Ok((reporter, services))
-}
-
-/// Keeps the standard health service in step with readiness.
-async fn report_health(reporter: HealthReporter, entry: EntryPoint, stop: CancellationToken) {
-    /// How often readiness is looked at.
-    const PERIOD: Duration = Duration::from_millis(250);
-    loop {
-        let status = if entry.ready().is_ok() && !stop.is_cancelled() {
-            tonic_health::ServingStatus::Serving
-        } else {
-            tonic_health::ServingStatus::NotServing
-        };
-        // The empty name stands for the whole server.
-        reporter.set_service_status("", status).await;
-        for service in [
-            "lockstep.session.v1.SessionService",
-            "lockstep.lock.v1.LockService",
-            "lockstep.queue.v1.QueueService",
-            "lockstep.cache.v1.CacheService",
-        ] {
-            reporter.set_service_status(service, status).await;
-        }
-        tokio::select! {
-            () = sleep(PERIOD) => {}
-            () = stop.cancelled() => return,
-        }
-    }
+    Ok(services)
 }
 
 /// How long a node whose storage has stopped goes on: whoever looks at its health learns why.

@@ -3,11 +3,11 @@
 //! Invariants: without an endpoint nothing is recorded. An unreachable collector costs spans, never a call: a thread of
 //! its own sends them, from a bounded queue. No span has a value or a secret.
 
-use std::{collections::HashMap, sync::OnceLock, time::Duration};
+use std::{collections::HashMap, env, sync::OnceLock, time::Duration};
 
 use anyhow::Context as _;
 use opentelemetry::{
-    Context, KeyValue,
+    Context, Key, KeyValue,
     context::FutureExt as _,
     propagation::TextMapPropagator as _,
     trace::{Link, SpanBuilder, SpanKind, Status, TraceContextExt as _, TracerProvider as _},
@@ -16,36 +16,81 @@ use opentelemetry_otlp::{SpanExporter, WithExportConfig as _};
 use opentelemetry_sdk::{
     Resource,
     propagation::TraceContextPropagator,
+    resource::{EnvResourceDetector, ResourceDetector as _},
     trace::{SdkTracer, SdkTracerProvider},
 };
 use tokio_util::either::Either;
 
 /// The name of the context in metadata and headers.
 pub const TRACEPARENT: &str = "traceparent";
-/// How long a batch of spans may take to be sent; also how long a stopping node waits for the last.
+/// How long a batch of spans may take to be sent, unless the environment says; also how long a stopping node waits for the last.
 const SEND_LIMIT: Duration = Duration::from_secs(2);
 
 static TRACER: OnceLock<(SdkTracer, SdkTracerProvider)> = OnceLock::new();
 
-/// Sends this process's spans to a collector from now on.
+/// Sends this process's spans to a collector from now on: the `configured` one, or else the one that OpenTelemetry's
+/// environment variables name. Those can also turn traces off.
 ///
 /// # Errors
-/// If the endpoint is no `http` URL.
-pub fn start(endpoint: &str, node: &str) -> anyhow::Result<()> {
+/// If the configured endpoint is no `http` URL.
+pub fn start(configured: Option<&str>, node: &str) -> anyhow::Result<()> {
     const REMEDY: &str = "otlp_endpoint: must be http://HOST:PORT";
-    anyhow::ensure!(endpoint.starts_with("http://"), REMEDY);
+    let is = |name, value: &str| variable(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
+    if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
+        return Ok(());
+    }
+    if let Some(endpoint) = configured {
+        anyhow::ensure!(endpoint.starts_with("http://"), REMEDY);
+        return send_to(endpoint, node).context(REMEDY);
+    }
+    let Some(endpoint) = exporter_variable("ENDPOINT") else {
+        return Ok(());
+    };
+    // A platform may set these for all its programs, so what the node cannot follow must not keep it from starting.
+    let protocol = exporter_variable("PROTOCOL");
+    let started = match protocol.filter(|protocol| !protocol.eq_ignore_ascii_case("grpc")) {
+        Some(protocol) => Err(anyhow::anyhow!("the protocol is {protocol}")),
+        None => send_to(&endpoint, node),
+    };
+    if let Err(error) = started {
+        tracing::warn!(%error, "no traces are sent: OTEL_EXPORTER_OTLP_* must ask for gRPC at http://HOST:PORT");
+    }
+    Ok(())
+}
+
+/// OpenTelemetry takes an empty variable for one that is not set.
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// A setting of the exporter: that for traces, or else that for all signals.
+fn exporter_variable(setting: &str) -> Option<String> {
+    variable(&format!("OTEL_EXPORTER_OTLP_TRACES_{setting}"))
+        .or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{setting}")))
+}
+
+fn send_to(endpoint: &str, node: &str) -> anyhow::Result<()> {
+    let limit = exporter_variable("TIMEOUT").and_then(|millis| millis.parse().ok());
+    let limit = limit.filter(|millis| *millis > 0);
     let exporter = SpanExporter::builder()
         .with_tonic()
         .with_endpoint(endpoint)
-        .with_timeout(SEND_LIMIT)
-        .build()
-        .context(REMEDY)?;
+        .with_timeout(limit.map_or(SEND_LIMIT, Duration::from_millis))
+        .build()?;
+    let given = EnvResourceDetector::new().detect();
+    let defaults = [
+        ("service.name", "lockstep-node"),
+        ("service.version", crate::VERSION),
+        ("service.instance.id", node),
+    ];
+    let defaults = defaults
+        .into_iter()
+        .filter(|(key, _)| given.get(&Key::new(*key)).is_none())
+        .map(|(key, value)| KeyValue::new(key, value.to_owned()));
+    let name = variable("OTEL_SERVICE_NAME").map(|name| KeyValue::new("service.name", name));
     let resource = Resource::builder()
-        .with_service_name("lockstep-node")
-        .with_attributes([
-            KeyValue::new("service.version", crate::VERSION),
-            KeyValue::new("service.instance.id", node.to_owned()),
-        ]);
+        .with_attributes(defaults)
+        .with_attributes(name);
     let provider = SdkTracerProvider::builder()
         .with_batch_exporter(exporter)
         .with_resource(resource.build())

@@ -9,7 +9,11 @@ use std::{io::IsTerminal as _, time::Duration};
 use anyhow::Context as _;
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::{SpanExporter, WithExportConfig as _};
-use opentelemetry_sdk::{Resource, trace::SdkTracerProvider};
+use opentelemetry_sdk::{
+    Resource,
+    resource::{EnvResourceDetector, ResourceDetector as _},
+    trace::SdkTracerProvider,
+};
 use tracing_subscriber::{
     EnvFilter, Layer as _, Registry, filter::Targets, layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
@@ -51,9 +55,21 @@ impl Telemetry {
     pub fn start(options: &Options) -> anyhow::Result<Self> {
         let filter = EnvFilter::try_new(&options.log)
             .with_context(|| format!("{:?} is no filter of log lines", options.log))?;
-        let endpoint = options.otlp_endpoint.as_deref();
+        let is =
+            |name, value: &str| variable(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
+        let is_off = is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none");
+        let endpoint = options
+            .otlp_endpoint
+            .clone()
+            .filter(|endpoint| !endpoint.is_empty());
+        // The variable for traces overrides that for all signals, but not the flag.
+        let endpoint = match endpoint == variable("OTEL_EXPORTER_OTLP_ENDPOINT") {
+            true => variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or(endpoint),
+            false => endpoint,
+        };
         let traces = endpoint
-            .filter(|endpoint| !endpoint.is_empty())
+            .as_deref()
+            .filter(|_| !is_off)
             .map(provider)
             .transpose()?;
         let spans = traces.as_ref().map(|provider| {
@@ -88,6 +104,11 @@ impl Telemetry {
     }
 }
 
+/// OpenTelemetry takes an empty variable for one that is not set.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
 fn provider(endpoint: &str) -> anyhow::Result<SdkTracerProvider> {
     let exporter = SpanExporter::builder()
         .with_tonic()
@@ -97,8 +118,11 @@ fn provider(endpoint: &str) -> anyhow::Result<SdkTracerProvider> {
         .with_context(|| {
             format!("traces cannot be sent to {endpoint:?}: http://HOST:4317 is meant")
         })?;
+    let given = EnvResourceDetector::new().detect();
+    let given = given.get(&opentelemetry::Key::new("service.name"));
+    let name = variable("OTEL_SERVICE_NAME").or_else(|| given.map(|name| name.to_string()));
     let resource = Resource::builder()
-        .with_service_name("lockstep-operator")
+        .with_service_name(name.unwrap_or_else(|| "lockstep-operator".to_owned()))
         .with_attribute(opentelemetry::KeyValue::new(
             "service.version",
             env!("CARGO_PKG_VERSION"),

@@ -10,6 +10,7 @@ mod faults;
 mod lanes;
 mod near_cache;
 mod parts;
+mod protocols;
 mod queues;
 mod redis;
 mod restart;

@@ -2,7 +2,7 @@
 //!
 //! With `OTEL_EXPORTER_OTLP_ENDPOINT` set, the spans are passed on to that collector too.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lockstep_client::{Client, ClientConfig, QueueSettings, SessionOptions};
 use lockstep_harness::{
@@ -17,6 +17,7 @@ use opentelemetry_proto::tonic::{
         trace_service_client::TraceServiceClient,
         trace_service_server::{TraceService, TraceServiceServer},
     },
+    common::v1::any_value::Value,
     trace::v1::Span,
 };
 use opentelemetry_sdk::trace::SdkTracerProvider;
@@ -30,8 +31,21 @@ use tracing_subscriber::{filter::LevelFilter, prelude::*};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
+/// The spans that came, and the names of the services that sent them.
 #[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<Span>>>);
+struct Collector(Arc<Mutex<Vec<Span>>>, Arc<Mutex<BTreeSet<String>>>);
+
+impl Collector {
+    /// One that serves, and its endpoint.
+    fn start() -> anyhow::Result<(Self, String)> {
+        let collector = Self::default();
+        let listener = TcpIncoming::bind(([127, 0, 0, 1], 0).into())?;
+        let endpoint = format!("http://{}", listener.local_addr()?);
+        let service = TraceServiceServer::new(collector.clone());
+        tokio::spawn(Server::builder().serve_with_incoming(service, listener));
+        Ok((collector, endpoint))
+    }
+}
 
 #[tonic::async_trait]
 impl TraceService for Collector {
@@ -44,6 +58,18 @@ impl TraceService for Collector {
             && let Ok(mut other) = TraceServiceClient::connect(other).await
         {
             other.export(request.clone()).await?;
+        }
+        let resources = request
+            .resource_spans
+            .iter()
+            .flat_map(|spans| &spans.resource);
+        for attribute in resources.flat_map(|resource| &resource.attributes) {
+            if attribute.key == "service.name"
+                && let Some(Value::StringValue(name)) =
+                    attribute.value.clone().and_then(|any| any.value)
+            {
+                self.1.lock().insert(name);
+            }
         }
         let scopes = request
             .resource_spans
@@ -95,14 +121,7 @@ async fn work(client: &Client) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trace_spans_client_node_and_consumer() -> anyhow::Result<()> {
-    let (collector, listener) = (
-        Collector::default(),
-        TcpIncoming::bind(([127, 0, 0, 1], 0).into())?,
-    );
-    let endpoint = format!("http://{}", listener.local_addr()?);
-    tokio::spawn(
-        Server::builder().serve_with_incoming(TraceServiceServer::new(collector.clone()), listener),
-    );
+    let (collector, endpoint) = Collector::start()?;
     let exporter = SpanExporter::builder()
         .with_tonic()
         .with_endpoint(&endpoint)
@@ -142,6 +161,48 @@ async fn a_trace_spans_client_node_and_consumer() -> anyhow::Result<()> {
             })
             .await?;
         }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_follows_the_standard_variables() -> anyhow::Result<()> {
+    const ALL: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
+    const TRACES: &str = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
+    const OURS: &str = "LOCKSTEP_OTLP_ENDPOINT";
+    let ((collector, here), (other, there)) = (Collector::start()?, Collector::start()?);
+    let (here, there) = (here.as_str(), there.as_str());
+    let attributes = ("OTEL_RESOURCE_ATTRIBUTES", "service.name=attribute");
+    let named = ("OTEL_SERVICE_NAME", "named");
+    let http = ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
+    let cases: [(&[(&str, &str)], _); 5] = [
+        (&[(ALL, here), (TRACES, "")], Some("lockstep-node")),
+        (
+            &[(ALL, there), (TRACES, here), attributes],
+            Some("attribute"),
+        ),
+        (
+            &[(TRACES, there), (OURS, here), attributes, named],
+            Some("named"),
+        ),
+        (&[(OURS, here), ("OTEL_SDK_DISABLED", "True")], None),
+        (&[(ALL, here), http], None),
+    ];
+    let mut options = ClusterOptions::new("test-traces-variables").with_shards(1);
+    (options.nodes, options.founders) = (1, 1);
+    with_cluster(options, LIMIT * 2, async |cluster| {
+        cluster.terminate(0).await?;
+        for (variables, service) in cases {
+            cluster.spawn_with(0, variables)?;
+            cluster.wait_ready(0).await?;
+            cluster.status(0).await?;
+            // A node that stops sends the spans that wait.
+            cluster.terminate(0).await?;
+            let seen = std::mem::take(&mut *collector.1.lock());
+            anyhow::ensure!(seen.iter().eq(service), "{variables:?}: {seen:?}");
+        }
+        anyhow::ensure!(other.1.lock().is_empty());
         Ok(())
     })
     .await

@@ -402,8 +402,16 @@ const MAX_TTL_MS: u64 = MAX_TTL.0;
 
 fn condition(field: &str, wire: Option<&pb::Condition>) -> Result<Condition, Fault> {
     use pb::condition::Condition as Wire;
+    // Some mean the opposite by false, others no condition: either guess would write where it should not.
+    let not_true = |name: &str, opposite: &str| {
+        let words =
+            format!("must be true: set {opposite} for the opposite, or leave the condition out");
+        Fault::invalid(format!("{field}condition.{name}"), words)
+    };
     Ok(match wire.and_then(|wire| wire.condition.as_ref()) {
-        None | Some(Wire::Absent(false) | Wire::Present(false)) => Condition::Always,
+        None => Condition::Always,
+        Some(Wire::Absent(false)) => return Err(not_true("absent", "present")),
+        Some(Wire::Present(false)) => return Err(not_true("present", "absent")),
         Some(Wire::Absent(true)) => Condition::Absent,
         Some(Wire::Present(true)) => Condition::Present,
         Some(Wire::Version(version)) => Condition::Version(Version {

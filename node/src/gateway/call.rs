@@ -19,7 +19,11 @@ use tonic::{
 };
 use tower::Service;
 
-use super::{codec::Answering, refusal::Refusal};
+use super::{
+    codec::Answering,
+    refusal::{Refusal, excerpt},
+    screen,
+};
 use crate::{
     access::rpcs::PEERS,
     api::layer::{CLUSTER_ID, Seen},
@@ -31,8 +35,6 @@ type ClientService = Seen<Routes>;
 
 /// Largest answer: the largest value. A page of 1,000 locks with 100 holders each would be larger, and is refused.
 const MAX_ANSWER_BYTES: usize = 17 << 20;
-/// Values in a request, each of which takes some hundred bytes once it is parsed: more than a full publish has.
-const MAX_VALUES: usize = 100_000;
 /// As protobuf's JSON has it, with all fields, so that pages need not know the defaults.
 const WRITTEN: SerializeOptions = SerializeOptions::new().skip_default_fields(false);
 
@@ -76,9 +78,8 @@ impl Calls {
         let types = method_of(&self.types, service, method)
             .filter(is_offered)
             .ok_or_else(|| {
-                let words = format!(
-                    "{service}/{method} does not exist, or needs a stream: see /openapi.json"
-                );
+                let asked = excerpt(&format!("{service}/{method}"));
+                let words = format!("{asked} does not exist, or needs a stream: see /openapi.json");
                 Fault::new(Code::Unimplemented, "NOT_OFFERED", words)
             })?;
         let passed = head
@@ -129,35 +130,18 @@ where
 }
 
 fn parse(method: &MethodDescriptor, text: &[u8]) -> Result<DynamicMessage, Refusal> {
+    // Editors on Windows begin a file with a byte order mark.
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     let text = if text.is_empty() {
         b"{}".as_slice()
     } else {
         text
     };
-    if values_in(text) > MAX_VALUES {
-        let words = format!("must have at most {MAX_VALUES} values: send less at a time");
-        return Err(Fault::invalid("body", words).into());
-    }
+    screen::check(text)?;
     let mut text = Deserializer::from_slice(text);
     let message = DynamicMessage::deserialize(method.input(), &mut text);
     let message = message.and_then(|message| text.end().map(|()| message));
-    message.map_err(|error| Fault::invalid("body", error.to_string()).into())
-}
-
-/// About how many values a JSON text has: each follows a bracket or a comma outside of a string.
-fn values_in(text: &[u8]) -> usize {
-    let (mut values, mut is_quoted, mut bytes) = (0, false, text.iter());
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'"' => is_quoted = !is_quoted,
-            b'\\' if is_quoted => {
-                bytes.next();
-            }
-            b'{' | b'[' | b',' if !is_quoted => values += 1,
-            _ => {}
-        }
-    }
-    values
+    message.map_err(|error| Fault::invalid("body", excerpt(&error.to_string())).into())
 }
 
 fn written(message: &DynamicMessage) -> Result<Vec<u8>, Refusal> {
@@ -191,7 +175,7 @@ mod tests {
     fn too_many_values_are_refused_and_long_texts_are_not() {
         let types = DescriptorPool::decode(lockstep_proto::FILE_DESCRIPTOR_SET).unwrap();
         let publish = method_of(&types, "lockstep.queue.v1.QueueService", "Publish").unwrap();
-        let many = "{},".repeat(MAX_VALUES);
+        let many = "{},".repeat(screen::MAX_VALUES);
         let values = format!(r#"{{"queue":"\\","messages":[{many}{{}}]}}"#);
         assert!(parse(&publish, values.as_bytes()).is_err());
         assert!(parse(&publish, format!(r#"{{"queue":"\"{many}"}}"#).as_bytes()).is_ok());

@@ -15,7 +15,7 @@ use axum::{
 };
 use tonic::Code;
 
-use super::refusal::Refusal;
+use super::refusal::{Refusal, excerpt};
 use crate::{entry::EntryPoint, fault::Fault};
 
 /// On every answer. Forms are handled by the pages, so none is ever sent.
@@ -55,6 +55,7 @@ impl HostCheck {
         if self.asks_who_calls || is_private(host) || self.is_advertised(host) {
             return Ok(());
         }
+        let host = excerpt(host);
         let words = format!(
             "{host} is no name of this cluster: open the console by an IP address, by localhost or by a name that a \
              node advertises, or have callers say who they are (auth_dir)"

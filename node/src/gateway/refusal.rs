@@ -14,6 +14,26 @@ use tonic_types::StatusExt as _;
 
 use crate::{fault::Fault, router::RouteError};
 
+/// Characters that a refusal quotes from each end of a caller's text.
+const EXCERPT_CHARS: usize = 100;
+
+/// A caller's text as a refusal quotes it: without its middle if it is long, and with control characters escaped.
+pub(crate) fn excerpt(text: &str) -> String {
+    let length = text.chars().count();
+    let omitted = EXCERPT_CHARS..length.saturating_sub(EXCERPT_CHARS);
+    let mut shown = String::new();
+    for (at, symbol) in text.chars().enumerate() {
+        if omitted.contains(&at) {
+            shown.extend((at == omitted.start).then_some('…'));
+        } else if symbol.is_control() {
+            shown.extend(symbol.escape_default());
+        } else {
+            shown.push(symbol);
+        }
+    }
+    shown
+}
+
 /// A refusal.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Refusal {
@@ -78,7 +98,9 @@ impl IntoResponse for Refusal {
         let retry = self
             .retry
             .map(|pause| [(header::RETRY_AFTER, pause.as_secs() + 1)]);
-        (self.status, headers, retry, text).into_response()
+        let challenge = (self.status == StatusCode::UNAUTHORIZED)
+            .then_some([(header::WWW_AUTHENTICATE, "Bearer")]);
+        (self.status, headers, retry, challenge, text).into_response()
     }
 }
 

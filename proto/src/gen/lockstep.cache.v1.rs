@@ -207,10 +207,10 @@ pub struct Condition {
 pub mod condition {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Condition {
-        /// The key has no value.
+        /// The key has no value. False is refused.
         #[prost(bool, tag = "1")]
         Absent(bool),
-        /// The key has a value.
+        /// The key has a value. False is refused.
         #[prost(bool, tag = "2")]
         Present(bool),
         /// The key has this version.
