@@ -9,6 +9,7 @@ mod codec;
 use crate::{
     body::Body,
     cache::CacheCommand,
+    clock::ClockCommand,
     cluster_version::ClusterVersion,
     id::{Serial, SessionId, ShardTime, Timestamp},
     locks::command::LockCommand,
@@ -50,6 +51,8 @@ pub enum Command {
     Queue(QueueCommand),
     /// Of its cache's memory.
     Cache(CacheCommand),
+    /// Of the clock by which its messages and cached values expire.
+    Clock(ClockCommand),
 }
 
 impl Command {
@@ -65,7 +68,7 @@ impl Command {
             Self::Meta(command) => command.grows(),
             Self::Queue(command) => command.grows(),
             Self::Cache(command) => command.grows(),
-            Self::Expire => false,
+            Self::Expire | Self::Clock(_) => false,
         }
     }
 
@@ -74,9 +77,21 @@ impl Command {
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Meta(command) => command.min_cluster_version(),
+            Self::Clock(_) => ClusterVersion::V3,
             Self::Queue(command) => command.min_cluster_version(),
             Self::Cache(command) => command.min_cluster_version(),
             Self::Session(_) | Self::Lock(_) | Self::Expire => ClusterVersion::V2,
+        }
+    }
+
+    /// True if its effect depends on the [expiry clock](crate::clock), which has to be advanced before it.
+    #[must_use]
+    pub const fn uses_expiry_clock(&self) -> bool {
+        match self {
+            Self::Queue(_) | Self::Cache(_) => true,
+            Self::Session(_) | Self::Lock(_) | Self::Expire | Self::Meta(_) | Self::Clock(_) => {
+                false
+            }
         }
     }
 
@@ -86,7 +101,7 @@ impl Command {
         match self {
             Self::Session(command) => command.repeatable(),
             Self::Lock(command) => command.repeatable(),
-            Self::Expire => true,
+            Self::Expire | Self::Clock(_) => true,
             Self::Meta(command) => command.repeatable(),
             Self::Queue(command) => command.repeatable(),
             Self::Cache(command) => command.repeatable(),
@@ -99,7 +114,7 @@ impl Command {
         match self {
             Self::Session(command) => command.waits(),
             Self::Lock(command) => command.waits(),
-            Self::Expire | Self::Queue(_) | Self::Cache(_) => None,
+            Self::Expire | Self::Queue(_) | Self::Cache(_) | Self::Clock(_) => None,
             Self::Meta(command) => command.waits(),
         }
     }
@@ -111,7 +126,7 @@ impl Command {
             + match self {
                 Self::Session(command) => command.weight(),
                 Self::Lock(command) => command.weight(),
-                Self::Expire => 0,
+                Self::Expire | Self::Clock(_) => 0,
                 Self::Meta(command) => command.weight(),
                 Self::Queue(command) => command.weight(),
                 Self::Cache(command) => command.weight(),
@@ -123,7 +138,9 @@ impl Command {
         let (messages, value) = match self {
             Self::Queue(command) => (Some(command.bodies()), None),
             Self::Cache(command) => (None, command.body()),
-            Self::Session(_) | Self::Lock(_) | Self::Expire | Self::Meta(_) => (None, None),
+            Self::Session(_) | Self::Lock(_) | Self::Expire | Self::Meta(_) | Self::Clock(_) => {
+                (None, None)
+            }
         };
         messages.into_iter().flatten().chain(value)
     }

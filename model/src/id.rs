@@ -43,15 +43,15 @@ number! {
     Millis(u64)
 }
 number! {
-    /// Unix time in milliseconds, by the clock of the leader that wrote the batch. For people only:
-    /// no decision depends on it.
+    /// Unix time in milliseconds, by a node's wall clock. No lock or session depends on it.
     Timestamp(u64)
 }
 number! {
     /// A shard's own time: the milliseconds that its leaders have counted since it was created,
     /// each by its own monotonic clock, continuing where the previous one stopped. It never goes
     /// back, never runs faster than those clocks, and stands still while nobody counts. Not
-    /// comparable with another shard's.
+    /// comparable with another shard's. Queues and the cache go by the [expiry clock](crate::clock), which adds the time
+    /// in which nobody counted.
     ShardTime(u64)
 }
 number! {

@@ -8,6 +8,7 @@ pub mod accounts;
 pub mod applied;
 pub mod body;
 pub mod cache;
+pub mod clock;
 pub mod cluster_version;
 pub mod codec;
 pub mod command;
@@ -38,6 +39,7 @@ pub mod value;
 
 pub use applied::Applied;
 pub use cache::{CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, CacheReply};
+pub use clock::ClockCommand;
 pub use cluster_version::{ClusterVersion, VersionRange};
 pub use codec::DecodeError;
 pub use command::{Batch, Command};

@@ -43,6 +43,15 @@ impl Machine {
         }
     }
 
+    /// The latest time that a leader has reported for the [expiry clock](crate::clock); none if none has.
+    #[must_use]
+    pub fn reported_time(&self) -> Option<ShardTime> {
+        match self {
+            Self::Meta(_) => None,
+            Self::Data(shard) => Some(shard.clock().time).filter(|time| time.0 > 0),
+        }
+    }
+
     /// The log entries that brought a body which is alive, ascending: what has to be kept of the log when it is
     /// purged. Looks at every message and value.
     #[must_use]

@@ -89,6 +89,7 @@ impl Meta {
                 | Command::Lock(_)
                 | Command::Queue(_)
                 | Command::Cache(_)
+                | Command::Clock(_)
                 | Command::Expire => Outcome::Done(Reply::Refused(Refusal::WrongShard)),
             })
             .collect();

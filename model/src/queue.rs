@@ -20,7 +20,7 @@
 //! due, and then the one of its sequence.
 //!
 //! # Time
-//! The shard's own, which no wall clock has to do with. Nothing runs out but by
+//! That of the shard's [expiry clock](crate::clock). TTLs and delays end when it advances. Leases run out only by
 //! [`QueueCommand::ExpireDue`], so that a new leader can give consumers time to find it.
 
 mod attach;
@@ -105,6 +105,8 @@ pub struct Queues {
     index: Index,
     /// The entry in hand; no part of the state.
     entry: Entry,
+    /// True if it has advanced the clock, which only happens from cluster version 3 on.
+    is_advanced: bool,
     /// How many of its bodies were seen.
     bodies: u32,
     /// Where something may have become ready by it.
@@ -131,6 +133,7 @@ impl Queues {
     /// An entry is in hand: its commands follow, and then [`Queues::finish`].
     pub fn begin(&mut self, entry: Entry) {
         self.entry = entry;
+        self.is_advanced = false;
         self.bodies = 0;
         self.due_before = self.next_due();
     }
@@ -206,7 +209,7 @@ impl Queues {
     /// When [`QueueCommand::ExpireDue`] is to be proposed; none if nothing will be due.
     #[must_use]
     pub fn next_due(&self) -> Option<ShardTime> {
-        self.index.due.first().map(|(at, _)| *at)
+        self.index.first_due().map(|(at, _)| *at)
     }
 
     /// The definition of a queue that takes messages, and of which a partition lives here.

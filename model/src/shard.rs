@@ -8,7 +8,8 @@ mod view;
 use crate::{
     applied::Applied,
     cache::{Memory, memory::Place},
-    codec::{Decode, DecodeError, Encode, Reader},
+    clock::{Clock, ClockCommand},
+    codec::{Decode, DecodeError, Encode, Reader, sections},
     command::{Batch, Command},
     id::{LogIndex, ShardId, ShardTime},
     kernel::Kernel,
@@ -20,6 +21,9 @@ use crate::{
     session::SessionCommand,
 };
 
+/// The tag of the expiry clock in a snapshot.
+const CLOCK_SECTION: u8 = 1;
+
 /// The state of a data shard.
 #[derive(Clone, Debug)]
 pub struct Shard {
@@ -27,6 +31,7 @@ pub struct Shard {
     locks: Locks,
     queues: Queues,
     cache: Memory,
+    clock: Clock,
 }
 
 /// How large a shard's state is.
@@ -61,6 +66,7 @@ impl Shard {
             locks: Locks::new(),
             queues: Queues::new(),
             cache: Memory::new(),
+            clock: Clock::default(),
         }
     }
 
@@ -69,7 +75,7 @@ impl Shard {
         self.kernel.begin(batch.at, batch.wall);
         self.queues.begin(queue::Entry {
             index,
-            at: self.kernel.now(),
+            at: self.expiry_time(),
         });
         let deadline = self.next_deadline();
         let commands = batch.commands.into_iter();
@@ -91,11 +97,13 @@ impl Shard {
     }
 
     fn execute(&mut self, index: LogIndex, command: Command) -> Outcome {
+        let at = self.expiry_time();
         let Self {
             kernel,
             locks,
             queues,
             cache,
+            clock,
         } = self;
         match command {
             Command::Session(command) => Outcome::Done(self.apply_to_sessions(command)),
@@ -110,10 +118,19 @@ impl Shard {
                     index,
                     // The queues count the entry's bodies, whatever they belong to.
                     ordinal: queues.count_bodies(command.body().into_iter().count()),
-                    at: kernel.now(),
+                    at,
                 };
                 let reply = cache.execute(place, command);
                 Outcome::Done(reply.map_or_else(Reply::from, Reply::Cache))
+            }
+            Command::Clock(ClockCommand::Advance { time }) => {
+                clock.time = clock.time.max(time);
+                queues.advance(at.max(time));
+                Outcome::Done(Reply::Done)
+            }
+            Command::Clock(ClockCommand::SetOrigin { origin }) => {
+                clock.origin = origin;
+                Outcome::Done(Reply::Done)
             }
             Command::Expire => {
                 locks.expire(kernel);
@@ -149,12 +166,14 @@ impl Shard {
             locks,
             queues,
             cache,
+            clock,
         } = self;
         Self {
             kernel: kernel.point(),
             locks: locks.point(),
             queues: queues.point(),
             cache: cache.point(),
+            clock: *clock,
         }
     }
 
@@ -206,11 +225,13 @@ impl Shard {
             locks,
             queues,
             cache,
+            clock,
         } = self;
         kernel.encode_into(scope, out);
         locks.encode_into(scope, out);
         queues.encode_into(out);
         cache.encode_into(out);
+        sections::encode(CLOCK_SECTION, clock, out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -223,13 +244,16 @@ impl Shard {
                 what: "a pending request that waits nowhere",
             });
         }
-        let queues = Queues::decode_from(input)?.resume_at(kernel.now())?;
+        let queues = Queues::decode_from(input)?;
         let cache = Decode::decode_from(input)?;
+        let clock: Clock = sections::decode(CLOCK_SECTION, input)?;
+        let queues = queues.resume_at(kernel.now().max(clock.time))?;
         Ok(Self {
             kernel,
             locks,
             queues,
             cache,
+            clock,
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The one place that reads the wall clock.
 //!
-//! Invariant: wall time is for people, and for the wait after a recovery. It decides about no lock,
-//! session or wait: leases are counted by [`crate::boot_time`], and every other timeout by the
+//! Invariant: wall time is for people, for the wait after a recovery, and for what expires while a whole shard is
+//! down. It decides about no lock, session or wait: leases are counted by [`crate::boot_time`], and every other timeout by the
 //! monotonic clock.
 
 use std::time::{SystemTime, UNIX_EPOCH};

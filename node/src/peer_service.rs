@@ -38,6 +38,7 @@ use crate::{
         wire,
     },
     replica::{Replica, eligibility::Withheld, members},
+    replica_host::clock_sync,
     replication::kept_entries,
     request::RequestError,
     router::Router,
@@ -466,6 +467,14 @@ impl PeerService for PeerServer {
     ) -> Result<Response<Self::FollowStream>, Status> {
         let news = follow::serve(self.router()?, request.into_inner().revision);
         Ok(Response::new(news))
+    }
+
+    async fn read_clock(
+        &self,
+        request: Request<pb::ReadClockRequest>,
+    ) -> Result<Response<pb::ReadClockResponse>, Status> {
+        let replica = self.replica(request.into_inner().to)?;
+        Ok(Response::new(clock_sync::reading(&replica)))
     }
 
     async fn change_replicas(

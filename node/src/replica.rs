@@ -40,6 +40,7 @@ pub mod clock;
 pub mod closed;
 pub mod consumers;
 pub mod eligibility;
+pub mod expiry_clock;
 pub mod handover;
 pub mod history;
 pub mod log_keeper;
@@ -47,11 +48,13 @@ pub mod members;
 pub mod proposer;
 pub mod shard_clock;
 pub mod staleness;
+mod timers;
 pub mod waiters;
 
 use clock::{KeepAlive, SessionClock};
 use consumers::Consumers;
 use eligibility::Eligibility;
+use expiry_clock::ExpiryClock;
 use log_keeper::LogKeeper;
 use proposer::Proposer;
 use shard_clock::ShardClock;
@@ -74,8 +77,10 @@ pub struct Replica {
     pub raft: Group,
     /// The state that was applied so far.
     pub machine: Arc<RwLock<Machine>>,
-    /// The shard's time.
-    pub time: Arc<ShardClock>,
+    /// The shard's time, for locks.
+    pub shard_time: Arc<ShardClock>,
+    /// The time of its queues and its cache.
+    pub time: Arc<ExpiryClock>,
     /// The leader's session clock.
     pub clock: Arc<SessionClock>,
     /// The leader's blocked requests.
@@ -129,6 +134,7 @@ impl Replica {
             inert: storing.inert,
             space: storing.space,
             memory: storing.memory,
+            shard_time: Arc::clone(&leading.shard_time),
             time: Arc::clone(&leading.time),
             clock: Arc::clone(&leading.clock),
             waiters: Arc::clone(&leading.waiters),
@@ -307,6 +313,7 @@ impl Replica {
     /// A linearizable read (ReadIndex, Raft dissertation section 6.4).
     async fn read(&self, query: &Query) -> Result<Answer, RequestError> {
         self.confirm_leadership().await?;
+        self.prepare_for(query).await?;
         let mut answer = self.machine.read().query(query);
         // The machine's time stands still between two batches.
         if let Answer::Queue(QueueAnswer::Queue(Some(view))) = &mut answer {
@@ -445,8 +452,10 @@ pub struct Storing {
 pub struct Leading {
     /// The shard.
     pub shard: ShardId,
-    /// The shard's time.
-    pub time: Arc<ShardClock>,
+    /// The shard's time, for locks.
+    pub shard_time: Arc<ShardClock>,
+    /// The time of its queues and its cache.
+    pub time: Arc<ExpiryClock>,
     /// Blocked requests.
     pub waiters: Arc<Waiters>,
     /// Consumers of queues.
@@ -463,9 +472,11 @@ impl Leading {
     /// Empty: nothing is led yet.
     #[must_use]
     pub fn new(shard: ShardId) -> Self {
+        let shard_time = Arc::new(ShardClock::new(Instant::now()));
         Self {
             shard,
-            time: Arc::new(ShardClock::new(Instant::now())),
+            time: Arc::new(ExpiryClock::new(Arc::clone(&shard_time))),
+            shard_time,
             waiters: Arc::new(Waiters::default()),
             consumers: Arc::default(),
             clock: Arc::new(SessionClock::default()),
@@ -477,7 +488,8 @@ impl Leading {
 
 /// Carries out effects. On a follower nobody waits and no clock runs, and so they do nothing.
 pub struct Effects {
-    time: Arc<ShardClock>,
+    shard_time: Arc<ShardClock>,
+    time: Arc<ExpiryClock>,
     waiters: Arc<Waiters>,
     consumers: Arc<Consumers>,
     clock: Arc<SessionClock>,
@@ -489,6 +501,7 @@ impl Effects {
     #[must_use]
     pub fn new(leading: &Leading) -> Self {
         Self {
+            shard_time: Arc::clone(&leading.shard_time),
             time: Arc::clone(&leading.time),
             waiters: Arc::clone(&leading.waiters),
             consumers: Arc::clone(&leading.consumers),
@@ -541,8 +554,11 @@ impl EffectSink for Effects {
         self.history.append(changes);
     }
 
-    fn time(&self, now: ShardTime) {
-        self.time.applied(now, Instant::now());
+    fn time(&self, (now, reported): (ShardTime, Option<ShardTime>)) {
+        self.shard_time.applied(now, Instant::now());
+        if let Some(reported) = reported {
+            self.time.raise(reported);
+        }
     }
 
     fn restored(&self, revision: Revision) {

@@ -5,6 +5,7 @@
 //! tables do not place here can be deleted. A Raft group is started only by its founders, once. From an
 //! older copy of the directory nothing is opened.
 
+pub mod clock_sync;
 mod older_copy;
 mod opener;
 pub mod reaper;
@@ -260,10 +261,11 @@ impl ReplicaHost {
             Arc::clone(&self.router.cache),
             one.clone(),
         );
+        let clock = clock_sync::run(Arc::clone(&replica), Arc::clone(&self.router), one.clone());
         let tending = tend::tend(replica, Arc::clone(&self.router), one.clone());
         tokio::spawn(async move {
             // If one of them panics, the replica is opened anew.
-            tokio::join!(tending, queues, home);
+            tokio::join!(tending, queues, home, clock);
         });
         self.tending.lock().insert(shard, one);
     }

@@ -221,7 +221,7 @@ impl Cluster {
             )
             | Command::Expire
             | Command::Queue(_)
-            | Command::Cache(_)
+            | Command::Cache(_) | Command::Clock(_)
             | Command::Meta(_) => {}
         }
     }

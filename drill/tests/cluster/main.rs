@@ -6,6 +6,7 @@ mod cache;
 mod cache_sdk;
 mod console;
 mod documents;
+mod expiry;
 mod faults;
 mod lanes;
 mod near_cache;

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, bail};
 
-use super::options::node_name;
+use super::options::{ClusterOptions, node_name};
 
 /// Where Debian's package `faketime` puts the library, beneath the directory of the architecture.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
@@ -50,4 +50,12 @@ fn library() -> anyhow::Result<PathBuf> {
         }
     }
     bail!("there is no /usr/lib/*/{LIBRARY}: apt-get install faketime");
+}
+
+impl ClusterOptions {
+    /// Why nodes cannot have clocks of their own on this machine; none if they can.
+    #[must_use]
+    pub fn own_clocks_obstacle() -> Option<String> {
+        library().err().map(|error| error.to_string())
+    }
 }

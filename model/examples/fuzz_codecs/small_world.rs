@@ -304,6 +304,7 @@ const fn asker(command: &Command) -> Option<SessionId> {
         | Command::Lock(LockCommand::RaiseTokens { .. })
         | Command::Queue(_)
         | Command::Cache(_)
+        | Command::Clock(_)
         | Command::Meta(_) => None,
     }
 }

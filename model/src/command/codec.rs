@@ -64,4 +64,5 @@ tagged!(Command, "command", {
     4 => Expire,
     5 => Queue(command),
     6 => Cache(command),
+    7 => Clock(command),
 });

@@ -6,19 +6,19 @@
 use super::{
     QueueEffect, QueueReply, Queues,
     command::MAX_EXPIRED,
-    id::{ConsumerEpoch, PartitionId},
+    id::{ConsumerEpoch, MessageId, PartitionId},
     index::Due,
     message::{End, Lifted},
     row::{MessageAt, Standing},
 };
-use crate::id::Millis;
+use crate::id::{Millis, ShardTime};
 
 impl Queues {
     pub(super) fn expire_due(&mut self) -> QueueReply {
         let now = self.entry.at;
         let mut count = 0;
         while count < MAX_EXPIRED
-            && let Some((at, due)) = self.index.due.first()
+            && let Some((at, due)) = self.index.first_due()
             && *at <= now
         {
             let due = due.clone();
@@ -28,6 +28,48 @@ impl Queues {
         // At most MAX_EXPIRED, and one.
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         QueueReply::Handled { count, more }
+    }
+
+    /// The rest of the entry happens at this time. Ends the TTLs and delays that are over then, at most
+    /// [`MAX_EXPIRED`] of them.
+    pub fn advance(&mut self, now: ShardTime) {
+        self.entry.at = now;
+        self.is_advanced = true;
+        for _ in 0..MAX_EXPIRED {
+            let over = self.index.timers.first().filter(|(at, _)| *at <= now);
+            let Some((_, due)) = over.cloned() else {
+                return;
+            };
+            self.expire(due, 1);
+        }
+    }
+
+    /// When the next TTL or delay is over.
+    #[must_use]
+    pub fn next_timer(&self) -> Option<ShardTime> {
+        self.index.timers.first().map(|(at, _)| *at)
+    }
+
+    /// Drops a ready message whose TTL is over, and says whether it did. [`Self::advance`] may have had too many to
+    /// reach it, or it was given back since.
+    pub(super) fn drop_if_expired(&mut self, at: MessageAt) -> bool {
+        let is_over = |time: ShardTime| time <= self.entry.at;
+        self.is_advanced
+            && self.next_timer().is_some_and(is_over)
+            && self
+                .rows
+                .get(&at)
+                .and_then(|row| row.expires)
+                .is_some_and(is_over)
+            && self.drop_message(at, End::Expired)
+    }
+
+    /// Forgets an id whose window is over, without waiting for [`Self::expire_due`].
+    pub(super) fn forget_id_if_expired(&mut self, id: PartitionId, message: &MessageId) {
+        let known = self.ids.get(&(id, message.clone()));
+        if self.is_advanced && known.is_some_and(|known| known.until <= self.entry.at) {
+            self.forget_id(id, message.clone());
+        }
     }
 
     /// Does something, in at most so many steps, and says in how many.

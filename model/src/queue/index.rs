@@ -44,7 +44,10 @@ pub(crate) type DeliveryAt = (PartitionId, ConsumerEpoch, DeliveryNumber);
 /// See the module.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Index {
-    pub(crate) due: BTreeSet<(ShardTime, Due)>,
+    /// What is due, except for `timers`.
+    due: BTreeSet<(ShardTime, Due)>,
+    /// The TTLs and delays of messages.
+    pub(crate) timers: BTreeSet<(ShardTime, Due)>,
     pub(crate) deliveries: BTreeMap<DeliveryAt, Sequence>,
     pub(crate) consumers: BTreeMap<(PartitionId, ConsumerId), ConsumerEpoch>,
     pub(crate) producers: BTreeMap<(PartitionId, ProducerId), ProducerEpoch>,
@@ -85,7 +88,22 @@ fn change_map<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V, is_in: bool
 impl Index {
     /// Something is to be done at a time, or is not any more.
     pub(crate) fn set_due(&mut self, at: ShardTime, due: Due, is_in: bool) {
-        change(&mut self.due, (at, due), is_in);
+        let is_timer = matches!(due, Due::Delay(_) | Due::Ttl(_));
+        let set = if is_timer {
+            &mut self.timers
+        } else {
+            &mut self.due
+        };
+        change(set, (at, due), is_in);
+    }
+
+    /// What is due first, of any kind.
+    pub(crate) fn first_due(&self) -> Option<&(ShardTime, Due)> {
+        self.due
+            .first()
+            .into_iter()
+            .chain(self.timers.first())
+            .min()
     }
 
     /// A row is there, or is not any more. False if that contradicts what is known.

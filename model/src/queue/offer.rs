@@ -110,6 +110,9 @@ impl Queues {
             let Some(pick) = self.pick(id) else {
                 break;
             };
+            if self.drop_if_expired((id, pick.sequence)) {
+                continue;
+            }
             let consumer = *consumer;
             *left -= 1;
             let is_full = *left == 0;

@@ -101,6 +101,9 @@ impl Queues {
                 Known::NoRoom => return Err(QueueRefusal::WindowFull { limit: MAX_WINDOW }),
             },
         };
+        if let Some(message_id) = &message.id {
+            self.forget_id_if_expired(id, message_id);
+        }
         let is_known = |message_id: &MessageId| self.ids.contains_key(&(id, message_id.clone()));
         if message.id.as_ref().is_some_and(is_known) {
             self.remember_number(id, numbered);

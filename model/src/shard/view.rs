@@ -6,6 +6,7 @@ use super::Shard;
 use crate::{
     body::BodyRef,
     cache::Memory,
+    clock::Clock,
     id::{
         FencingToken, LockName, LogIndex, Millis, Party, Revision, Serial, SessionId, ShardId,
         ShardTime, WaitEpoch,
@@ -43,6 +44,18 @@ impl Shard {
     #[must_use]
     pub const fn now(&self) -> ShardTime {
         self.kernel.now()
+    }
+
+    /// The latest time by which its messages and cached values expire: all their deadlines are in this time.
+    #[must_use]
+    pub fn expiry_time(&self) -> ShardTime {
+        self.kernel.now().max(self.clock.time)
+    }
+
+    /// What is replicated of the expiry clock.
+    #[must_use]
+    pub const fn clock(&self) -> Clock {
+        self.clock
     }
 
     /// The open sessions whose home this is, by id: what a new leader starts to watch over.
@@ -161,6 +174,7 @@ impl Shard {
             locks: self.locks.successor(above),
             queues: self.queues.successor(),
             cache: self.cache.successor(),
+            clock: self.clock,
         }
     }
 
@@ -208,6 +222,12 @@ impl Shard {
     #[must_use]
     pub fn next_due_in_queues(&self) -> Option<ShardTime> {
         self.queues.next_due()
+    }
+
+    /// When the next TTL or delay of a message is over: [`Advance`](crate::ClockCommand::Advance) ends it then.
+    #[must_use]
+    pub fn next_timer_in_queues(&self) -> Option<ShardTime> {
+        self.queues.next_timer()
     }
 
     /// Whether it may begin above this token: it does already, or nobody has used it yet.

@@ -19,3 +19,5 @@ mod rules;
 #[cfg(test)]
 #[path = "../suite/seed.rs"]
 mod seed;
+#[cfg(test)]
+mod timers;

@@ -207,6 +207,9 @@ impl ShardHome {
         if self.replica.confirm_leadership().await.is_err() || self.led_term() != Some(term) {
             return;
         }
+        if !self.replica.time.is_synced() {
+            return;
+        }
         let admitted = match &*self.replica.machine.read() {
             Machine::Data(shard) => shard.cache().agents().clone(),
             Machine::Meta(_) => return,

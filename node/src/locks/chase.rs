@@ -87,7 +87,7 @@ impl Chaser {
             if !shard.has_waits() || !replica.leads() {
                 continue;
             }
-            let until = replica.time.now().minus(LONG_WAIT);
+            let until = replica.shard_time.now().minus(LONG_WAIT);
             let seen = self.seen.entry(replica.shard).or_default();
             let (parties, last) = shard.suspects(*seen, until, MAX_WAITS, self.turn);
             *seen = last;

@@ -1,7 +1,7 @@
 //! What the leader of a shard does for its queues without being asked: ends what is due, and brings messages that
 //! were given up to where they belong.
 //!
-//! Invariant: a new leader ends nothing before consumers have had time to find it.
+//! Invariant: a new leader ends no lease before consumers have had time to find it.
 
 use std::{
     sync::Arc,
@@ -19,7 +19,7 @@ use crate::{replica::Replica, router::Router};
 const PERIOD: Duration = Duration::from_millis(200);
 /// How often consumers are offered for again that got nothing although there are messages: each time costs an entry.
 const RETRY: Duration = Duration::from_secs(1);
-/// How long after it was elected a leader ends nothing: longer than consumers take to find it.
+/// How long after it was elected a leader ends no lease: longer than consumers take to find it.
 const GRACE: Duration = Duration::from_secs(3);
 
 /// Does the chores of a replica while it leads, until cancelled.
@@ -49,6 +49,8 @@ async fn look_after(replica: &Replica) {
             retried = Instant::now();
             replica.consumers.retry();
         }
+        // If it fails, they are still over at the next look.
+        let _ = replica.end_timers().await;
         if since.elapsed() >= GRACE {
             expire(replica).await;
         }

@@ -403,6 +403,7 @@ const fn publishes_to(command: &Command) -> Option<PartitionId> {
         ) => Some(*partition),
         Command::Queue(_)
         | Command::Cache(_)
+        | Command::Clock(_)
         | Command::Session(_)
         | Command::Lock(_)
         | Command::Meta(_)

@@ -24,6 +24,7 @@ use tokio::{
 use super::{
     Group, Leading,
     consumers::{Consumers, MAX_OFFERED, Offers},
+    expiry_clock::ExpiryClock,
     shard_clock::ShardClock,
     waiters::{Answer, Key, Waiters},
 };
@@ -44,8 +45,8 @@ const MAX_QUEUED: usize = 8_192;
 /// Bytes of bodies that wait with them: a few of the largest values, and less than a disk takes in a second.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// Commands of callers in one batch. The rest of it is for offers to consumers: without them these would get nothing
-/// while there is much to do.
-const MAX_PROPOSALS: usize = MAX_COMMANDS_PER_BATCH - MAX_OFFERED;
+/// while there is much to do. And one command advances the expiry clock.
+const MAX_PROPOSALS: usize = MAX_COMMANDS_PER_BATCH - MAX_OFFERED - 1;
 /// Bytes after which a batch takes no more commands; the largest single one is 33 KiB. Keeps
 /// messages between peers below their bound.
 const MAX_BATCH_BYTES: usize = 1 << 20;
@@ -83,6 +84,7 @@ impl Enqueued {
 pub struct Proposer {
     queue: mpsc::Sender<Proposal>,
     room: Arc<Semaphore>,
+    time: Arc<ExpiryClock>,
 }
 
 /// Where a command's answer goes once its batch is applied.
@@ -91,6 +93,8 @@ enum Slot {
     Waiting(Key),
     /// To the consumers that were offered for.
     Offers(Offers),
+    /// Nobody waits for it.
+    Nobody,
 }
 
 /// What Raft says of a batch.
@@ -129,6 +133,7 @@ impl Proposer {
             Worker {
                 shard,
                 raft,
+                shard_time: Arc::clone(&leading.shard_time),
                 time: Arc::clone(&leading.time),
                 waiters: Arc::clone(&leading.waiters),
                 consumers: Arc::clone(&leading.consumers),
@@ -138,7 +143,8 @@ impl Proposer {
             .run(),
         );
         let room = Arc::new(Semaphore::new(MAX_QUEUED_BYTES));
-        Self { queue, room }
+        let time = Arc::clone(&leading.time);
+        Self { queue, room, time }
     }
 
     /// True once the worker has ended, which it does not while there is a handle: it has panicked.
@@ -181,6 +187,9 @@ impl Proposer {
     }
 
     fn enter(&self, command: Command, bodies: Vec<Bytes>) -> Result<Enqueued, RequestError> {
+        if command.uses_expiry_clock() && !self.time.is_synced() {
+            return Err(RequestError::NotLeader { leader: None });
+        }
         let busy = || {
             metrics::get().refused("shard_queue_full");
             RequestError::Busy
@@ -208,7 +217,8 @@ impl Proposer {
 struct Worker {
     shard: ShardId,
     raft: Group,
-    time: Arc<ShardClock>,
+    shard_time: Arc<ShardClock>,
+    time: Arc<ExpiryClock>,
     waiters: Arc<Waiters>,
     consumers: Arc<Consumers>,
     queued: mpsc::Receiver<Proposal>,
@@ -276,13 +286,19 @@ impl Worker {
             // The consumers have gone, or others have taken the messages.
             return;
         }
+        if commands.iter().any(Command::uses_expiry_clock)
+            && let Some(advance) = self.time.advance()
+        {
+            commands.insert(0, Command::Clock(advance));
+            slots.insert(0, Slot::Nobody);
+        }
         let callers = Callers {
             waiters: Arc::clone(&self.waiters),
             consumers: Arc::clone(&self.consumers),
             slots,
         };
         let batch = Batch {
-            at: self.time.now(),
+            at: self.shard_time.now(),
             wall: clock::now(),
             commands,
         };
@@ -400,7 +416,7 @@ impl Slot {
                 let _ = answer.send(Ok(reply));
             }
             (Self::Waiting(key), Outcome::Done(reply)) => waiters.finish(key, &Ok(reply)),
-            (Self::Waiting(_), Outcome::Pending) => {}
+            (Self::Waiting(_), Outcome::Pending) | (Self::Nobody, _) => {}
             (Self::Offers(offers), Outcome::Done(reply)) => {
                 consumers.answered(&offers, Some(&reply));
             }
@@ -419,6 +435,7 @@ impl Slot {
             }
             Self::Waiting(key) => waiters.finish(key, &Err(error.clone())),
             Self::Offers(offers) => consumers.answered(&offers, None),
+            Self::Nobody => {}
         }
     }
 }

@@ -190,7 +190,7 @@ impl WaitExpiry {
     fn next(&self, replica: &Replica, lead: Lead) -> impl Future<Output = ()> + use<> {
         let until = match lead {
             Lead::Leads(_) if !self.under_way.load(Ordering::Acquire) => {
-                deadline(replica).map(|deadline| replica.time.until(deadline))
+                deadline(replica).map(|deadline| replica.shard_time.until(deadline))
             }
             Lead::Leads(_) | Lead::Follows => None,
         };
@@ -204,7 +204,7 @@ impl WaitExpiry {
 
     /// Proposes to end the waits that are over; one proposal at a time.
     fn expire(&self, replica: &Arc<Replica>) {
-        let over = deadline(replica).is_some_and(|deadline| deadline <= replica.time.now());
+        let over = deadline(replica).is_some_and(|deadline| deadline <= replica.shard_time.now());
         if !over || self.under_way.swap(true, Ordering::AcqRel) {
             return;
         }

@@ -49,6 +49,13 @@ use crate::{
     },
 };
 
+/// A machine's [`Machine::now`] and [`Machine::reported_time`].
+type Times = (ShardTime, Option<ShardTime>);
+
+fn times(machine: &Machine) -> Times {
+    (machine.now(), machine.reported_time())
+}
+
 /// Carries out what applying a batch asks of the leader.
 pub trait EffectSink: Send + Sync + 'static {
     /// Takes the effects of a log entry, in order, entry after entry; never none. Called on every
@@ -60,9 +67,9 @@ pub trait EffectSink: Send + Sync + 'static {
     /// every replica, and must not wait either.
     fn changes(&self, _changes: Vec<Change>) {}
 
-    /// The shard's time now that a batch was applied, or the machine was replaced. Called on every
+    /// The shard's times now that a batch was applied, or the machine was replaced. Called on every
     /// replica.
-    fn time(&self, _now: ShardTime) {}
+    fn time(&self, _times: Times) {}
 
     /// The machine was replaced by a snapshot: the changes that led there are not known.
     fn restored(&self, _revision: Revision) {}
@@ -151,7 +158,7 @@ impl Core {
         &self,
         entry: Entry,
         recent: &mut RecentAcks,
-    ) -> Result<(ModelApplied, ShardTime), io::Error> {
+    ) -> Result<(ModelApplied, Times), io::Error> {
         let log_id = entry.log_id;
         let invalid = io::ErrorKind::InvalidData;
         self.follows(log_id.index)
@@ -187,7 +194,7 @@ impl Core {
                 progress.membership = StoredMembership::new(Some(log_id), membership);
             }
         }
-        Ok((applied, machine.now()))
+        Ok((applied, times(&machine)))
     }
 
     /// Whether an entry is the next one to be applied.
@@ -271,7 +278,7 @@ impl MachineStore {
             None => (empty(shard), Applied::default()),
         };
         snapshots.refers_to(machine.body_bytes());
-        sink.time(machine.now());
+        sink.time(times(&machine));
         sink.restored(revision(&machine));
         let kept = storage.shared.kept(shard);
         let (records, alive) = (
@@ -424,7 +431,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
                 self.core
                     .kept
                     .restored(covers, &machine.entries_with_bodies(), true);
-                let (revision, now) = (revision(&machine), machine.now());
+                let (revision, now) = (revision(&machine), times(&machine));
                 self.core.replace(machine, meta);
                 self.sink.time(now);
                 self.sink.restored(revision);

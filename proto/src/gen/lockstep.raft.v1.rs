@@ -760,6 +760,20 @@ pub struct PlacementProgress {
     pub settled: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadClockRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadClockResponse {
+    /// The replica's expiry clock; unset until that is synced.
+    #[prost(uint64, optional, tag = "1")]
+    pub expiry_time_ms: ::core::option::Option<u64>,
+    /// The node's wall clock.
+    #[prost(uint64, tag = "2")]
+    pub unix_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinRequest {
     /// Chosen at random and kept by the caller.
     #[prost(fixed64, tag = "1")]
@@ -1648,6 +1662,31 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// The clocks of the callee and of its replica of a shard. From cluster version 3 on.
+        pub async fn read_clock(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadClockRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadClockResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/ReadClock",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "ReadClock"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Asks for a node id. Repeating it with the same nonce gives the same.
         pub async fn join(
             &mut self,
@@ -1993,6 +2032,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::ReplicaStatusRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReplicaStatusResponse>,
+            tonic::Status,
+        >;
+        /// The clocks of the callee and of its replica of a shard. From cluster version 3 on.
+        async fn read_clock(
+            &self,
+            request: tonic::Request<super::ReadClockRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadClockResponse>,
             tonic::Status,
         >;
         /// Asks for a node id. Repeating it with the same nonce gives the same.
@@ -3029,6 +3076,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReplicaStatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/ReadClock" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadClockSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ReadClockRequest>
+                    for ReadClockSvc<T> {
+                        type Response = super::ReadClockResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadClockRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::read_clock(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadClockSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

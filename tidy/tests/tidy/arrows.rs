@@ -35,6 +35,7 @@ const MODEL: Crate = Crate {
         // What is spoken of.
         &[
             "accounts",
+            "clock",
             "value",
             "rows",
             "body",

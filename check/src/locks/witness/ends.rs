@@ -76,7 +76,7 @@ fn acts(seen: &Seen<'_>) -> Option<SessionId> {
         | Command::Expire
         | Command::Lock(LockCommand::RaiseTokens { .. })
         | Command::Queue(_)
-        | Command::Cache(_)
+        | Command::Cache(_) | Command::Clock(_)
         | Command::Meta(_) => None,
     }
 }

@@ -1,0 +1,96 @@
+//! The time by which a shard's cached values and messages expire, as this replica counts it.
+//!
+//! It runs on the monotonic clock, like the [shard's time](super::shard_clock), and so ignores wall clocks that jump.
+//! But a replica that has just started only knows the time of its last batch. It has to be *synced* before it serves
+//! queues or the cache: `replica_host/clock_sync.rs` does that.
+//!
+//! Invariant: it never goes back. Before cluster version 3 it is the shard's time.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use lockstep_model::{ClockCommand, Millis, ShardTime};
+use parking_lot::Mutex;
+
+use super::shard_clock::ShardClock;
+use crate::boot_time::BootTime;
+
+/// See the module.
+pub struct ExpiryClock {
+    shard: Arc<ShardClock>,
+    /// None until the cluster is known to be at version 3.
+    anchor: Mutex<Option<Anchor>>,
+    is_synced: AtomicBool,
+}
+
+/// What the time was, and when.
+#[derive(Clone, Copy)]
+struct Anchor {
+    time: ShardTime,
+    at: BootTime,
+}
+
+impl Anchor {
+    fn count(self, now: BootTime) -> ShardTime {
+        let passed = u64::try_from(now.since(self.at).as_millis());
+        self.time.plus(Millis(passed.unwrap_or(u64::MAX)))
+    }
+}
+
+impl ExpiryClock {
+    /// One that follows the shard's time, and is not synced.
+    #[must_use]
+    pub const fn new(shard: Arc<ShardClock>) -> Self {
+        Self {
+            shard,
+            anchor: Mutex::new(None),
+            is_synced: AtomicBool::new(false),
+        }
+    }
+
+    /// The time. It may be far behind unless the clock [is synced](Self::is_synced).
+    #[must_use]
+    pub fn now(&self) -> ShardTime {
+        let anchor = *self.anchor.lock();
+        let counted = anchor.map(|anchor| anchor.count(BootTime::now()));
+        self.shard.now().max(counted.unwrap_or_default())
+    }
+
+    /// How long until it reaches this time.
+    #[must_use]
+    pub fn until(&self, time: ShardTime) -> Duration {
+        Duration::from_millis(time.since(self.now()).0)
+    }
+
+    /// The command that tells the state machine the time; none before cluster version 3.
+    #[must_use]
+    pub fn advance(&self) -> Option<ClockCommand> {
+        let is_replicated = self.anchor.lock().is_some();
+        is_replicated.then(|| ClockCommand::Advance { time: self.now() })
+    }
+
+    /// It is at least this late. Only for a cluster at version 3.
+    pub fn raise(&self, time: ShardTime) {
+        let at = BootTime::now();
+        let mut anchor = self.anchor.lock();
+        if anchor.is_none_or(|anchor| time > anchor.count(at)) {
+            *anchor = Some(Anchor { time, at });
+        }
+    }
+
+    /// True once the time in which this replica did not run is accounted for.
+    #[must_use]
+    pub fn is_synced(&self) -> bool {
+        self.is_synced.load(Ordering::Acquire)
+    }
+
+    /// The clock is right now, and stays so for as long as the replica is open.
+    pub fn set_synced(&self) {
+        self.is_synced.store(true, Ordering::Release);
+    }
+}
