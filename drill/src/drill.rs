@@ -15,6 +15,7 @@ mod foreign;
 mod kill;
 mod lose_disk;
 mod minority;
+mod model;
 mod moved;
 mod overload;
 mod partition;
@@ -51,6 +52,7 @@ pub use self::{
     kill::kill,
     lose_disk::lose_disk,
     minority::MinorityRequest,
+    model::{ModelOptions, model},
     overload::overload,
     partition::{Cut, partition},
     pause::pause,

@@ -4,6 +4,7 @@
 //!   they saw of any one object was; [`resource`]: what their locks protect.
 //! - [`load`]: clients that lock and unlock; [`queues`]: producers and consumers; [`caches`]: clients that read and
 //!   write; [`drill`]: faults under load, with a verdict.
+//! - [`model_based`]: random programs, checked against a reference model.
 //! - [`demo`]: the walk that `make run` shows.
 //!
 //! Invariant: nothing here is linked into a node or a client: what is tested is what is shipped.
@@ -16,5 +17,6 @@ pub mod drill;
 pub mod history;
 pub mod linear;
 pub mod load;
+pub mod model_based;
 pub mod queues;
 pub mod resource;

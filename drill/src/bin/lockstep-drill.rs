@@ -8,9 +8,10 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
-    CacheFault, CachePolicy, DrillOptions, ForeignOptions, Outcome, QueueFault, Service, cache,
-    clock, deadlock, descriptors, disk_full, driver_kill, flood, kill, load, lose_disk, overload,
-    partition, pause, queue, recover, removed_voter, restore, roll, rotate, scale, upgrade,
+    CacheFault, CachePolicy, DrillOptions, ForeignOptions, ModelOptions, Outcome, QueueFault,
+    Service, cache, clock, deadlock, descriptors, disk_full, driver_kill, flood, kill, load,
+    lose_disk, model, overload, partition, pause, queue, recover, removed_voter, restore, roll,
+    rotate, scale, upgrade,
 };
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},
@@ -70,6 +71,8 @@ enum Drill {
     Queue(AskedQueue),
     /// Breaks the cluster in one way or another while keys of the cache are read and written.
     Cache(AskedCache),
+    /// Runs random programs on queues and the cache, and checks each step against a reference model.
+    Model(AskedModel),
     /// Breaks nothing: puts load on a cluster that is there, and judges what came of it, whatever
     /// happened to the cluster meanwhile. SIGTERM ends it early, with its verdict.
     Load(AskedLoad),
@@ -120,6 +123,43 @@ struct AskedCache {
     /// Who writes, and when that is acknowledged.
     #[arg(long, value_enum, default_value = "back")]
     policy: CachePolicy,
+}
+
+#[derive(Args)]
+struct AskedModel {
+    /// How many programs run, each on a new cluster.
+    #[arg(long, default_value_t = 200)]
+    cycles: u64,
+    /// Begin no program after so many minutes.
+    #[arg(long)]
+    minutes: Option<u64>,
+    /// Steps of each program.
+    #[arg(long, default_value_t = 120)]
+    steps: usize,
+    /// How many programs run at a time.
+    #[arg(long, default_value_t = 3)]
+    jobs: usize,
+    /// Most runs that are spent on shrinking each kind of finding.
+    #[arg(long, default_value_t = 40)]
+    shrink_runs: usize,
+    /// Of the first program; each of the others has the next number [default: random].
+    #[arg(long)]
+    seed: Option<u64>,
+}
+
+impl AskedModel {
+    fn options(&self) -> ModelOptions {
+        ModelOptions {
+            programs: self.cycles,
+            limit: self
+                .minutes
+                .map(|minutes| Duration::from_secs(minutes.saturating_mul(60))),
+            steps: self.steps,
+            jobs: self.jobs,
+            shrink_runs: self.shrink_runs,
+            seed: self.seed.unwrap_or_else(rand::random),
+        }
+    }
 }
 
 #[derive(Args)]
@@ -219,6 +259,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
             fault,
             policy,
         }) => cache(asked.options(), cluster("cache"), *fault, *policy).await,
+        Drill::Model(asked) => model(asked.options(), cluster("model")).await,
         Drill::Load(asked) => {
             load(ForeignOptions {
                 endpoints: asked.endpoints.clone(),
@@ -254,6 +295,7 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::Flood(_)
         | Drill::Overload(_)
         | Drill::Deadlock(_)
+        | Drill::Model(_)
         | Drill::Queue(_)
         | Drill::Cache(_)
         | Drill::Restore(_) => outcome.figures.publish()?,

@@ -192,7 +192,7 @@ const DRILL: Crate = Crate {
     src: "drill/src/",
     layers: &[
         &["channel"],
-        &["history", "queues"],
+        &["history", "model_based", "queues"],
         &["linear", "resource"],
         &["caches", "checker"],
         &["load"],

@@ -1,0 +1,131 @@
+//! Runs the [model-based test](crate::model_based): many programs, each on a cluster of its own.
+
+use std::{
+    collections::BTreeSet,
+    fmt::Write as _,
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt as _, future::ready, stream};
+use lockstep_harness::{
+    cluster::ClusterOptions,
+    console::say,
+    figure::{Figures, Goal},
+};
+
+use super::Outcome;
+use crate::{
+    checker::{Verdict, Violation},
+    model_based::{Ending, Finding, Step, Stop, generate, run, shrink},
+};
+
+/// What the model-based test is asked to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ModelOptions {
+    /// How many programs run.
+    pub programs: u64,
+    /// No program begins after this.
+    pub limit: Option<Duration>,
+    /// Steps of each program.
+    pub steps: usize,
+    /// How many run at a time.
+    pub jobs: usize,
+    /// Most runs that are spent on shrinking each kind of finding.
+    pub shrink_runs: usize,
+    /// Of the first program. Each of the others has the next number.
+    pub seed: u64,
+}
+
+/// Runs programs, and reports each one that finds something. The first finding of each kind is shrunk.
+///
+/// # Errors
+/// If the harness itself fails, or no step could be judged.
+pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Result<Outcome> {
+    say(format_args!("model: seed {}", options.seed));
+    let began = Instant::now();
+    let seeds = stream::iter(0..options.programs).map(|nth| options.seed.wrapping_add(nth));
+    let seeds =
+        seeds.take_while(|_| ready(options.limit.is_none_or(|limit| began.elapsed() < limit)));
+    let one = async |seed| (seed, run(&generate(seed, options.steps), &cluster).await);
+    let mut endings = std::pin::pin!(seeds.map(one).buffer_unordered(options.jobs.max(1)));
+    let (mut programs, mut steps, mut inconclusive) = (0_u32, 0, 0_u32);
+    let (mut found, mut kept) = (Vec::new(), None);
+    while let Some((seed, ending)) = endings.next().await {
+        let Ending {
+            checked,
+            stop,
+            mut cluster,
+        } = ending?;
+        programs += 1;
+        steps += checked;
+        match stop {
+            None => say(format_args!("seed {seed}: {checked} steps agree")),
+            Some(Stop::Inconclusive(why)) => {
+                inconclusive += 1;
+                say(format_args!(
+                    "seed {seed}: inconclusive after {checked} steps: {why}"
+                ));
+            }
+            Some(Stop::Finding(finding)) => {
+                let step = generate(seed, options.steps).into_iter().nth(checked);
+                say(format_args!(
+                    "seed {seed}: after {checked} steps, at {step:?}: {finding}"
+                ));
+                if kept.is_none() {
+                    cluster.keep();
+                    kept = Some(cluster.dir().to_owned());
+                }
+                found.push((seed, checked, finding));
+            }
+        }
+    }
+    let mut figures = Figures::new("model");
+    figures.set("seed", options.seed);
+    figures.note("seconds", began.elapsed().as_secs_f64(), "s");
+    figures.note("programs", programs.into(), "count");
+    figures.note("programs_inconclusive", inconclusive.into(), "count");
+    figures.note("steps_checked", steps as f64, "count");
+    figures.judge("findings", found.len() as f64, "count", Goal::exactly(0.0));
+    anyhow::ensure!(steps > 0 || !found.is_empty(), "no step could be judged");
+
+    let (mut verdict, mut rules) = (Verdict::default(), BTreeSet::new());
+    for (seed, checked, finding) in found {
+        let mut what = format!(
+            "{finding} (--seed {seed} --cycles 1 --steps {})",
+            options.steps
+        );
+        if options.shrink_runs > 0 && rules.insert(finding.rule) {
+            let mut program = generate(seed, options.steps);
+            program.truncate(checked + 1);
+            for step in shortest(program, &finding, &options, &cluster).await {
+                write!(what, "\n    {step:?}")?;
+            }
+        }
+        verdict.report(Violation::Unmet { what });
+    }
+    Ok(Outcome {
+        figures,
+        verdict,
+        kept,
+    })
+}
+
+async fn shortest(
+    program: Vec<Step>,
+    finding: &Finding,
+    options: &ModelOptions,
+    cluster: &ClusterOptions,
+) -> Vec<Step> {
+    say(format_args!(
+        "shrinking {} steps: {}",
+        program.len(),
+        finding.rule
+    ));
+    let fails = async |shorter: &[Step]| {
+        let ending = run(shorter, cluster).await.ok()?;
+        let is_same =
+            matches!(ending.stop, Some(Stop::Finding(again)) if again.rule == finding.rule);
+        is_same.then_some(ending.checked + 1)
+    };
+    shrink(program, options.shrink_runs, fails).await
+}
