@@ -60,6 +60,12 @@ impl RedisServer {
         self.ports.node(0).client
     }
 
+    /// Another port that is reserved for it, as for TLS.
+    #[must_use]
+    pub fn spare_port(&self) -> u16 {
+        self.ports.node(0).http.port()
+    }
+
     /// Starts it again, with what it had on its disk.
     ///
     /// # Errors
@@ -125,7 +131,10 @@ impl RedisServer {
     }
 
     /// Sends a command over a connection of its own. Its answer: a line, a value or none.
-    async fn ask(&self, words: &[&str]) -> anyhow::Result<Option<String>> {
+    ///
+    /// # Errors
+    /// If it does not answer, or refuses.
+    pub async fn ask(&self, words: &[&str]) -> anyhow::Result<Option<String>> {
         let mut stream = BufReader::new(TcpStream::connect(self.address()).await?);
         let mut answer = None;
         for words in [&["AUTH", self.password.as_str()], words] {

@@ -12,6 +12,7 @@ pub mod definitions;
 pub mod execute;
 pub mod here;
 pub mod inspect;
+mod redis;
 pub mod renewal;
 pub mod scan;
 pub mod service;

@@ -38,7 +38,7 @@ use crate::{
         Calls,
         host_check::{self, HostCheck},
         is_json, json,
-        refusal::Refusal,
+        refusal::{Refusal, excerpt},
     },
 };
 
@@ -160,7 +160,7 @@ async fn queues(
 
 fn parse<T: DeserializeOwned>(message: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(message)
-        .map_err(|error| Fault::invalid("body", error.to_string()).into())
+        .map_err(|error| Fault::invalid("body", excerpt(&error.to_string())).into())
 }
 
 fn written(answer: &impl Serialize) -> Result<Vec<u8>, Refusal> {

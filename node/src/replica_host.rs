@@ -259,6 +259,7 @@ impl ReplicaHost {
         let home = home::run(
             Arc::clone(&replica),
             Arc::clone(&self.router.cache),
+            Arc::clone(self.router.directory()),
             one.clone(),
         );
         let clock = clock_sync::run(Arc::clone(&replica), Arc::clone(&self.router), one.clone());

@@ -136,7 +136,7 @@ impl Router {
 
     /// Where things are.
     #[must_use]
-    pub fn directory(&self) -> &Directory {
+    pub const fn directory(&self) -> &Arc<Directory> {
         &self.directory
     }
 

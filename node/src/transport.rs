@@ -122,17 +122,20 @@ pub async fn listen(
 /// A connection with a server of another kind.
 pub type Outside = Either<TcpStream, TlsStream<TcpStream>>;
 
-/// Connects with a server of another kind: with TLS if there are `authorities` in PEM, one of which must have signed
-/// its certificate.
+/// Connects with a server of another kind: with TLS, if that is `secured`.
 ///
 /// # Errors
 /// If there is no connection in time, or the certificate is not believed.
-pub async fn outside(host: &str, port: u16, authorities: Option<&str>) -> io::Result<Outside> {
+pub async fn outside(
+    host: &str,
+    port: u16,
+    secured: Option<tls::OutsideTls<'_>>,
+) -> io::Result<Outside> {
     let connecting = async {
         let stream = TcpStream::connect((host, port)).await?;
         stream.set_nodelay(true)?;
-        Ok(match authorities {
-            Some(authorities) => Either::Right(tls::outside(stream, host, authorities).await?),
+        Ok(match secured {
+            Some(secured) => Either::Right(tls::outside(stream, host, secured).await?),
             None => Either::Left(stream),
         })
     };

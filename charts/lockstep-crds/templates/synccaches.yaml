@@ -58,8 +58,8 @@ spec:
                     properties:
                       secretName:
                         description: |-
-                          A Secret with `url`, such as `redis://HOST:6379/0`, and if needed `password` and `ca.crt`. It is read every hour,
-                          and whenever this object changes.
+                          A Secret with `url`, such as `redis://HOST:6379/0`, and if needed `password`, `ca.crt`, `tls.crt` and `tls.key`.
+                          It is read every hour, and whenever this object changes.
                         maxLength: 253
                         minLength: 1
                         type: string

@@ -287,7 +287,10 @@ impl World {
                 };
                 (told, *version < wait.since.version)
             }
-            CallReply::NotANumber { .. } | CallReply::UnknownOutcome | CallReply::NotDone => {
+            CallReply::NotANumber { .. }
+            | CallReply::UnknownOutcome
+            | CallReply::NotDone
+            | CallReply::WrongType => {
                 self.wrongs.insert(Wrong::Unknown);
                 return;
             }

@@ -225,9 +225,15 @@ pub(crate) struct NamespaceOptions {
     /// Its password is in this file [default: LOCKSTEP_REDIS_PASSWORD in the environment, or none]
     #[arg(long, value_name = "FILE", value_parser = file)]
     pub(crate) redis_password_file: Option<PathBuf>,
-    /// With rediss://: the server's certificate must be of an authority in this file
-    #[arg(long, value_name = "FILE", value_parser = file, requires = "redis")]
+    /// With rediss://: the server's certificate must be in this file, or be of an authority in it
+    #[arg(long, value_name = "FILE", value_parser = file)]
     pub(crate) redis_ca: Option<PathBuf>,
+    /// With rediss://: the nodes show the server the client certificate in this file
+    #[arg(long, value_name = "FILE", value_parser = file, requires = "redis_key")]
+    pub(crate) redis_cert: Option<PathBuf>,
+    /// The private key of that certificate, without a passphrase
+    #[arg(long, value_name = "FILE", value_parser = file, requires = "redis_cert")]
+    pub(crate) redis_key: Option<PathBuf>,
 }
 
 /// Who writes, and when that is acknowledged.

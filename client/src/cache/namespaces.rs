@@ -29,6 +29,20 @@ const DELETING: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Namespaces {
     client: Client,
+    redis_identity: Option<Identity>,
+}
+
+/// A client certificate and its private key, in PEM.
+#[derive(Clone)]
+struct Identity {
+    certificate: String,
+    key: String,
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identity").finish_non_exhaustive()
+    }
 }
 
 /// A namespace.
@@ -113,9 +127,9 @@ pub struct RedisStatus {
 pub struct Redis {
     /// `redis://[USER@]HOST[:PORT][/DATABASE]`, as the cluster's nodes reach it; with TLS `rediss://...`.
     pub url: String,
-    /// The cluster never shows it. None in an update with the same URL: as before.
+    /// The cluster never shows it. None in an update: as before, if host, port and user stay and TLS is not turned off.
     pub password: Option<String>,
-    /// With TLS: who must have signed the server's certificate, as certificates in PEM.
+    /// With TLS: who must have signed the server's certificate, or that certificate itself, in PEM.
     pub authorities: Option<String>,
 }
 
@@ -189,11 +203,34 @@ impl Client {
     pub fn namespaces(&self) -> Namespaces {
         Namespaces {
             client: self.clone(),
+            redis_identity: None,
         }
     }
 }
 
 impl Namespaces {
+    /// Gives namespaces that are created or changed through the result a client certificate for their [`Redis`]: the
+    /// certificate and its private key in PEM, without a passphrase. The cluster never shows them, and keeps them in
+    /// other updates as it keeps the password. Needs cluster version 3.
+    #[must_use]
+    pub fn with_redis_certificate(
+        mut self,
+        certificate: impl Into<String>,
+        key: impl Into<String>,
+    ) -> Self {
+        let (certificate, key) = (certificate.into(), key.into());
+        self.redis_identity = Some(Identity { certificate, key });
+        self
+    }
+
+    fn with_identity(&self, mut settings: wire::NamespaceSettings) -> wire::NamespaceSettings {
+        if let (Some(redis), Some(identity)) = (&mut settings.redis, &self.redis_identity) {
+            redis.client_certificate.clone_from(&identity.certificate);
+            redis.client_key.clone_from(&identity.key);
+        }
+        settings
+    }
+
     /// Creates a namespace: 1 to 255 bytes of UTF-8 without control characters. If it exists with the same
     /// settings, that is no error.
     ///
@@ -221,7 +258,7 @@ impl Namespaces {
     ) -> Result<Namespace, RequestError> {
         let request = CreateNamespaceRequest {
             name: name.to_owned(),
-            settings: Some(to_wire(settings, Some(eviction))),
+            settings: Some(self.with_identity(to_wire(settings, Some(eviction)))),
             manager: String::new(),
         };
         let created = call(&self.client, |mut service| {
@@ -270,7 +307,10 @@ impl Namespaces {
             let namespace = found.info.namespace;
             let mut settings = namespace.settings.clone();
             change(&mut settings);
-            if settings == namespace.settings && eviction.is_none_or(|it| it == found.eviction) {
+            if settings == namespace.settings
+                && self.redis_identity.is_none()
+                && eviction.is_none_or(|it| it == found.eviction)
+            {
                 return Ok(namespace);
             }
             match self
@@ -311,7 +351,7 @@ impl Namespaces {
     ) -> Result<Namespace, RequestError> {
         let request = UpdateNamespaceRequest {
             name: name.to_owned(),
-            settings: Some(to_wire(settings, eviction)),
+            settings: Some(self.with_identity(to_wire(settings, eviction))),
             expected_revision,
             manager: String::new(),
         };
@@ -458,6 +498,7 @@ impl From<&NamespaceSettings> for wire::NamespaceSettings {
                 url: redis.url.clone(),
                 password: redis.password.clone().unwrap_or_default(),
                 authorities: redis.authorities.clone().unwrap_or_default(),
+                ..wire::Redis::default()
             }),
         }
     }

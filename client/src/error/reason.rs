@@ -170,6 +170,10 @@ reasons! {
     RedisLoginRefused = "REDIS_LOGIN_REFUSED" => Final,
     /// The Redis behind the namespace drops keys when its memory is full.
     RedisEvicts = "REDIS_EVICTS" => Final,
+    /// The Redis behind the namespace has used up its memory.
+    RedisFull = "REDIS_FULL" => Final,
+    /// In the Redis behind the namespace, the key holds what the cache cannot, such as a list.
+    WrongType = "WRONG_TYPE" => Final,
     /// The Redis behind the namespace refuses commands, or somebody else writes the same keys.
     RedisRefuses = "REDIS_REFUSES" => Final,
     /// A namespace of this name exists, with other settings.

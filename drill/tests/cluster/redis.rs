@@ -1,5 +1,7 @@
 //! A namespace with a Redis behind it, on real nodes and a real Redis. Skipped where there is no `redis-server`.
 
+mod sharing;
+
 use std::{
     sync::{
         Arc,

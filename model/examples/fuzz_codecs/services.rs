@@ -59,7 +59,9 @@ impl Services {
                 (*key, write.base, write.version) = (aim, present, present);
                 write.version.sequence = present.sequence.saturating_add(1);
             }
-            CacheCommand::Expire { key, version, .. } | CacheCommand::Release { key, version } => {
+            CacheCommand::Expire { key, version, .. }
+            | CacheCommand::Lapse { key, version, .. }
+            | CacheCommand::Release { key, version } => {
                 (*key, *version) = (aim, present);
             }
             CacheCommand::Load { key, load } => (*key, load.at) = (aim, machine.now()),

@@ -5,7 +5,7 @@
 //! confirmed that it is on its disks.
 //!
 //! Redis acknowledges what it only has in memory. What it loses with a crash was written shortly before; the crash ends
-//! the connection, and with the next one all begins anew with the first change on the list.
+//! the connection, and the next one begins after the last change that Redis still has.
 //!
 //! That nothing older comes over something newer is seen to by the fence of the connection: Redis takes what is written
 //! only while nobody has opened a later one, and who has opened one writes only after a majority has confirmed, after

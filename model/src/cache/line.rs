@@ -17,6 +17,7 @@
 
 mod lent;
 mod packed;
+mod refused;
 mod task;
 mod writes;
 
@@ -311,6 +312,7 @@ impl Line {
                 };
                 effects.push(LineEffect::Send(reply));
             }
+            LineToAgent::Refuse { request, grant } => self.refused(request, grant, effects),
             LineToAgent::Recall { grant, may_read } => self.recall(grant, may_read, effects),
             LineToAgent::Written { grant, version } => {
                 if let State::Owned {

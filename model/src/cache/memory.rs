@@ -143,7 +143,14 @@ impl Memory {
             CacheCommand::Remove { namespace } => self.remove(namespace),
             CacheCommand::Write { key, write } => self.write(place, key, &write)?,
             CacheCommand::Expire { key, version, then } => {
-                self.expire_value(&key, version, then, place.at);
+                if self.expire_value(&key, version, then, place.at) {
+                    self.change(&key, 0);
+                }
+            }
+            CacheCommand::Lapse { key, version, then } => {
+                if self.expire_value(&key, version, then, place.at) {
+                    self.lapse(&key);
+                }
             }
             CacheCommand::Admit { agent } => {
                 self.agents.insert(agent);

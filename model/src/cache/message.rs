@@ -99,6 +99,14 @@ pub enum LineToAgent {
         /// The version.
         version: Version,
     },
+    /// In place of a grant: the Redis behind the key holds what the cache cannot. To be yielded. Needs cluster
+    /// version 3.
+    Refuse {
+        /// What it asked for.
+        request: RequestNumber,
+        /// The number of the grant that it would have been.
+        grant: GrantNumber,
+    },
 }
 
 tagged!(Mode, "mode of a grant", {
@@ -117,4 +125,5 @@ tagged!(LineToAgent, "message to an agent", {
     1 => Grant { request, grant, mode, content },
     2 => Recall { grant, may_read },
     3 => Written { grant, version },
+    70 => Refuse { request, grant },
 });

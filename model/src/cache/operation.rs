@@ -132,6 +132,8 @@ pub enum CallReply {
     UnknownOutcome,
     /// It waited for too long, and is not done by this call: if it was asked for only here, it can be asked for anew.
     NotDone,
+    /// The Redis behind the key holds what the cache cannot, such as a list. Nothing was done.
+    WrongType,
 }
 
 /// What a write makes of the value.

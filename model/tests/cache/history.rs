@@ -119,6 +119,7 @@ fn a_value_that_is_left_to_redis_does_not_look_deleted() {
         url: Text::default(),
         password: Password::default(),
         authorities: Text::default(),
+        identity: Password::default(),
         prefix: Text::default(),
     }));
     write(&mut memory, 2, "a", PUT);

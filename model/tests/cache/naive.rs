@@ -88,6 +88,7 @@ impl Naive {
             CacheCommand::Forget => return Ok(self.forget()),
             // Their namespaces have a Redis behind them: see `redis.rs`.
             CacheCommand::Load { .. }
+            | CacheCommand::Lapse { .. }
             | CacheCommand::Saved { .. }
             | CacheCommand::Release { .. } => None,
         };

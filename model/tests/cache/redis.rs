@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use lockstep_model::{
-    LogIndex, Millis, Serial, ShardTime,
+    ClusterVersion, LogIndex, Millis, Serial, ShardTime,
     body::Body,
     cache::{
         content::{Answers, KeptAnswer, Told},
@@ -136,6 +136,7 @@ impl World {
             url: text("redis://redis"),
             password: Password::default(),
             authorities: Text::default(),
+            identity: Password::default(),
             prefix: text("a:"),
         };
         world.apply(CacheCommand::Set {
@@ -419,4 +420,49 @@ fn what_was_read_long_ago_is_not_loaded() {
     };
     world.apply(CacheCommand::Load { key: key(0), load });
     assert!(world.memory.is_elsewhere(&key(0)));
+}
+
+/// Redis counts the TTL itself, and another program may have renewed the key there.
+#[test]
+fn a_value_that_lapses_is_no_new_change_for_redis() {
+    let mut world = World::new();
+    world.redis.values.insert(key(0), 7);
+    world.load(&key(0));
+    world.write(key(1), false);
+    let written = world.memory.last_change();
+    assert_eq!(world.memory.successor().unsaved_usage(NAMESPACE).keys, 1);
+    for key in [key(0), key(1)] {
+        let (version, then) = (world.memory.get(&key).version, world.next_version(1));
+        world.apply(CacheCommand::Lapse { key, version, then });
+    }
+    assert!(world.memory.is_elsewhere(&key(0)));
+    let unsaved = world.memory.unsaved_after(NAMESPACE, Change(0));
+    let unsaved: Vec<_> = unsaved.map(|it| (it.change, it.key, it.body)).collect();
+    assert_eq!(unsaved, [(written, key(1), None)]);
+    let usage = world.memory.unsaved_usage(NAMESPACE);
+    world.step(Step::Elect);
+    assert_eq!(world.memory.unsaved_usage(NAMESPACE), usage);
+}
+
+#[test]
+fn a_client_certificate_needs_version_3() {
+    let world = World::new();
+    let mut redis = world.memory.backed().next().unwrap().1.clone();
+    redis.identity = Password::new(Text::new("key".to_owned()).unwrap());
+    for (redis, version) in [
+        (redis.without_secrets(), ClusterVersion::V2),
+        (redis, ClusterVersion::V3),
+    ] {
+        let definition = Definition {
+            redis: Some(redis),
+            ..Definition::default()
+        };
+        assert_eq!(definition.min_cluster_version(), version);
+        let mut bytes = Vec::new();
+        definition.encode_into(&mut bytes);
+        assert_eq!(
+            Definition::decode_from(&mut Reader::new(&bytes)),
+            Ok(definition)
+        );
+    }
 }

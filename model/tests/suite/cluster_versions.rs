@@ -12,12 +12,13 @@ use crate::{arbitrary, seed};
 const META: u8 = 3;
 
 /// The tags of each service's commands, by the cluster version that brought them. Rows are added, never changed.
-const TAGS: [(ClusterVersion, u8, RangeInclusive<u8>); 7] = [
+const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V2, 1, 1..=10),
     (ClusterVersion::V2, 2, 1..=10),
     (ClusterVersion::V2, META, 1..=15),
     (ClusterVersion::V2, 5, 1..=14),
     (ClusterVersion::V2, 6, 1..=10),
+    (ClusterVersion::V3, 6, 18..=18),
     (ClusterVersion::V3, META, 16..=17),
     (ClusterVersion::V3, 7, 1..=2),
 ];

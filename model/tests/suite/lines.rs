@@ -80,6 +80,10 @@ fn to_agent() -> impl Strategy<Value = LineToAgent> {
         ),
         (grant(), any::<bool>())
             .prop_map(|(grant, may_read)| LineToAgent::Recall { grant, may_read }),
+        (grant(), any::<u32>()).prop_map(|(grant, request)| LineToAgent::Refuse {
+            request: RequestNumber(request.into()),
+            grant
+        }),
         (grant(), version()).prop_map(|(grant, version)| LineToAgent::Written { grant, version }),
     ]
 }

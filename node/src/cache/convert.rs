@@ -6,17 +6,13 @@ use bytes::Bytes;
 use lockstep_model::{
     CacheRefusal, Millis, Serial, ShardTime,
     cache::{
-        id::{
-            BadSize, CacheKey, CacheValue, ClientId, GrantNumber, NamespaceId, NamespaceName, Term,
-            Version,
-        },
+        id::{BadSize, CacheKey, CacheValue, ClientId, GrantNumber, NamespaceId, Term, Version},
         line::Mesi,
         memory::{
             Definition, Eviction, WritePolicy,
             definition::{
                 DEFAULT_VALUE_BYTES, DEFAULT_WRITE_BACK_DELAY, MAX_BYTES, MAX_WRITE_BACK_DELAY,
             },
-            redis::{MAX_REDIS_TEXT, Password, Redis, Text},
         },
         operation::{CallReply, Condition, Operation, Ttl},
     },
@@ -30,11 +26,10 @@ use crate::{
     coherence::{
         agent::{CallError, Identity, PATIENCE},
         lease::NoRoom,
-        redis::Address,
+        redis::RESERVED,
     },
     fault::Fault,
     router::RouteError,
-    transport::tls,
 };
 
 /// Longest that a value may live whose writer says for how long: a year.
@@ -165,65 +160,6 @@ pub fn eviction(
     }
 }
 
-/// The Redis behind a namespace. One that is changed had `present`.
-///
-/// # Errors
-/// If its address is none, or the namespace began with another kind of memory.
-pub fn redis(
-    namespace: &NamespaceName,
-    wire: Option<pb::Redis>,
-    present: Option<&Definition>,
-) -> Result<Option<Redis>, Fault> {
-    if let Some(present) = present
-        && present.redis.is_some() != wire.is_some()
-    {
-        let words = "must stay as it is: a namespace is created with a Redis, or never has one; create another";
-        return Err(Fault::invalid("settings.redis", words));
-    }
-    let Some(pb::Redis {
-        url,
-        password,
-        authorities,
-    }) = wire
-    else {
-        return Ok(None);
-    };
-    // `a` and `a:b` would write the same strings there.
-    if present.is_none() && namespace.as_str().contains(':') {
-        let words = "must have no colon with a Redis behind it: what the keys are called there begins with the name and a colon";
-        return Err(Fault::invalid("name", words));
-    }
-    let text = |name: &str, text: String| {
-        let words = format!("must have at most {MAX_REDIS_TEXT} bytes");
-        Text::new(text).ok_or_else(|| Fault::invalid(format!("settings.redis.{name}"), words))
-    };
-    let address = Address::parse(&url);
-    let address = address.map_err(|bad| Fault::invalid("settings.redis.url", bad.to_string()))?;
-    let words = match (address.is_secure, authorities.is_empty()) {
-        (true, _) if tls::authorities(&authorities).is_none() => {
-            Some("must have the certificates, in PEM, of who signs the server's")
-        }
-        (false, false) => Some("belongs to an address with rediss://: leave it out"),
-        (true | false, _) => None,
-    };
-    if let Some(words) = words {
-        return Err(Fault::invalid("settings.redis.authorities", words));
-    }
-    let url = text("url", url)?;
-    let present = present.and_then(|present| present.redis.as_ref());
-    // The password goes to no other server than the one that it was given for.
-    let password = match present.filter(|present| password.is_empty() && present.url == url) {
-        Some(present) => present.password.clone(),
-        None => Password::new(text("password", password)?),
-    };
-    Ok(Some(Redis {
-        url,
-        password,
-        authorities: text("authorities", authorities)?,
-        prefix: text("prefix", format!("{namespace}:"))?,
-    }))
-}
-
 /// A namespace as clients see it.
 #[must_use]
 pub fn namespace(record: &NamespaceRecord) -> pb::Namespace {
@@ -251,8 +187,8 @@ pub fn namespace(record: &NamespaceRecord) -> pb::Namespace {
         require_encryption: definition.require_encryption,
         redis: definition.redis.as_ref().map(|redis| pb::Redis {
             url: redis.url.as_str().to_owned(),
-            password: String::new(),
             authorities: redis.authorities.as_str().to_owned(),
+            ..pb::Redis::default()
         }),
     };
     pb::Namespace {
@@ -310,6 +246,12 @@ pub fn operation(
 ) -> Result<(Checked, Asked), Fault> {
     use pb::operation::Operation as Wire;
     let key = key(field, namespace.namespace, &wire.key)?;
+    if namespace.definition.redis.is_some() && wire.key.starts_with(RESERVED.as_bytes()) {
+        let words = format!(
+            "must not begin with {RESERVED}: the cluster has such keys in the namespace's Redis"
+        );
+        return Err(Fault::invalid(format!("{field}key"), words));
+    }
     let identity = identity(field, wire.identity.as_ref())?;
     let max = namespace.definition.max_value_bytes;
     let (operation, asked) = match &wire.operation {
@@ -473,6 +415,10 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
             let words =
                 "the key's value is no number, or the sum exceeds 64 bits: put a number first";
             return Err(Fault::failed("NOT_A_NUMBER", words.to_owned()));
+        }
+        CallReply::WrongType => {
+            let words = "in the Redis behind the namespace, the key is no string, or one of more than 16 MiB; nothing was done: use another key, or delete it in Redis";
+            return Err(Fault::failed("WRONG_TYPE", words.to_owned()));
         }
         CallReply::UnknownOutcome => {
             let words = "the operation was sent before, and what became of it is not known any more: read the key, and decide anew";

@@ -103,6 +103,7 @@ pub fn look_here(router: &Router, key: &CacheKey) -> wire::InspectCacheLineRespo
         state: convert::state(state).into(),
         version: version.map(convert::version),
         holders: holders.collect(),
+        redis_failure: super::redis::failure_here(router, key.namespace()),
     }
 }
 

@@ -14,7 +14,6 @@ use lockstep_model::{
     cache::{
         id::{BootTime, NamespaceId, NamespaceName},
         lease::Timing,
-        memory::redis::Redis,
     },
     meta::{MAX_MANAGER_BYTES, NamespaceRecord, UntoldNamespace},
 };
@@ -33,12 +32,13 @@ use super::{
     definitions,
     execute::{execute, execute_one},
     inspect::{activity, inspect},
+    redis,
     scan::scan,
     watch::{Messages, watch},
 };
 use crate::{
     access::{Access, Verb},
-    coherence::{latency, now, redis::Session},
+    coherence::{latency, now},
     entry::EntryPoint,
     fault::Fault,
     router::{Router, unexpected},
@@ -97,7 +97,7 @@ impl CacheServer {
             Some(_) => Some(definitions::look_up(&router, &name).await?.definition),
             None => None,
         };
-        definition.redis = convert::redis(&name, redis, present.as_ref())?;
+        definition.redis = redis::settings(&name, redis, present.as_ref())?;
         definition.eviction = convert::eviction(eviction, &definition, present.as_ref())?;
         if definition.require_encryption {
             self.entry.demand_encryption().await?;
@@ -135,15 +135,6 @@ impl CacheServer {
             operation: Some(operation),
         };
         Ok(execute_one(&self.entry.router()?, namespace, operation).await?)
-    }
-}
-
-/// Whether this node can use a Redis, and why not.
-async fn status(redis: &Redis) -> pb::RedisStatus {
-    let error = Session::open(redis).await.err();
-    pb::RedisStatus {
-        failure: error.map(|error| failure(error.into())),
-        ..pb::RedisStatus::default()
     }
 }
 
@@ -239,7 +230,7 @@ impl CacheService for CacheServer {
         let views = shards.map(|shard| router.query(shard, describe.clone()));
         let (mut keys, mut bytes) = (0, 0);
         let mut redis = match &record.definition.redis {
-            Some(redis) => Some(status(redis).await),
+            Some(redis) => Some(redis::status(&router, namespace, redis).await),
             None => None,
         };
         for view in join_all(views).await {

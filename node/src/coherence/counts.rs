@@ -67,7 +67,11 @@ impl Counts {
                 }
             }
             LineEvent::Call(_)
-            | LineEvent::Receive(LineToAgent::Grant { .. } | LineToAgent::Written { .. })
+            | LineEvent::Receive(
+                LineToAgent::Grant { .. }
+                | LineToAgent::Written { .. }
+                | LineToAgent::Refuse { .. },
+            )
             | LineEvent::LeaseChanged
             | LineEvent::Flush
             | LineEvent::Evict => {}

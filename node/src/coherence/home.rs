@@ -36,9 +36,9 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::saving::Savers;
+use self::saving::{Loaded, Savers};
 use super::{Cache, downlink::Downlinks, lease::NoRoom, letter::Letter, now};
-use crate::{replica::Replica, request::RequestError};
+use crate::{directory::Directory, replica::Replica, request::RequestError};
 
 /// How often leases and ages are looked at: a writer waits for so much longer, and a value lives so much longer.
 const TICK: Duration = Duration::from_millis(100);
@@ -56,6 +56,7 @@ pub struct Homes {
 /// See the module. It is there while the replica is, and has a home while that leads.
 pub struct ShardHome {
     replica: Arc<Replica>,
+    directory: Arc<Directory>,
     downlinks: Arc<Downlinks>,
     timing: Timing,
     home: Mutex<Option<Home>>,
@@ -120,7 +121,12 @@ impl Homes {
 }
 
 /// Is the home of a replica's keys while that leads, until cancelled.
-pub async fn run(replica: Arc<Replica>, cache: Arc<Cache>, stop: CancellationToken) {
+pub async fn run(
+    replica: Arc<Replica>,
+    cache: Arc<Cache>,
+    directory: Arc<Directory>,
+    stop: CancellationToken,
+) {
     let shard = replica.shard;
     if shard == ShardId::META {
         return;
@@ -133,6 +139,7 @@ pub async fn run(replica: Arc<Replica>, cache: Arc<Cache>, stop: CancellationTok
         changed: Notify::new(),
         forgets: AtomicBool::new(false),
         savers: Savers::default(),
+        directory,
         replica,
     });
     homes.homes.write().insert(shard, Arc::clone(&home));
@@ -369,17 +376,29 @@ impl ShardHome {
         let (content, _turn) = loop {
             let found = match self.is_elsewhere(&key) {
                 true => self.load(term, &key, granted.grant).await,
-                false => Some(true),
+                false => Some(Loaded::Here),
             };
             let turn = out.turn().await;
             match found {
-                Some(true) => match self.read(term, &key, &granted).await {
+                Some(Loaded::Here) => match self.read(term, &key, &granted).await {
                     Ok(content) => break (content, turn),
                     Err(error) => {
                         tracing::error!(shard = %self.replica.shard, ?key, error, "a cached value cannot be read");
                     }
                 },
-                Some(false) => break (Some(self.nothing(term, &granted)), turn),
+                Some(Loaded::Foreign) => {
+                    let Granted {
+                        agent,
+                        lease,
+                        request,
+                        grant,
+                        ..
+                    } = granted;
+                    let refuse = LineToAgent::Refuse { request, grant };
+                    self.carry_out(term, vec![HomeEffect::Send(agent, lease, key, refuse)]);
+                    return;
+                }
+                Some(Loaded::Nothing) => break (Some(self.nothing(term, &granted)), turn),
                 None => {}
             }
             drop(turn);
@@ -469,7 +488,7 @@ impl ShardHome {
             }
             Proposal::Expire(key, version, then) => {
                 let event = HomeEvent::Applied(key.clone());
-                (event, CacheCommand::Expire { key, version, then }, None)
+                (event, self.expiry(key, version, then), None)
             }
             Proposal::Release(key, version) => {
                 let event = HomeEvent::Applied(key.clone());

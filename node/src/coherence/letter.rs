@@ -56,7 +56,7 @@ impl Content for LineToAgent {
                 let value = content.as_ref().and_then(|content| content.value.as_ref());
                 value.map_or(0, |value| value.as_bytes().len())
             }
-            Self::Recall { .. } | Self::Written { .. } => 0,
+            Self::Recall { .. } | Self::Written { .. } | Self::Refuse { .. } => 0,
         }
     }
 }

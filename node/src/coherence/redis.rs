@@ -1,11 +1,11 @@
 //! Speaking with the Redis behind a namespace.
 //!
-//! Invariant: what is written over a connection takes effect only while that is the last that has put up its fence.
-//! So nothing that was on its way for long comes after what a later connection has written.
+//! Invariant: only strings of a size that the cache can hold are read, replaced or deleted.
 
 mod address;
 mod durability;
 mod error;
+mod fence;
 mod info;
 mod resp;
 
@@ -25,37 +25,35 @@ pub use self::{
     address::{Address, BadAddress},
     durability::Durability,
     error::RedisError,
+    fence::{Change, Fence},
 };
 use self::{
     info::Info,
     resp::{Commands, Connection, Reply},
 };
+use crate::transport::tls::OutsideTls;
+
+/// What the cluster's own keys begin with, after the namespace's prefix. Clients cannot use such keys.
+pub const RESERVED: &str = "__lockstep__:";
 
 /// How long Redis may take to answer: it does within milliseconds, and syncs its disk within seconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Writes all, or nothing if the fence is another's. `KEYS`: the fence, and the keys. `ARGV`: who has put it up, and for
-/// each key how long it lives in milliseconds (nothing: for ever; `-`: it is deleted) and its value.
-const WRITE: &str = "\
-if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-for i = 2, #KEYS do
-  local life = ARGV[2 * i - 2]
-  if life == '-' then redis.call('DEL', KEYS[i])
-  elseif life == '' then redis.call('SET', KEYS[i], ARGV[2 * i - 1])
-  else redis.call('SET', KEYS[i], ARGV[2 * i - 1], 'PX', life) end
-end
-return 1";
+/// Is refused wherever a batch would be, and changes nothing: `KEYS[1]` does not exist.
+const TRY_WRITING: &str = "\
+redis.call('SET', KEYS[1], '', 'XX')
+return redis.call('DEL', KEYS[1])";
 
-/// What becomes of a key.
-pub struct Change {
-    /// Its name in the namespace.
-    pub name: Bytes,
-    /// Its value, and how long that lives; none if it is deleted.
-    pub value: Option<(CacheValue, Option<Millis>)>,
+/// What Redis has of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// There is no such key.
+    Nothing,
+    /// Its value, and how long that lives on.
+    Value(CacheValue, Option<Millis>),
+    /// What the cache cannot hold: another type than a string, or too long a one.
+    Foreign,
 }
-
-/// What Redis has of a key: its value, and how long that lives on.
-pub type Found = Option<(CacheValue, Option<Millis>)>;
 
 /// A connection with a server that knows the password and keeps what it has.
 pub struct Session {
@@ -74,12 +72,12 @@ impl Session {
     pub async fn open(redis: &Redis) -> Result<Self, RedisError> {
         let to = Address::parse(redis.url.as_str())?;
         let address = to.to_string();
-        let authorities = to.is_secure.then(|| redis.authorities.as_str());
-        let opened = Connection::open(&to.host, to.port, authorities).await;
-        let connection = opened.map_err(|source| RedisError::Unreachable {
-            address: address.clone(),
-            source,
-        })?;
+        let tls = to.is_secure.then(|| OutsideTls {
+            authorities: redis.authorities.as_str(),
+            identity: redis.identity.reveal(),
+        });
+        let opened = Connection::open(&to.host, to.port, tls).await;
+        let connection = opened.map_err(|source| RedisError::lost(address.clone(), source))?;
         let mut session = Self {
             connection,
             address,
@@ -95,96 +93,91 @@ impl Session {
         }
         commands.add(&[b"SELECT", to.database.to_string().as_bytes()]);
         commands.add(&[b"INFO"]);
-        session.info = Info::of(&session.ask(commands).await?);
-        let policy = session.info.field("maxmemory_policy");
-        if let Some(policy) = policy.filter(|policy| *policy != "noeviction") {
-            return Err(RedisError::Evicts {
-                address: session.address,
-                policy: policy.to_owned(),
-            });
+        let answers = session.send(commands).await?;
+        // Counted from the end, because the login may be missing. An ACL often withholds INFO, as a dangerous command.
+        for (answer, is_needed) in answers.iter().rev().zip([false, to.database != 0, true]) {
+            if is_needed || !answer.is_withheld() {
+                session.accept(answer)?;
+            }
         }
+        session.info = Info::of(&answers);
+        session.check_settings(&session.info)?;
         Ok(session)
     }
 
-    /// Asks, and takes no refusal for an answer, but that a key has a value that the cache cannot have.
-    async fn ask(&mut self, commands: Commands) -> Result<Vec<Reply>, RedisError> {
+    fn check_settings(&self, info: &Info) -> Result<(), RedisError> {
+        let address = self.address.clone();
+        if info.field("cluster_enabled") == Some("1") {
+            return Err(RedisError::Cluster { address });
+        }
+        match info.field("maxmemory_policy") {
+            None | Some("noeviction") => Ok(()),
+            Some(policy) => {
+                let policy = policy.to_owned();
+                Err(RedisError::Evicts { address, policy })
+            }
+        }
+    }
+
+    /// Finds out whether keys can be read, and are still never evicted.
+    ///
+    /// # Errors
+    /// Why not.
+    pub async fn check_reading(&mut self) -> Result<(), RedisError> {
+        self.read(&[probe().into()]).await?;
+        if self.info.field("maxmemory_policy").is_none() {
+            return Ok(());
+        }
+        let mut commands = Commands::default();
+        commands.add(&[b"INFO", b"memory"]);
+        let info = Info::of(&self.send(commands).await?);
+        self.check_settings(&info)
+    }
+
+    /// Finds out whether keys can be written, without a fence.
+    ///
+    /// # Errors
+    /// Why not.
+    pub async fn check_writing(&mut self) -> Result<(), RedisError> {
+        let name = self.name(probe().as_bytes());
+        let mut commands = Commands::default();
+        commands.add(&[b"EVAL", TRY_WRITING.as_bytes(), b"1", &name]);
+        self.ask(commands).await.map(drop)
+    }
+
+    async fn send(&mut self, commands: Commands) -> Result<Vec<Reply>, RedisError> {
         let asked = timeout(ANSWER_TIMEOUT, self.connection.ask(commands)).await;
         let answers = asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        let answers = answers.map_err(|source| RedisError::Unreachable {
-            address: self.address.clone(),
-            source,
-        })?;
-        let refused = answers.iter().find_map(|answer| match answer {
-            Reply::Refused(words) if !words.starts_with("WRONGTYPE") => Some(words),
-            Reply::Refused(_)
-            | Reply::Done
-            | Reply::Number(_)
-            | Reply::Pair(..)
-            | Reply::Value(_) => None,
-        });
-        let Some(words) = refused else {
-            return Ok(answers);
-        };
-        let address = self.address.clone();
-        let is_login = ["WRONGPASS", "NOAUTH", "ERR invalid password", "ERR AUTH"];
-        if is_login.iter().any(|word| words.starts_with(word)) {
-            return Err(RedisError::Login { address });
+        answers.map_err(|source| RedisError::lost(self.address.clone(), source))
+    }
+
+    /// Asks, and takes no refusal for an answer but those that [`Self::accept`] does.
+    async fn ask(&mut self, commands: Commands) -> Result<Vec<Reply>, RedisError> {
+        let answers = self.send(commands).await?;
+        answers.iter().try_for_each(|answer| self.accept(answer))?;
+        Ok(answers)
+    }
+
+    /// A refusal is an error, unless it is about a key's type, or says that the server needs no password.
+    fn accept(&self, answer: &Reply) -> Result<(), RedisError> {
+        const HARMLESS: [&str; 3] = [
+            "WRONGTYPE",
+            "ERR AUTH <password> called without any password",
+            "ERR Client sent AUTH, but no password",
+        ];
+        match answer.refusal() {
+            Some(words) if !HARMLESS.iter().any(|start| words.starts_with(start)) => {
+                Err(RedisError::refused(self.address.clone(), words))
+            }
+            Some(_) | None => Ok(()),
         }
-        // Redis quotes what it was told where it does not know a command: keys, values, or the password.
-        let words = words.split(", with args").next().unwrap_or_default();
-        let words = words.to_owned();
-        Err(RedisError::Refuses { address, words })
     }
 
     fn name(&self, key: &[u8]) -> Vec<u8> {
         [self.prefix.as_str().as_bytes(), key].concat()
     }
 
-    /// From now on nobody can write who has put the fence up before.
-    ///
-    /// # Errors
-    /// As [`Self::open`].
-    pub async fn put_up(&mut self, fence: &Fence) -> Result<(), RedisError> {
-        let mut commands = Commands::default();
-        commands.add(&[b"SET", &fence.name, &fence.owner]);
-        self.ask(commands).await.map(|_| ())
-    }
-
-    /// Writes some keys, all at once. With none, it finds out whether the fence still stands.
-    ///
-    /// # Errors
-    /// If it does not, or as [`Self::open`]. Some may have been written then.
-    pub async fn write(&mut self, fence: &Fence, changes: &[Change]) -> Result<(), RedisError> {
-        let names: Vec<_> = changes
-            .iter()
-            .map(|change| self.name(&change.name))
-            .collect();
-        let lives: Vec<_> = changes.iter().map(Change::life).collect();
-        let count = (changes.len() + 1).to_string();
-        let mut words: Vec<&[u8]> = vec![
-            b"EVAL".as_slice(),
-            WRITE.as_bytes(),
-            count.as_bytes(),
-            fence.name.as_slice(),
-        ];
-        words.extend(names.iter().map(Vec::as_slice));
-        words.push(&fence.owner);
-        for (change, life) in changes.iter().zip(&lives) {
-            let value = change.value.as_ref().map(|(value, _)| value.as_bytes());
-            words.push(life.as_bytes());
-            words.push(value.unwrap_or_default());
-        }
-        let mut commands = Commands::default();
-        commands.add(&words);
-        match self.ask(commands).await?.as_slice() {
-            [Reply::Number(1)] => Ok(()),
-            _ => Err(RedisError::FencedOff {
-                address: self.address.clone(),
-            }),
-        }
-    }
-
-    /// Reads keys. What the cache cannot have, such as a list, is no value.
+    /// Reads keys.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -197,46 +190,22 @@ impl Session {
             commands.add(&[b"GET", &name]);
         }
         let answers = self.ask(commands).await?;
-        let answers = answers.chunks(2).map(|answer| {
-            let [Reply::Number(left), Reply::Value(Some(value))] = answer else {
-                return None;
-            };
-            let left = u64::try_from(*left).ok();
-            let value = CacheValue::new(value).ok()?;
-            Some((value, left.map(|left| Millis(left.max(1)))))
+        let answers = answers.chunks(2).map(|answer| match answer {
+            // Nor is one that comes in between: -2 says that there was no key yet.
+            [Reply::Number(left @ -1..), Reply::Value(Some(value))] => {
+                let left = u64::try_from(*left).ok().map(|left| Millis(left.max(1)));
+                CacheValue::new(value).map_or(Found::Foreign, |value| Found::Value(value, left))
+            }
+            [_, Reply::Refused(_) | Reply::TooLong] => Found::Foreign,
+            _ => Found::Nothing,
         });
         Ok(answers.collect())
     }
 }
 
-impl Change {
-    fn life(&self) -> String {
-        match &self.value {
-            None => "-".to_owned(),
-            Some((_, None)) => String::new(),
-            Some((_, Some(left))) => left.0.max(1).to_string(),
-        }
-    }
-}
-
-/// Who may write the keys of a shard.
-pub struct Fence {
-    /// The key that says so. No key of a namespace has this name: theirs begin with no control character.
-    name: Vec<u8>,
-    /// Random, so that two do not meet by chance.
-    owner: [u8; 16],
-}
-
-impl Fence {
-    /// A new one.
-    #[must_use]
-    pub fn new(redis: &Redis, shard: u32) -> Self {
-        let prefix = redis.prefix.as_str();
-        Self {
-            name: format!("\0lockstep:{shard}:{prefix}").into_bytes(),
-            owner: rand::random(),
-        }
-    }
+/// A key that never exists.
+fn probe() -> String {
+    format!("{RESERVED}probe")
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 
 use tonic::Code;
 
-use crate::fault::Fault;
+use crate::{fault::Fault, gateway::refusal::excerpt};
 
 const AUTH: &str = "lockstep.auth.v1.AuthService";
 pub(super) const CLUSTER: &str = "lockstep.cluster.v1.ClusterService";
@@ -56,7 +56,8 @@ pub(super) fn offer(service: &str, method: &str, asks_who_calls: bool) -> Result
     if lists(FOR_ALL) {
         Ok(Offer::Look)
     } else if !lists(FOR_KNOWN) {
-        let words = format!("{service}/{method}: the console does not offer this call");
+        let asked = excerpt(&format!("{service}/{method}"));
+        let words = format!("{asked}: the console does not offer this call");
         Err(Fault::new(Code::Unimplemented, "NOT_OFFERED", words))
     } else if asks_who_calls {
         Ok(Offer::Action)

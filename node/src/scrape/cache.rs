@@ -22,6 +22,14 @@ struct Behind {
     shard: u32,
 }
 
+/// The same, and why it cannot be used.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct Failing {
+    namespace: String,
+    shard: u32,
+    reason: &'static str,
+}
+
 type BehindGauge = Family<Behind, Gauge<u64, AtomicU64>>;
 
 type StateGauge = Family<State, Gauge<u64, AtomicU64>>;
@@ -41,6 +49,7 @@ pub(super) struct Cache {
     near_copies: Gauge<u64, AtomicU64>,
     near_recalls: Gauge<u64, AtomicU64>,
     redis_up: BehindGauge,
+    redis_failure: Family<Failing, Gauge<u64, AtomicU64>>,
     redis_unsaved: BehindGauge,
     redis_pending_age: Family<Behind, Gauge<f64, AtomicU64>>,
     downgrades: Gauge<u64, AtomicU64>,
@@ -100,9 +109,10 @@ impl Cache {
         ] {
             registry.register(name, help, gauge.clone());
         }
-        let up =
-            "1 while the Redis behind a namespace can be used, by the shards that the node leads";
+        let up = "1 while the Redis behind a namespace can be read and written, by the shards that the node leads";
         registry.register("cache_redis_up", up, self.redis_up.clone());
+        let why = "1 for the reason why the Redis behind a namespace cannot be used";
+        registry.register("cache_redis_failure", why, self.redis_failure.clone());
         let unsaved = "Changed keys that the Redis behind a namespace may lack: those of the last minute, if it is up";
         registry.register(
             "cache_redis_unsaved_keys",
@@ -176,6 +186,7 @@ impl Cache {
         self.near_recalls.set(lending.recalls);
         // What this node does not lead any more is gone.
         self.redis_up.clear();
+        self.redis_failure.clear();
         self.redis_unsaved.clear();
         self.redis_pending_age.clear();
         let homes = router.cache.homes.all();
@@ -188,7 +199,16 @@ impl Cache {
                     namespace: saving.prefix.trim_end_matches(':').to_owned(),
                     shard: home.shard().0,
                 };
-                let up = u64::from(!saving.is_cut_off);
+                if let Some(reason) = saving.failure {
+                    let Behind { namespace, shard } = behind.clone();
+                    let failing = Failing {
+                        namespace,
+                        shard,
+                        reason,
+                    };
+                    self.redis_failure.get_or_create(&failing).set(1);
+                }
+                let up = u64::from(saving.is_usable);
                 self.redis_up.get_or_create(&behind).set(up);
                 let unsaved = self.redis_unsaved.get_or_create(&behind);
                 unsaved.set(saving.unsaved.keys);

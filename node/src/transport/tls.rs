@@ -38,7 +38,7 @@ pub(super) use self::{
 };
 pub use self::{
     credentials::{Port, Unusable},
-    outside::authorities,
+    outside::{OutsideTls, authorities, client_identity},
 };
 use super::gathered::Gathered;
 use crate::{config::TlsMode, reload, throttle::Throttle};

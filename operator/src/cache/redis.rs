@@ -14,12 +14,15 @@ use crate::{
     secret,
 };
 
+/// The Secret's entries with the password, the authorities, and a client certificate and its key.
+const LOGIN: [&str; 4] = ["password", "ca.crt", "tls.crt", "tls.key"];
+
 /// A Redis.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Redis {
     pub(super) url: String,
-    /// The password and the authorities, where they are to be sent.
-    pub(super) login: Option<(String, String)>,
+    /// The entries of [`LOGIN`], where they are to be sent.
+    pub(super) login: Option<[String; 4]>,
 }
 
 impl fmt::Debug for Redis {
@@ -45,7 +48,10 @@ pub(super) async fn resolve(
     let entry = |name| {
         files
             .get(name)
-            .map_or("", |text| text.trim_end_matches(['\r', '\n']))
+            .map_or("", |text| {
+                text.trim_start_matches('\u{feff}')
+                    .trim_end_matches(['\r', '\n'])
+            })
             .to_owned()
     };
     let url = entry("url");
@@ -69,7 +75,7 @@ pub(super) async fn resolve(
             .found
             .is_some_and(|found| found.manager == Manager::This && found.definition == *definition);
     if !is_current {
-        let login = Some((entry("password"), entry("ca.crt")));
+        let login = Some(LOGIN.map(entry));
         definition.redis = Some(Redis { url, login });
     }
     Ok(version)

@@ -117,11 +117,13 @@ fn settings(definition: &Definition) -> NamespaceSettings {
         max_value_bytes: u32::try_from(definition.max_value_bytes).unwrap_or(u32::MAX),
         max_bytes: definition.max_bytes.unwrap_or(0),
         redis: definition.redis.clone().map(|Redis { url, login }| {
-            let (password, authorities) = login.unwrap_or_default();
+            let [password, authorities, client_certificate, client_key] = login.unwrap_or_default();
             pb::Redis {
                 url,
                 password,
                 authorities,
+                client_certificate,
+                client_key,
             }
         }),
         no_near_cache: !definition.allows_near_cache,

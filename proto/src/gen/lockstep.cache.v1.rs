@@ -37,12 +37,19 @@ pub struct Redis {
     /// `redis://\[USER@\]HOST[:PORT][/DATABASE]`, without the password; with TLS `rediss://...`.
     #[prost(string, tag = "1")]
     pub url: ::prost::alloc::string::String,
-    /// Never in an answer. Empty where a namespace is updated and `url` stays: as before.
+    /// Never in an answer. Empty in an update: as before, if host, port and user stay and TLS is not turned off.
     #[prost(string, tag = "2")]
     pub password: ::prost::alloc::string::String,
-    /// With TLS: who must have signed the server's certificate, as certificates in PEM.
+    /// With TLS: who must have signed the server's certificate, or that certificate itself, in PEM.
     #[prost(string, tag = "3")]
     pub authorities: ::prost::alloc::string::String,
+    /// With TLS: the certificate that the nodes show to the server, and its chain, in PEM. Never in an answer, and kept
+    /// in an update as the password is. Needs cluster version 3.
+    #[prost(string, tag = "4")]
+    pub client_certificate: ::prost::alloc::string::String,
+    /// Its private key, in PEM and without a passphrase. Never in an answer.
+    #[prost(string, tag = "5")]
+    pub client_key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Namespace {
@@ -130,7 +137,7 @@ pub struct RedisStatus {
     /// Bytes of these keys and their values.
     #[prost(uint64, tag = "2")]
     pub unsaved_bytes: u64,
-    /// Why the node that answers cannot use the server; unset if it can.
+    /// Why the node that answers, or the leader of a shard, cannot read or write there now; unset if all can.
     #[prost(message, optional, tag = "3")]
     pub failure: ::core::option::Option<Failure>,
 }

@@ -555,6 +555,9 @@ pub struct InspectCacheLineResponse {
     /// What the home knows, if it is on the callee.
     #[prost(message, repeated, tag = "3")]
     pub holders: ::prost::alloc::vec::Vec<CacheLineHolder>,
+    /// Why a home on the callee cannot use the Redis behind the namespace, if so.
+    #[prost(message, optional, tag = "70")]
+    pub redis_failure: ::core::option::Option<super::super::cache::v1::Failure>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheLineHolder {

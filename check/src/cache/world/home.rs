@@ -113,7 +113,9 @@ impl World {
                         grant,
                         keeps_reading: may_read,
                     }),
-                    LineToAgent::Grant { .. } | LineToAgent::Written { .. } => None,
+                    LineToAgent::Grant { .. }
+                    | LineToAgent::Written { .. }
+                    | LineToAgent::Refuse { .. } => None,
                 };
                 let sent = Message::ToAgent {
                     term,

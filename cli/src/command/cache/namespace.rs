@@ -2,13 +2,16 @@
 //!
 //! Invariant: a change names only what was asked for; other settings stay as they are.
 
-use std::{env, fs, path::Path};
+mod redis;
+
+use std::{fs, path::Path};
 
 use lockstep_client::{
-    Client, Eviction, Namespace, NamespaceDescription, NamespaceSettings, Reason, Redis,
-    RequestError, WritePolicy,
+    Client, Eviction, Namespace, NamespaceDescription, NamespaceSettings, Reason, RequestError,
+    WritePolicy,
 };
 
+use self::redis::RedisOptions;
 use crate::{
     args::{EvictionOption, Format, NamespaceAction, NamespaceOptions, PolicyOption},
     command::collect,
@@ -33,16 +36,24 @@ pub(super) async fn act(
         } => {
             let mut settings = NamespaceSettings::default();
             options.apply(&mut settings)?;
+            let redis = RedisOptions::read(&options, &settings, output)?;
+            redis.apply(&mut settings);
+            let namespaces = redis.namespaces(client);
             let eviction = options.eviction().unwrap_or_default();
             let created = namespaces.create_with_eviction(&name, &settings, eviction);
-            changed(&created.await?, eviction, "is there", output)
+            changed(&created.await?, eviction, "is there", output)?;
+            redis.check(client, &name, output).await;
+            Ok(())
         }
         NamespaceAction::Update { name, settings } => {
             // Whether the options fit depends on the policy that the namespace has.
             let mut present = namespaces.describe(&name).await?;
             settings.apply(&mut present.info.namespace.settings)?;
+            let redis = RedisOptions::read(&settings, &present.info.namespace.settings, output)?;
+            let namespaces = redis.namespaces(client);
             let change = |of: &mut NamespaceSettings| {
                 let _checked = settings.apply(of);
+                redis.apply(of);
             };
             let updated = match settings.eviction() {
                 Some(eviction) => {
@@ -53,7 +64,14 @@ pub(super) async fn act(
                 None => namespaces.change(&name, change).await,
             };
             let eviction = settings.eviction().unwrap_or(present.eviction);
-            changed(&updated?, eviction, "is updated", output)
+            let updated = updated?;
+            let how = match updated.revision == present.info.namespace.revision {
+                true => "is unchanged",
+                false => "is updated",
+            };
+            changed(&updated, eviction, how, output)?;
+            redis.check(client, &name, output).await;
+            Ok(())
         }
         NamespaceAction::Ls { limit } => list(client, limit, output).await,
         NamespaceAction::Describe { name } => {
@@ -122,43 +140,7 @@ impl NamespaceOptions {
             .require_encryption
             .unwrap_or(settings.require_encryption);
         settings.near_cache = self.near_cache.unwrap_or(settings.near_cache);
-        self.apply_redis(settings)
-    }
-
-    fn apply_redis(&self, settings: &mut NamespaceSettings) -> Result<(), Failure> {
-        let url = match (&self.redis, &settings.redis, &self.redis_password_file) {
-            (Some(url), ..) => url.clone(),
-            (None, Some(present), Some(_)) => present.url.clone(),
-            (None, None, Some(_)) => {
-                let words = "--redis-password-file only goes with --redis";
-                return Err(Failure::Usage(words.to_owned()));
-            }
-            (None, _, None) => return Ok(()),
-        };
-        let present = settings.redis.take().filter(|present| present.url == url);
-        settings.redis = Some(Redis {
-            url,
-            password: self.redis_password()?,
-            authorities: match &self.redis_ca {
-                Some(path) => Some(read("--redis-ca", path)?),
-                None => present.and_then(|present| present.authorities),
-            },
-        });
         Ok(())
-    }
-
-    fn redis_password(&self) -> Result<Option<String>, Failure> {
-        let Some(path) = &self.redis_password_file else {
-            let password = env::var("LOCKSTEP_REDIS_PASSWORD").ok();
-            return Ok(password.filter(|password| !password.is_empty()));
-        };
-        let text = read("--redis-password-file", path)?;
-        let password = text.trim_end_matches(['\r', '\n']);
-        if password.is_empty() {
-            let words = format!("--redis-password-file: {} is empty", path.display());
-            return Err(Failure::Usage(words));
-        }
-        Ok(Some(password.to_owned()))
     }
 }
 

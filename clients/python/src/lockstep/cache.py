@@ -8,14 +8,14 @@ import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import count
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, Required, TypedDict
 
 from lockstep.connection import clock
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import CACHE, Method, cache
 from lockstep.errors import RefusedError, UnknownOutcomeError, UnreachableError
 
-__all__ = ["Cache", "Entry", "Version", "Written"]
+__all__ = ["Cache", "Entry", "RedisSettings", "Version", "Written"]
 
 # How long a write is tried, in seconds: the cluster remembers its identity for a minute.
 _MAX_LIMIT = 45.0
@@ -48,6 +48,16 @@ class Written:
     def __bool__(self) -> bool:
         """Whether it took effect; otherwise its condition did not hold, or there was no value."""
         return self.is_written
+
+
+class RedisSettings(TypedDict, total=False):
+    """The Redis behind a namespace; docs/cache.md explains it. Certificates and the key are texts in PEM."""
+
+    url: Required[str]
+    password: str
+    authorities: str
+    client_certificate: str
+    client_key: str
 
 
 class Caller:
@@ -108,12 +118,13 @@ class Cache:
         write_policy: Literal["back", "back-local", "through"] | None = None,
         max_bytes: int = 0,
         eviction: Literal["none", "lru"] = "none",
+        redis: RedisSettings | None = None,
     ) -> None:
         """Create the namespace: that is no error if it exists with the same settings.
 
         `default_ttl` is for values whose writer names none; 0 is for ever. docs/cache.md explains the write policies.
         `max_bytes` limits keys and values in each shard; 0 is no limit. A write beyond it is refused, unless
-        `eviction="lru"` deletes the least recently used keys to make room.
+        `eviction="lru"` deletes the least recently used keys to make room. `redis` puts a Redis behind it.
         """
         if eviction not in ("none", "lru"):
             raise ValueError(f'eviction must be "none" or "lru", not {eviction!r}')
@@ -122,6 +133,7 @@ class Cache:
             default_ttl_ms=round(default_ttl * 1000),
             max_bytes=max_bytes,
             eviction="EVICTION_" + eviction.upper(),
+            redis=redis,
         )
         request = cache.CreateNamespaceRequest(name=self.namespace, settings=settings)
         created = await self._caller.nodes.call(CACHE.CreateNamespace, request)

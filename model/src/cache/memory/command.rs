@@ -56,6 +56,16 @@ pub enum CacheCommand {
         /// The key's version without it.
         then: Version,
     },
+    /// As [`Self::Expire`], but it is no change that the Redis behind the key gets: that counts the TTL itself, and
+    /// another program may have renewed or replaced the value there.
+    Lapse {
+        /// The key.
+        key: CacheKey,
+        /// The value.
+        version: Version,
+        /// The key's version without it.
+        then: Version,
+    },
     /// An agent may get leases.
     Admit {
         /// The agent.
@@ -138,6 +148,7 @@ impl CacheCommand {
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Set { definition, .. } => definition.min_cluster_version(),
+            Self::Lapse { .. } => ClusterVersion::V3,
             Self::Remove { .. }
             | Self::Write { .. }
             | Self::Expire { .. }
@@ -170,6 +181,7 @@ impl CacheCommand {
             | Self::Forget
             | Self::Load { .. }
             | Self::Saved { .. }
+            | Self::Lapse { .. }
             | Self::Release { .. } => true,
         }
     }
@@ -185,7 +197,9 @@ impl CacheCommand {
                 key.name().len() + write.answers.kept().len() * ANSWER + body
             }
             Self::Load { key, load } => key.name().len() + load.body.length as usize,
-            Self::Expire { key, .. } | Self::Release { key, .. } => key.name().len(),
+            Self::Expire { key, .. } | Self::Lapse { key, .. } | Self::Release { key, .. } => {
+                key.name().len()
+            }
             Self::Set { definition, .. } => definition.redis.as_ref().map_or(0, Redis::weight),
             Self::Remove { .. }
             | Self::Admit { .. }
@@ -211,6 +225,7 @@ impl CacheCommand {
             | Self::Dismiss { .. }
             | Self::Forget
             | Self::Saved { .. }
+            | Self::Lapse { .. }
             | Self::Release { .. } => None,
         }
     }

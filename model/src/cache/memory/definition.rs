@@ -86,6 +86,11 @@ impl Definition {
     /// The oldest cluster version whose nodes can read it.
     #[must_use]
     pub const fn min_cluster_version(&self) -> ClusterVersion {
+        if let Some(redis) = &self.redis
+            && !redis.identity.is_empty()
+        {
+            return ClusterVersion::V3;
+        }
         match self.eviction {
             Eviction::None => ClusterVersion::V2,
             Eviction::Lru => ClusterVersion::V3,
@@ -141,7 +146,7 @@ impl Encode for Definition {
         out.push(
             u8::from(*near_cache) | u8::from(*require_encryption) << 1 | u8::from(evicts) << 2,
         );
-        redis.encode_into(out);
+        Redis::encode_optional(redis.as_ref(), out);
     }
 }
 
@@ -163,7 +168,7 @@ impl Decode for Definition {
         if flags & 4 != 0 {
             definition.eviction = Eviction::Lru;
         }
-        definition.redis = Decode::decode_from(input)?;
+        definition.redis = Redis::decode_optional(input)?;
         let Self {
             default_ttl,
             max_value_bytes,

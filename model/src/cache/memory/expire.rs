@@ -28,21 +28,22 @@ impl Memory {
         self.index.due.first().map(|(at, _)| *at)
     }
 
+    /// True if the value is gone by it.
     pub(super) fn expire_value(
         &mut self,
         key: &CacheKey,
         version: Version,
         then: Version,
         now: ShardTime,
-    ) {
+    ) -> bool {
         let Some(row) = self.rows.get(key) else {
-            return;
+            return false;
         };
         // A key that is written all the time never has the version that was due when its home looked; what was
         // written since may be as old.
         let is_due = row.version == version || row.expires.is_some_and(|at| at <= now);
         if !is_due || row.body.is_none() || then <= row.version {
-            return;
+            return false;
         }
         let row = Row {
             version: then,
@@ -51,8 +52,8 @@ impl Memory {
             remembered: row.remembered.clone(),
         };
         self.history.record(key, false);
-        self.change(key, 0);
         self.replace(key.clone(), row);
+        true
     }
 
     pub(super) fn forget(&mut self, now: ShardTime) -> CacheReply {

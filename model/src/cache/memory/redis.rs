@@ -1,12 +1,12 @@
 //! The Redis behind a namespace: where it is, and how to be let in.
 //!
-//! Invariant: the password is shown to nobody: neither in logs nor in answers.
+//! Invariant: the password and the private key are shown to nobody: neither in logs nor in answers.
 
 use std::fmt;
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, put_text};
+use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds, put, put_text};
 
-/// Longest URL, password, prefix or list of authorities in bytes: some certificates.
+/// Longest URL, password, prefix, identity or list of authorities in bytes: some certificates.
 pub const MAX_REDIS_TEXT: usize = 16 << 10;
 
 /// See the module.
@@ -18,6 +18,8 @@ pub struct Redis {
     pub password: Password,
     /// With TLS: who must have signed the server's certificate, as certificates in PEM.
     pub authorities: Text,
+    /// With TLS: a client certificate and its private key, in PEM. Empty: none. Needs cluster version 3.
+    pub identity: Password,
     /// What the names of all keys begin with there.
     pub prefix: Text,
 }
@@ -25,8 +27,65 @@ pub struct Redis {
 impl Redis {
     /// Bytes that it is encoded in, about.
     pub(super) fn weight(&self) -> usize {
-        let texts = [&self.url, &self.password.0, &self.authorities, &self.prefix];
+        let texts = [
+            &self.url,
+            &self.password.0,
+            &self.authorities,
+            &self.identity.0,
+            &self.prefix,
+        ];
         texts.iter().map(|text| text.0.len()).sum()
+    }
+
+    /// The same, without the password and the identity.
+    #[must_use]
+    pub fn without_secrets(&self) -> Self {
+        Self {
+            password: Password::default(),
+            identity: Password::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Writes an optional one. Without an identity, these are the bytes of cluster version 2.
+    pub(super) fn encode_optional(redis: Option<&Self>, out: &mut Vec<u8>) {
+        let Some(Self {
+            url,
+            password,
+            authorities,
+            identity,
+            prefix,
+        }) = redis
+        else {
+            return out.push(0);
+        };
+        match identity.is_empty() {
+            true => put(out, 1, &[url, password, authorities, prefix]),
+            false => put(out, 2, &[url, password, authorities, prefix, identity]),
+        }
+    }
+
+    /// Reads what [`Self::encode_optional`] wrote.
+    pub(super) fn decode_optional(input: &mut Reader<'_>) -> Result<Option<Self>, DecodeError> {
+        let has_identity = match input.byte()? {
+            0 => return Ok(None),
+            1 => false,
+            2 => true,
+            tag => return Err(DecodeError::UnknownTag { what: "Redis", tag }),
+        };
+        let mut redis = Self {
+            url: Decode::decode_from(input)?,
+            password: Decode::decode_from(input)?,
+            authorities: Decode::decode_from(input)?,
+            prefix: Decode::decode_from(input)?,
+            identity: Password::default(),
+        };
+        if has_identity {
+            redis.identity = Decode::decode_from(input)?;
+            let length = redis.identity.reveal().len() as u64;
+            check_bounds("length of an identity", length, 1, MAX_REDIS_TEXT as u64)?;
+        }
+        Ok(Some(redis))
     }
 }
 
@@ -48,7 +107,7 @@ impl Text {
     }
 }
 
-/// A password: it has no readable form.
+/// A password, or another secret: it has no readable form.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Password(Text);
 
@@ -105,13 +164,6 @@ impl Decode for Password {
     }
 }
 
-fields!(Redis {
-    url,
-    password,
-    authorities,
-    prefix
-});
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -124,6 +176,7 @@ mod tests {
             url: text("redis://cache"),
             password: Password::new(text("secret")),
             authorities: Text::default(),
+            identity: Password::new(text("secret key")),
             prefix: text("sessions:"),
         };
         assert!(!format!("{redis:?}").contains("secret"));

@@ -96,6 +96,18 @@ impl Memory {
         usage.copied().unwrap_or_default()
     }
 
+    /// The last change of any key.
+    #[must_use]
+    pub const fn last_change(&self) -> Change {
+        self.last_change
+    }
+
+    /// True if a namespace has a Redis behind it.
+    #[must_use]
+    pub fn is_backed(&self, namespace: NamespaceId) -> bool {
+        self.index.backed.contains(&namespace)
+    }
+
     /// True if a key has not changed since this was its last change.
     #[must_use]
     pub fn is_last_change(&self, key: &CacheKey, change: Change) -> bool {
@@ -132,10 +144,21 @@ impl Memory {
         self.note_unsaved(key.clone(), self.last_change, length);
     }
 
-    /// Redis may lack all that is here.
+    /// A key's value has expired. If the key is on the list, it keeps its place: a Redis that has the change needs
+    /// nothing more, and one that lacks it gets a deletion, because it may have an older value.
+    pub(super) fn lapse(&mut self, key: &CacheKey) {
+        if let Some(change) = self.unsaved.get(key).copied() {
+            self.settle(key);
+            self.unsaved.insert(key.clone(), change);
+            self.note_unsaved(key.clone(), change, 0);
+        }
+    }
+
+    /// Redis may lack all that was written here. What was only read from there is not the cluster's to write.
     pub(super) fn change_all(&mut self) {
         let is_backed = |key: &CacheKey| self.index.backed.contains(&key.namespace());
-        let rows = self.rows.iter().filter(|(key, _)| is_backed(key));
+        let rows = self.rows.iter();
+        let rows = rows.filter(|(key, row)| is_backed(key) && row.version.sequence > 0);
         let rows = rows.map(|(key, row)| (key.clone(), row.body.map_or(0, |body| body.length)));
         for (key, length) in rows.collect::<Vec<_>>() {
             self.change(&key, length);

@@ -43,6 +43,7 @@ fn definition() -> impl Strategy<Value = Definition> {
         url,
         password: Password::new(password),
         authorities,
+        identity: Password::default(),
         prefix,
     });
     let settings = (policy, ttl, 1..=16_777_216_u32, option::of(redis));
@@ -153,6 +154,11 @@ pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
         agent().prop_map(|agent| CacheCommand::Admit { agent }),
         agent().prop_map(|agent| CacheCommand::Dismiss { agent }),
         Just(CacheCommand::Forget),
+        (key(), version(), version()).prop_map(|(key, version, then)| CacheCommand::Lapse {
+            key,
+            version,
+            then
+        }),
         (key(), load).prop_map(|(key, load)| CacheCommand::Load { key, load }),
         (namespace(), number()).prop_map(|(namespace, to)| CacheCommand::Saved {
             namespace,

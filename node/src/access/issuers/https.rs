@@ -43,7 +43,11 @@ async fn exchange<T: DeserializeOwned>(
     *request.uri_mut() = uri.path_and_query.ok_or("it has no path")?.into();
     request.headers_mut().insert(HOST, server.as_str().parse()?);
     let host = server.host().trim_matches(['[', ']']);
-    let stream = transport::outside(host, server.port_u16().unwrap_or(443), Some(&pem)).await?;
+    let tls = transport::tls::OutsideTls {
+        authorities: &pem,
+        identity: "",
+    };
+    let stream = transport::outside(host, server.port_u16().unwrap_or(443), Some(tls)).await?;
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let _connection = AbortOnDropHandle::new(tokio::spawn(connection));

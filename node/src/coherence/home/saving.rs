@@ -2,47 +2,40 @@
 //! Redis has, and leaves to Redis what nobody uses.
 //!
 //! Invariants: a home writes only over a connection after whose fence a majority has confirmed it as the leader, so no
-//! deposed one writes over something newer; and nothing leaves the memory's list before [`Flush`] or Redis says so.
+//! deposed one writes over something newer; and nothing leaves the memory's list before
+//! [`lockstep_model::cache::flush::Flush`] or Redis says so.
 
 mod confirming;
+mod exchange;
+mod releasing;
 
-use std::{
-    collections::BTreeMap,
-    convert::Infallible,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lockstep_model::{
-    CacheCommand, CacheReply, Machine, Reply,
+    CacheCommand, CacheReply, ClusterVersion, Machine, Reply,
     body::Body,
     cache::{
-        flush::Flush,
-        home::HomeEvent,
         id::{CacheKey, Change as ChangeNumber, GrantNumber, NamespaceId, Term, Version},
-        memory::{Memory, Usage, command::Load, redis::Redis, saving::Unsaved},
+        memory::{Memory, Usage, command::Load, redis::Redis},
     },
 };
 use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, mpsc, oneshot},
-    time::{Instant, MissedTickBehavior, interval, sleep},
+    time::Instant,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::ShardHome;
-use crate::coherence::{
-    now,
-    redis::{Change, Durability, Fence, Found, RedisError, Session},
+use crate::{
+    coherence::redis::{Found, RedisError},
+    fault::Fault,
 };
 
 /// How long a change waits at most until it is written, if Redis answers: changes of a busy key go together.
 const DELAY: Duration = Duration::from_millis(50);
-/// How often an idle connection is looked at.
+/// How often it is checked that Redis can be read and written.
 const CHECK: Duration = Duration::from_secs(1);
 /// Most keys that are written, or read, at once. Redis serves nobody else meanwhile.
 const MAX_KEYS: usize = 256;
@@ -53,11 +46,8 @@ const MAX_BYTES: usize = 1 << 20;
 const MAX_LOADS: usize = 64;
 /// Pause before a server is connected with again.
 const RECONNECT: Duration = Duration::from_millis(500);
-/// Rows that are looked at each time, whether somebody uses them.
+/// Rows that are looked at each time, whether somebody uses them; and changes, whether they are deletions.
 const MAX_LOOKED_AT: usize = 500;
-/// How long a connection lasts before anything is left to Redis. The agents have asked a new home for what they use by
-/// then.
-const RELEASES_AFTER: Duration = Duration::from_secs(60);
 
 /// What serves the namespaces of one home.
 #[derive(Default)]
@@ -69,7 +59,6 @@ struct Saver {
     redis: Redis,
     reads: mpsc::Sender<Read>,
     loads: Arc<Semaphore>,
-    is_cut_off: Arc<AtomicBool>,
     progress: Arc<Mutex<Progress>>,
     _stop: DropGuard,
 }
@@ -86,7 +75,6 @@ struct Work {
     term: Term,
     namespace: NamespaceId,
     redis: Redis,
-    is_cut_off: Arc<AtomicBool>,
     loads: Arc<Semaphore>,
     progress: Arc<Mutex<Progress>>,
 }
@@ -98,25 +86,62 @@ struct Progress {
     written: ChangeNumber,
     /// Since when Redis has not caught up.
     behind_since: Option<Instant>,
+    health: Health,
+}
+
+/// What can be done with a Redis now.
+#[derive(Clone, Default, PartialEq, Eq)]
+enum Health {
+    /// It was not tried yet.
+    #[default]
+    Unknown,
+    Usable,
+    /// It is read, and refuses some or all writes.
+    Unwritable(Fault),
+    /// It is read, and somebody else has put up the fence.
+    Disputed(Fault),
+    Unreadable(Fault),
+}
+
+impl Health {
+    const fn failure(&self) -> Option<&Fault> {
+        match self {
+            Self::Unknown | Self::Usable => None,
+            Self::Unwritable(fault) | Self::Disputed(fault) | Self::Unreadable(fault) => {
+                Some(fault)
+            }
+        }
+    }
+}
+
+/// What came of asking Redis for a key.
+#[derive(Clone, Copy)]
+pub(super) enum Loaded {
+    /// The memory speaks for the key.
+    Here,
+    /// There is no such key.
+    Nothing,
+    /// It holds what the cache cannot.
+    Foreign,
 }
 
 impl Savers {
-    /// Of these namespaces, those whose Redis does not answer.
+    /// Of these namespaces, those whose Redis cannot be read.
     pub(super) fn cut_off(&self, of: &[NamespaceId]) -> Vec<NamespaceId> {
         let savers = self.0.lock();
         let is_cut_off = |namespace: &&NamespaceId| {
             let saver = savers.get(namespace);
-            saver.is_some_and(|saver| saver.is_cut_off.load(Ordering::Relaxed))
+            saver.is_some_and(|saver| matches!(saver.progress.lock().health, Health::Unreadable(_)))
         };
         of.iter().filter(is_cut_off).copied().collect()
     }
 
-    /// For each namespace, whether its Redis does not answer, and since when changes wait for it.
-    fn state(&self) -> BTreeMap<NamespaceId, (bool, Option<Instant>)> {
+    /// For each namespace, how its Redis is, and since when changes wait for it.
+    fn state(&self) -> BTreeMap<NamespaceId, (Health, Option<Instant>)> {
         let savers = self.0.lock();
         let state = savers.iter().map(|(namespace, saver)| {
-            let is_cut_off = saver.is_cut_off.load(Ordering::Relaxed);
-            (*namespace, (is_cut_off, saver.progress.lock().behind_since))
+            let progress = saver.progress.lock();
+            (*namespace, (progress.health.clone(), progress.behind_since))
         });
         state.collect()
     }
@@ -131,8 +156,10 @@ impl Savers {
 pub struct Saving {
     /// What the keys of the namespace begin with in Redis: its name, and a colon.
     pub prefix: String,
-    /// True if Redis does not answer.
-    pub is_cut_off: bool,
+    /// True if Redis was found to take reads and writes.
+    pub is_usable: bool,
+    /// The reason, if it was found not to.
+    pub failure: Option<&'static str>,
     /// Changed keys that it may lack.
     pub unsaved: Usage,
     /// For how long changes have waited to be written there, as far as this home has seen.
@@ -146,10 +173,11 @@ impl ShardHome {
         let state = self.savers.state();
         let all = self.memory(|memory| {
             let backed = memory.backed().filter_map(|(namespace, redis)| {
-                let (is_cut_off, behind_since) = *state.get(&namespace)?;
+                let (health, behind_since) = state.get(&namespace)?;
                 Some(Saving {
                     prefix: redis.prefix.as_str().to_owned(),
-                    is_cut_off,
+                    is_usable: *health == Health::Usable,
+                    failure: health.failure().map(|fault| fault.reason),
                     pending_age: behind_since.map_or(Duration::ZERO, |since| since.elapsed()),
                     unsaved: memory.unsaved_usage(namespace),
                 })
@@ -157,6 +185,28 @@ impl ShardHome {
             backed.collect()
         });
         all.unwrap_or_default()
+    }
+
+    /// Why this home cannot use the Redis behind a namespace, with the settings that it has now.
+    #[must_use]
+    pub fn redis_failure(&self, namespace: NamespaceId) -> Option<Fault> {
+        let (redis, fault) = {
+            let savers = self.savers.0.lock();
+            let saver = savers.get(&namespace)?;
+            let fault = saver.progress.lock().health.failure()?.clone();
+            (saver.redis.clone(), fault)
+        };
+        let is_current = |memory: &Memory| memory.backed().any(|it| it == (namespace, &redis));
+        self.memory(is_current)?.then_some(fault)
+    }
+
+    /// The command that ends a value whose time is up.
+    pub(super) fn expiry(&self, key: CacheKey, version: Version, then: Version) -> CacheCommand {
+        let is_backed = self.memory(|memory| memory.is_backed(key.namespace())) == Some(true);
+        match is_backed && self.directory.version() >= ClusterVersion::V3 {
+            true => CacheCommand::Lapse { key, version, then },
+            false => CacheCommand::Expire { key, version, then },
+        }
     }
 
     /// Has each namespace served that has a Redis behind it, and no other.
@@ -177,14 +227,12 @@ impl ShardHome {
             let saver = savers.entry(namespace).or_insert_with(|| {
                 let (reads, wanted) = mpsc::channel(MAX_LOADS);
                 let stop = CancellationToken::new();
-                let is_cut_off = Arc::new(AtomicBool::new(false));
                 let loads = Arc::new(Semaphore::new(MAX_LOADS));
                 let work = Work {
                     home: Arc::clone(self),
                     term,
                     namespace,
                     redis: redis.clone(),
-                    is_cut_off: Arc::clone(&is_cut_off),
                     loads: Arc::clone(&loads),
                     progress: Arc::default(),
                 };
@@ -195,7 +243,6 @@ impl ShardHome {
                     redis,
                     reads,
                     loads,
-                    is_cut_off,
                     progress,
                     _stop: stop.drop_guard(),
                 }
@@ -224,14 +271,14 @@ impl ShardHome {
         self.memory(is_elsewhere) == Some(true)
     }
 
-    /// Has the value of such a key come into the memory. It stays for as long as the key is granted. False if there is
-    /// none; nothing if that is not to be known now.
+    /// Has the value of such a key come into the memory. It stays for as long as the key is granted. Nothing if Redis
+    /// has to be asked again.
     pub(super) async fn load(
         &self,
         term: Term,
         key: &CacheKey,
         grant: GrantNumber,
-    ) -> Option<bool> {
+    ) -> Option<Loaded> {
         let (reads, loads) = {
             let savers = self.savers.0.lock();
             let saver = savers.get(&key.namespace())?;
@@ -242,8 +289,13 @@ impl ShardHome {
         let (answer, told) = oneshot::channel();
         let name = Bytes::copy_from_slice(key.name());
         reads.send(Read { name, answer }).await.ok()?;
-        let Some((value, left)) = told.await.ok()? else {
-            return Some(false);
+        let (value, left) = match told.await.ok()? {
+            Found::Value(value, left) => (value, left),
+            // Agents of older nodes cannot read a refusal.
+            Found::Foreign if self.directory.version() >= ClusterVersion::V3 => {
+                return Some(Loaded::Foreign);
+            }
+            Found::Foreign | Found::Nothing => return Some(Loaded::Nothing),
         };
         let bytes = Bytes::from_owner(value);
         let load = Load {
@@ -260,7 +312,8 @@ impl ShardHome {
             left,
             at,
         };
-        if !self.leads(term) {
+        let is_over = left.is_some_and(|left| self.replica.time.now().since(at) > left);
+        if is_over || !self.leads(term) {
             return None;
         }
         let command = CacheCommand::Load {
@@ -270,169 +323,34 @@ impl ShardHome {
         let loaded = self.replica.proposer.store(command.into(), vec![bytes]);
         let is_done = matches!(loaded.await, Ok(Reply::Cache(_)));
         // What came too late was not taken, and is read again.
-        (is_done && !self.is_elsewhere(key)).then_some(true)
+        (is_done && !self.is_elsewhere(key)).then_some(Loaded::Here)
     }
 }
 
 impl Work {
-    /// Serves the namespace until that is cancelled.
-    async fn run(self, mut reads: mpsc::Receiver<Read>) {
-        loop {
-            let Err(error) = self.serve(&mut reads).await;
-            let was_cut_off = self.is_cut_off.swap(true, Ordering::Relaxed);
-            let (shard, namespace) = (self.home.replica.shard, self.namespace);
-            if was_cut_off {
-                tracing::debug!(%shard, %namespace, %error, "Redis is still away");
-            } else {
-                tracing::warn!(%shard, %namespace, %error, "the Redis behind a namespace cannot be used: what changes is kept here until then");
+    /// Notes how Redis is, and logs it if that is news.
+    fn report(&self, health: Health) {
+        let before = std::mem::replace(&mut self.progress.lock().health, health.clone());
+        let (shard, namespace) = (
+            self.home.replica.shard,
+            self.redis.prefix.as_str().trim_end_matches(':'),
+        );
+        match &health {
+            Health::Usable if before.failure().is_some() => {
+                tracing::info!(%shard, namespace, "Redis is back");
             }
-            // They are asked for again.
-            while reads.try_recv().is_ok() {}
-            sleep(RECONNECT).await;
-        }
-    }
-
-    /// Serves it over one connection.
-    async fn serve(&self, reads: &mut mpsc::Receiver<Read>) -> Result<Infallible, RedisError> {
-        let mut session = Session::open(&self.redis).await?;
-        let fence = Fence::new(&self.redis, self.home.replica.shard.0);
-        session.put_up(&fence).await?;
-        // Whoever was elected meanwhile puts its fence up after this one.
-        let confirmed = self.home.replica.confirm_leadership().await;
-        confirmed.map_err(|error| RedisError::Here(error.to_string()))?;
-        if !self.home.leads(self.term) {
-            return Err(RedisError::Here("another node leads the shard".to_owned()));
-        }
-        if self.is_cut_off.swap(false, Ordering::Relaxed) {
-            tracing::info!(shard = %self.home.replica.shard, namespace = %self.namespace, "Redis is back");
-        }
-        self.progress.lock().written = ChangeNumber::default();
-        let durability = Durability::of(&session);
-        tokio::select! {
-            ended = self.exchange(session, &fence, reads) => ended,
-            never = self.confirm(durability, &fence) => match never {},
-        }
-    }
-
-    /// Reads and writes behind a fence that stands.
-    async fn exchange(
-        &self,
-        mut session: Session,
-        fence: &Fence,
-        reads: &mut mpsc::Receiver<Read>,
-    ) -> Result<Infallible, RedisError> {
-        let (mut flush, opened) = (Flush::default(), Instant::now());
-        let mut checked = Instant::now();
-        let (mut looked_at, mut releases) = (None, false);
-        let mut ticks = interval(DELAY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                Some(first) = reads.recv() => {
-                    self.read(&mut session, reads, first).await?;
-                    continue;
-                }
-                _ = ticks.tick() => {}
+            Health::Unwritable(fault) | Health::Disputed(fault) if health != before => {
+                tracing::warn!(%shard, namespace, reason = fault.reason, error = fault.message, "the Redis behind a namespace cannot be written: what changes is kept here until then");
             }
-            let asked = now();
-            let (has_written, has_more) = self.write(&mut session, fence, &mut flush).await?;
-            if has_more {
-                ticks.reset_immediately();
-            } else {
-                self.progress.lock().behind_since = None;
+            Health::Unreadable(fault) if health != before => {
+                tracing::warn!(%shard, namespace, reason = fault.reason, error = fault.message, "the Redis behind a namespace cannot be used: what changes is kept here until then");
             }
-            let is_due = checked.elapsed() >= CHECK;
-            if is_due {
-                if !has_written {
-                    session.write(fence, &[]).await?;
-                }
-                checked = Instant::now();
-                if let Some(kept) = flush.kept(asked) {
-                    self.kept(kept).await?;
-                }
-            }
-            if opened.elapsed() >= RELEASES_AFTER && (is_due || releases) {
-                (looked_at, releases) = self.release(looked_at.as_ref());
-            }
+            Health::Unknown
+            | Health::Usable
+            | Health::Unwritable(_)
+            | Health::Disputed(_)
+            | Health::Unreadable(_) => {}
         }
-    }
-
-    /// Reads what is wanted now.
-    async fn read(
-        &self,
-        session: &mut Session,
-        reads: &mut mpsc::Receiver<Read>,
-        first: Read,
-    ) -> Result<(), RedisError> {
-        let mut wanted = vec![first];
-        while wanted.len() < MAX_KEYS
-            && let Ok(next) = reads.try_recv()
-        {
-            wanted.push(next);
-        }
-        let names: Vec<_> = wanted.iter().map(|read| read.name.clone()).collect();
-        let found = session.read(&names).await?;
-        for (read, found) in wanted.into_iter().zip(found) {
-            // Who does not wait any more asks again.
-            let _ = read.answer.send(found);
-        }
-        Ok(())
-    }
-
-    /// Writes the next changes. Whether there were some, and whether more wait than are written at once.
-    async fn write(
-        &self,
-        session: &mut Session,
-        fence: &Fence,
-        flush: &mut Flush,
-    ) -> Result<(bool, bool), RedisError> {
-        let after = flush.written();
-        let unsaved = self.home.memory(|memory| {
-            let unsaved = memory.unsaved_after(self.namespace, after);
-            unsaved.take(MAX_KEYS).collect::<Vec<_>>()
-        });
-        let (mut changes, mut bytes, mut last) = (Vec::new(), 0, after);
-        let unsaved = unsaved.unwrap_or_default();
-        let mut has_more = unsaved.len() == MAX_KEYS;
-        for one in unsaved {
-            let length = one.body.map_or(0, |body| body.length as usize);
-            if bytes + length > MAX_BYTES && !changes.is_empty() {
-                has_more = true;
-                break;
-            }
-            bytes += length;
-            last = one.change;
-            changes.extend(self.change(one).await?);
-        }
-        if last == after {
-            return Ok((false, false));
-        }
-        session.write(fence, &changes).await?;
-        flush.wrote(now(), last);
-        self.progress.lock().written = last;
-        Ok((true, has_more))
-    }
-
-    /// What is to be written of a key; nothing if it has changed again, for then its turn is yet to come.
-    async fn change(&self, of: Unsaved) -> Result<Option<Change>, RedisError> {
-        let value = match of.body {
-            None => None,
-            Some(body) => match self.home.value(&body).await {
-                Ok(value) => {
-                    let now = self.home.replica.time.now();
-                    Some((value, of.expires.map(|at| at.since(now))))
-                }
-                Err(error) => {
-                    let is_last = |memory: &Memory| memory.is_last_change(&of.key, of.change);
-                    return match self.home.memory(is_last) {
-                        Some(true) => Err(RedisError::Here(error)),
-                        Some(false) | None => Ok(None),
-                    };
-                }
-            },
-        };
-        let name = Bytes::copy_from_slice(of.key.name());
-        Ok(Some(Change { name, value }))
     }
 
     /// Redis is sure to keep all changes up to one.
@@ -449,27 +367,5 @@ impl Work {
                 return Ok(());
             }
         }
-    }
-
-    /// Leaves the next rows to Redis that nobody uses. The last that was looked at, or none at the end; and whether
-    /// there were some.
-    fn release(&self, after: Option<&CacheKey>) -> (Option<CacheKey>, bool) {
-        let rows = self.home.memory(|memory| {
-            let rows = memory.releasable_after(self.namespace, after, MAX_LOOKED_AT);
-            let rows = rows.map(|(key, version, may_go)| (key.clone(), version, may_go));
-            rows.collect::<Vec<_>>()
-        });
-        let mut rows = rows.unwrap_or_default();
-        let last = rows.last().map(|(key, ..)| key.clone());
-        {
-            let home = self.home.home.lock();
-            let is_used = |key: &CacheKey| home.as_ref().is_none_or(|home| home.is_used(key));
-            rows.retain(|(key, _, may_go)| *may_go && !is_used(key));
-        }
-        let releases = !rows.is_empty();
-        for (key, version, _) in rows {
-            self.home.step(self.term, HomeEvent::Release(key, version));
-        }
-        (last, releases)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: an address has no password: it is shown to everybody who may see the namespace.
 
-use std::fmt;
+use std::{fmt, net::IpAddr};
 
 /// Redis' port, where the address names none.
 const PORT: u16 = 6_379;
@@ -79,6 +79,20 @@ impl Address {
             database,
         })
     }
+
+    /// True if secrets that were given for another address may be sent to this one: it is the same server and user,
+    /// and no less secure.
+    #[must_use]
+    pub fn inherits_from(&self, before: &Self) -> bool {
+        let user = |of: &Self| of.user.clone().filter(|user| user != "default");
+        let is_same_host = match (self.host.parse::<IpAddr>(), before.host.parse::<IpAddr>()) {
+            (Ok(own), Ok(other)) => own == other,
+            _ => self.host.eq_ignore_ascii_case(&before.host),
+        };
+        is_same_host
+            && (self.port, user(self)) == (before.port, user(before))
+            && (self.is_secure || !before.is_secure)
+    }
 }
 
 /// Without the user.
@@ -125,5 +139,20 @@ mod tests {
             assert_eq!(Address::parse(text), read, "{text}");
         }
         assert!(Address::parse("rediss://cache").is_ok_and(|to| to.is_secure));
+    }
+
+    #[test]
+    fn secrets_stay_with_their_server_and_user() {
+        for (before, after, inherits) in [
+            ("redis://cache", "redis://default@CACHE:6379/1", true),
+            ("redis://[::1]", "rediss://[0::1]/", true),
+            ("rediss://cache", "redis://cache", false),
+            ("redis://cache", "redis://cache:7000", false),
+            ("redis://cache", "redis://me@cache", false),
+            ("redis://cache", "redis://other", false),
+        ] {
+            let [old, new] = [before, after].map(|url| Address::parse(url).unwrap());
+            assert_eq!(new.inherits_from(&old), inherits, "{before} to {after}");
+        }
     }
 }

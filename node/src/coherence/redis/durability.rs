@@ -49,7 +49,7 @@ impl Durability {
         if session.info.field("run_id") != Some(&self.run_id) {
             return Ok(false);
         }
-        let marker = [fence.name.as_slice(), b"\0synced"].concat();
+        let marker = format!("{}:synced", fence.name).into_bytes();
         let mut commands = Commands::default();
         commands.add(&[b"SET", &marker, b"", b"PX", WAIT_MS]);
         commands.add(&[b"INFO", b"replication"]);

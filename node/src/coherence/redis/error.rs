@@ -9,6 +9,9 @@ use tonic::Code;
 use super::BadAddress;
 use crate::fault::Fault;
 
+/// Characters of a server's refusal that are passed on.
+const MAX_QUOTED: usize = 400;
+
 /// See the module.
 #[derive(Debug, thiserror::Error)]
 pub enum RedisError {
@@ -20,6 +23,16 @@ pub enum RedisError {
         "the Redis at {address} does not answer ({source}): is it up, and can the nodes reach it?"
     )]
     Unreachable {
+        /// The server's address.
+        address: String,
+        /// The cause.
+        source: io::Error,
+    },
+    /// One side does not accept the other's certificate, or its TLS.
+    #[error(
+        "TLS with the Redis at {address} fails ({source}): it needs TLS 1.3, a certificate for its name that the namespace's CA has signed or that is given as the CA, and a client certificate if it asks for one"
+    )]
+    Tls {
         /// The server's address.
         address: String,
         /// The cause.
@@ -43,8 +56,24 @@ pub enum RedisError {
         /// By which policy.
         policy: String,
     },
+    /// It has used up its `maxmemory`.
+    #[error(
+        "the Redis at {address} is full (OOM): it is read and takes deletions, and other changes wait in the cluster; delete keys, or raise its maxmemory"
+    )]
+    Full {
+        /// The server's address.
+        address: String,
+    },
+    /// It has only some of the keys.
+    #[error(
+        "the Redis at {address} is a node of a Redis Cluster: use a single server or a primary"
+    )]
+    Cluster {
+        /// The server's address.
+        address: String,
+    },
     /// It says something else.
-    #[error("the Redis at {address} says: {words}")]
+    #[error("the Redis at {address} says: {words}{}", remedy(.words))]
     Refuses {
         /// The server's address.
         address: String,
@@ -64,15 +93,72 @@ pub enum RedisError {
     Here(String),
 }
 
+fn remedy(words: &str) -> &'static str {
+    if words.contains("READONLY") {
+        "; give the namespace the primary's address"
+    } else if words.starts_with("NOPERM")
+        || words.contains("ACL")
+        || words.contains("user executing")
+    {
+        "; its user needs the keys ~NAMESPACE:* and the commands get, set, del, pttl, strlen and eval"
+    } else {
+        ""
+    }
+}
+
 impl RedisError {
+    /// A connection could not be made, or has failed.
+    pub(super) fn lost(address: String, source: io::Error) -> Self {
+        match source
+            .get_ref()
+            .is_some_and(|cause| cause.is::<rustls::Error>())
+        {
+            true => Self::Tls { address, source },
+            false => Self::Unreachable { address, source },
+        }
+    }
+
+    /// The server has refused a command in these words.
+    pub(super) fn refused(address: String, words: &str) -> Self {
+        let is_login = ["WRONGPASS", "NOAUTH", "ERR invalid password", "ERR AUTH"];
+        if is_login.iter().any(|word| words.starts_with(word)) {
+            return Self::Login { address };
+        }
+        // Before version 7, a script's error has the command's in its middle.
+        if words.contains("OOM command not allowed") {
+            return Self::Full { address };
+        }
+        // Redis quotes what it was told where it does not know a command: keys, values, or the password.
+        let words = words.split(", with args").next().unwrap_or_default();
+        let words = words.split(" script: ").next().unwrap_or_default();
+        let words = words
+            .trim_end_matches('.')
+            .chars()
+            .filter(|symbol| !symbol.is_control());
+        let words = words.take(MAX_QUOTED).collect();
+        Self::Refuses { address, words }
+    }
+
+    /// True if the server has refused one command, and may carry out others over the same connection.
+    #[must_use]
+    pub const fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::Full { .. } | Self::Refuses { .. } | Self::FencedOff { .. }
+        )
+    }
+
     /// The stable reason.
     #[must_use]
     pub const fn reason(&self) -> &'static str {
         match self {
-            Self::Address(_) | Self::Unreachable { .. } | Self::Here(_) => "REDIS_UNREACHABLE",
+            Self::Address(_) | Self::Unreachable { .. } | Self::Tls { .. } | Self::Here(_) => {
+                "REDIS_UNREACHABLE"
+            }
             Self::Login { .. } => "REDIS_LOGIN_REFUSED",
             Self::Evicts { .. } => "REDIS_EVICTS",
-            Self::Refuses { .. } | Self::FencedOff { .. } => "REDIS_REFUSES",
+            Self::Full { .. } => "REDIS_FULL",
+            Self::Cluster { .. } | Self::Refuses { .. } | Self::FencedOff { .. } => "REDIS_REFUSES",
         }
     }
 }
@@ -82,11 +168,14 @@ impl From<RedisError> for Fault {
         let code = match error {
             RedisError::Address(_)
             | RedisError::Unreachable { .. }
+            | RedisError::Tls { .. }
             | RedisError::FencedOff { .. }
             | RedisError::Here(_) => Code::Unavailable,
-            RedisError::Login { .. } | RedisError::Evicts { .. } | RedisError::Refuses { .. } => {
-                Code::FailedPrecondition
-            }
+            RedisError::Full { .. } => Code::ResourceExhausted,
+            RedisError::Login { .. }
+            | RedisError::Cluster { .. }
+            | RedisError::Evicts { .. }
+            | RedisError::Refuses { .. } => Code::FailedPrecondition,
         };
         Self::new(code, error.reason(), error.to_string())
     }

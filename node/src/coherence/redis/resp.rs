@@ -10,7 +10,7 @@ use tokio::io::{
     AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, copy, sink,
 };
 
-use crate::transport::{self, Outside};
+use crate::transport::{self, Outside, tls::OutsideTls};
 
 /// Longest line of an answer: errors, which quote what they are about.
 const MAX_LINE: u64 = 64 << 10;
@@ -24,10 +24,28 @@ pub(super) enum Reply {
     Number(i64),
     /// Two numbers: the only array that is ever asked for.
     Pair(i64, i64),
-    /// A value; none if there is none, or one that no key of the cache can have.
+    /// A value; none if there is none.
     Value(Option<Vec<u8>>),
+    /// A longer value than a key of the cache can have.
+    TooLong,
     /// It is not done, for this reason.
     Refused(String),
+}
+
+impl Reply {
+    /// Why it is not done, if so.
+    pub(super) fn refusal(&self) -> Option<&str> {
+        match self {
+            Self::Refused(words) => Some(words),
+            Self::Done | Self::Number(_) | Self::Pair(..) | Self::Value(_) | Self::TooLong => None,
+        }
+    }
+
+    /// True if the command is not for this user, or was renamed.
+    pub(super) fn is_withheld(&self) -> bool {
+        let words = self.refusal().unwrap_or_default();
+        words.starts_with("NOPERM") || words.starts_with("ERR unknown command")
+    }
 }
 
 /// Commands that are sent together.
@@ -54,9 +72,12 @@ impl Commands {
 pub(super) struct Connection(BufReader<Outside>);
 
 impl Connection {
-    /// With TLS if there are authorities.
-    pub(super) async fn open(host: &str, port: u16, authorities: Option<&str>) -> io::Result<Self> {
-        let stream = transport::outside(host, port, authorities).await?;
+    pub(super) async fn open(
+        host: &str,
+        port: u16,
+        tls: Option<OutsideTls<'_>>,
+    ) -> io::Result<Self> {
+        let stream = transport::outside(host, port, tls).await?;
         Ok(Self(BufReader::new(stream)))
     }
 
@@ -105,7 +126,7 @@ impl Connection {
             Ok(length) if length > MAX_VALUE_BYTES => {
                 let mut rest = (&mut self.0).take(length as u64 + 2);
                 copy(&mut rest, &mut sink()).await?;
-                Ok(Reply::Value(None))
+                Ok(Reply::TooLong)
             }
             Ok(length) => {
                 let mut value = vec![0; length + 2];

@@ -34,6 +34,7 @@ async fn server(says: &str) -> Redis {
         url: text(format!("redis://{address}")),
         password: Password::new(text("secret".to_owned())),
         authorities: Text::default(),
+        identity: Password::default(),
         prefix: text("sessions:".to_owned()),
     }
 }
@@ -93,6 +94,7 @@ async fn a_server_with_tls_is_believed_by_its_authority() {
             url: text(format!("rediss://localhost:{port}")),
             password: Password::default(),
             authorities: text(pem),
+            identity: Password::default(),
             prefix: Text::default(),
         };
         let opened = Session::open(&redis).await;
@@ -101,17 +103,17 @@ async fn a_server_with_tls_is_believed_by_its_authority() {
 }
 
 #[tokio::test]
-async fn what_the_cache_cannot_have_is_no_value() {
+async fn what_the_cache_cannot_hold_is_told_from_nothing() {
     let answers = "+OK\r\n+OK\r\n$0\r\n\r\n\
                    :-1\r\n$4\r\nblue\r\n:5000\r\n$0\r\n\r\n:-2\r\n$-1\r\n:-1\r\n-WRONGTYPE a list\r\n";
     let mut session = Session::open(&server(answers).await).await.unwrap();
     let keys = ["a", "b", "c", "d"].map(|key| Bytes::from_static(key.as_bytes()));
     let value = |text: &str| CacheValue::new(text.as_bytes()).unwrap();
     let found = [
-        Some((value("blue"), None)),
-        Some((value(""), Some(Millis(5_000)))),
-        None,
-        None,
+        Found::Value(value("blue"), None),
+        Found::Value(value(""), Some(Millis(5_000))),
+        Found::Nothing,
+        Found::Foreign,
     ];
     assert_eq!(session.read(&keys).await.unwrap(), found);
 }
@@ -123,7 +125,10 @@ async fn writes_are_confirmed_by_the_same_server_and_all_its_replicas() {
         let info =
             format!("redis_version:{version}\naof_enabled:{aof}\nrun_id:{id}\nconnected_slaves:1");
         let redis = server(&format!("+OK\r\n+OK\r\n{}{then}", bulk(&info))).await;
-        (Session::open(&redis).await.unwrap(), Fence::new(&redis, 1))
+        (
+            Session::open(&redis).await.unwrap(),
+            Fence::new(&redis, 1, "", false),
+        )
     };
     assert!(Durability::of(&open("7.0.15", 1, "a", "").await.0).is_none());
     assert!(Durability::of(&open("8.0.0", 0, "a", "").await.0).is_none());

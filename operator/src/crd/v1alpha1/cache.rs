@@ -123,8 +123,8 @@ pub struct Backing {
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct RedisBacking {
-    /// A Secret with `url`, such as `redis://HOST:6379/0`, and if needed `password` and `ca.crt`. It is read every hour,
-    /// and whenever this object changes.
+    /// A Secret with `url`, such as `redis://HOST:6379/0`, and if needed `password`, `ca.crt`, `tls.crt` and `tls.key`.
+    /// It is read every hour, and whenever this object changes.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
 }

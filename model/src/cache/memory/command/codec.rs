@@ -20,6 +20,7 @@ tagged!(CacheCommand, "cache command", {
     8 => Load { key, load },
     9 => Saved { namespace, to },
     10 => Release { key, version },
+    18 => Lapse { key, version, then },
 });
 
 fields!(Load {
