@@ -4,6 +4,7 @@
 //! stale or missing knowledge costs a hop, never a wrong answer.
 
 pub(crate) mod follow;
+pub(crate) mod silent;
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -29,6 +30,8 @@ pub(crate) struct Placement {
     leaders: HashMap<u32, Address>,
     /// Every node that can be asked: those of the cluster, then the configured endpoints.
     addresses: Vec<Address>,
+    /// Nodes that lead no shard.
+    followers: BTreeSet<Address>,
 }
 
 /// What decides where a request goes.
@@ -50,6 +53,7 @@ impl Placement {
             shards: 0,
             leaders: HashMap::new(),
             addresses: endpoints.to_vec(),
+            followers: BTreeSet::new(),
         }
     }
 
@@ -87,7 +91,23 @@ impl Placement {
             shards,
             leaders,
             addresses,
+            followers: followers(news),
         }
+    }
+
+    /// The same, for a client that connects to its endpoints only.
+    pub(crate) fn confined_to(self, endpoints: &[Address]) -> Self {
+        Self {
+            leaders: HashMap::new(),
+            addresses: endpoints.to_vec(),
+            ..self
+        }
+    }
+
+    /// True if the node leads no shard. One that is frozen or cut off soon leads none, so this tells of it before any
+    /// request has timed out.
+    pub(crate) fn leads_nothing(&self, address: &Address) -> bool {
+        self.followers.contains(address)
     }
 
     /// True if both route alike.
@@ -96,6 +116,7 @@ impl Placement {
             && self.shards == other.shards
             && self.leaders == other.leaders
             && self.addresses == other.addresses
+            && self.followers == other.followers
     }
 
     /// The shard of a key, where known.
@@ -135,6 +156,15 @@ impl Placement {
     pub(crate) fn address_set(&self) -> BTreeSet<Address> {
         self.addresses.iter().cloned().collect()
     }
+}
+
+fn followers(news: &WatchPlacementResponse) -> BTreeSet<Address> {
+    let leaders: BTreeSet<_> = news.shards.iter().map(|shard| shard.leader).collect();
+    let nodes = news.nodes.iter();
+    nodes
+        .filter(|node| !leaders.contains(&node.node_id))
+        .filter_map(|node| Address::parse(&node.client_address).ok())
+        .collect()
 }
 
 #[cfg(test)]

@@ -260,7 +260,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
             for_probe.probe(raft_pb::ProbeRequest::default()),
         )
     };
-    match timeout(ANSWER, asked).await {
+    match timeout(peer.liveness.timeout(ANSWER), asked).await {
         Ok(Ok((replicas, probe))) if replicas.get_ref().node_id == record.node.0 => {
             let (answer, probe) = (replicas.into_inner(), probe.into_inner());
             NodeAnswer {

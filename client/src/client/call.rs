@@ -23,6 +23,18 @@ use crate::{
 };
 
 impl Client {
+    /// Every node that can be asked: the leader of the key first, and last those that are likely not to answer.
+    pub(crate) fn candidates(&self, key: &Key) -> Vec<Address> {
+        let (placement, silent) = (self.placement(), &self.inner.cluster.follower.silent);
+        let leader = placement.leader_of(key);
+        let mut order = placement.candidates(key);
+        order.sort_by_cached_key(|address| {
+            let is_silent = Some(address) != leader && silent.contains(address);
+            (is_silent, placement.leads_nothing(address))
+        });
+        order
+    }
+
     /// Calls the lock service.
     pub(crate) async fn locks<T, F>(
         &self,
@@ -76,7 +88,7 @@ impl Client {
         let mut last = "no node is known".to_owned();
         loop {
             // The placement may have changed since the last round.
-            for address in self.placement().candidates(key) {
+            for address in self.candidates(key) {
                 let left = limit.saturating_sub(started.elapsed());
                 if left.is_zero() {
                     return Err(RequestError::Unreachable { after: limit, last });
@@ -86,10 +98,15 @@ impl Client {
                     Ok(Ok(response)) => return Ok(response),
                     Ok(Err(status)) => ServerError::from_status(&status),
                     Err(_) => {
+                        self.inner.cluster.follower.silent.note(&address);
                         last = format!("{address}: no answer");
                         continue;
                     }
                 };
+                // Without a reason it is the connection that failed.
+                if error.reason.as_str().is_empty() && error.disposition() == Disposition::Retry {
+                    self.inner.cluster.follower.silent.note(&address);
+                }
                 match error.disposition() {
                     Disposition::Retry => last = format!("{address}: {error}"),
                     Disposition::SessionOver | Disposition::Final => {

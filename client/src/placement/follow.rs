@@ -9,10 +9,10 @@ use std::{sync::Arc, time::Duration};
 use lockstep_proto::cluster::v1::{WatchPlacementRequest, WatchPlacementResponse};
 use tokio::{
     sync::{mpsc, watch},
-    task::AbortHandle,
+    task::{AbortHandle, JoinSet},
     time::{sleep, timeout},
 };
-use tonic::Status;
+use tonic::{Status, Streaming};
 
 use crate::{
     address::Address,
@@ -20,11 +20,13 @@ use crate::{
     channels::Channels,
     config::{ATTEMPTS_PER_TIMEOUT, ClientConfig},
     error::{Disposition, Reason, ServerError},
-    placement::{Key, Placement},
+    placement::{Key, Placement, silent::Silent},
 };
 
 /// Reports of silent nodes that may wait. A lost one is followed by others while it matters.
 const SUSPECTS_QUEUE: usize = 16;
+/// How long a node is waited for before the next one is asked as well: what RFC 8305 recommends between connections.
+const HEAD_START: Duration = Duration::from_millis(250);
 
 /// What the follower has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +46,8 @@ pub(crate) struct Follower {
     placement: watch::Receiver<Arc<Placement>>,
     contact: watch::Receiver<Contact>,
     suspects: mpsc::Sender<Address>,
+    /// Whom to ask last.
+    pub(crate) silent: Arc<Silent>,
     task: AbortHandle,
 }
 
@@ -64,7 +68,9 @@ impl Follower {
         let (contact_tx, contact) = watch::channel(Contact::Trying("no answer".to_owned()));
         let (suspects, suspects_rx) = mpsc::channel(SUSPECTS_QUEUE);
         let endpoints = watch::Sender::new(endpoints);
+        let silent = Arc::<Silent>::default();
         let task = Task {
+            silent: Arc::clone(&silent),
             endpoints: endpoints.subscribe(),
             only_endpoints: config.only_endpoints,
             channels,
@@ -78,6 +84,7 @@ impl Follower {
             placement,
             contact,
             suspects,
+            silent,
             task: tokio::spawn(task.run()).abort_handle(),
         }
     }
@@ -133,7 +140,11 @@ struct Task {
     placement: watch::Sender<Arc<Placement>>,
     contact: watch::Sender<Contact>,
     suspects: mpsc::Receiver<Address>,
+    silent: Arc<Silent>,
 }
+
+/// A node's stream of placements, and the first of them.
+type Opened = (Streaming<WatchPlacementResponse>, WatchPlacementResponse);
 
 impl Task {
     async fn run(mut self) {
@@ -154,41 +165,44 @@ impl Task {
         }
     }
 
-    /// Asks one node after another until one was followed.
+    /// Asks one node after another, without waiting long for any, and follows the first that answers.
     async fn round(&mut self) -> Contact {
         let known = self.placement.borrow().candidates(&Key::Any);
         let mut candidates = self.endpoints.borrow().clone();
         candidates.retain(|endpoint| !known.contains(endpoint));
         candidates.extend(known);
+        let mut candidates = candidates.into_iter();
         let mut round = Contact::Failed("no endpoint is known".to_owned());
-        for address in candidates {
-            match (self.follow(&address).await, &round) {
-                (Contact::Made, _) => return Contact::Made,
-                (Contact::Failed(_), Contact::Trying(_)) => {}
-                (found, _) => round = found,
+        let (mut asked, mut opening) = (Vec::new(), JoinSet::new());
+        loop {
+            if let Some(address) = candidates.next() {
+                asked.push(address.clone());
+                let (channels, patience) = (Arc::clone(&self.channels), self.patience);
+                opening.spawn(async move { (open(&channels, &address, patience).await, address) });
+            }
+            let (opened, address) = match timeout(HEAD_START, opening.join_next()).await {
+                Ok(Some(Ok(ended))) => ended,
+                Ok(None) => return round,
+                Ok(Some(Err(_))) | Err(_) => continue,
+            };
+            match (opened, &round) {
+                (Ok(opened), _) => {
+                    drop(opening);
+                    for overtaken in asked.iter().take_while(|earlier| **earlier != address) {
+                        self.silent.note(overtaken);
+                    }
+                    return self.follow(&address, opened).await;
+                }
+                (Err(Contact::Made), _) => return Contact::Made,
+                (Err(Contact::Failed(_)), Contact::Trying(_)) => {}
+                (Err(found), _) => round = found,
             }
         }
-        round
     }
 
     /// Follows one node until it ends or falls silent.
-    async fn follow(&mut self, address: &Address) -> Contact {
-        let mut client = self.channels.cluster(address);
-        let open = timeout(
-            self.patience,
-            client.watch_placement(WatchPlacementRequest {}),
-        );
-        let mut stream = match open.await {
-            Err(_) => return Contact::Failed(format!("{address}: no answer")),
-            Ok(Err(status)) => return refused(address, &status),
-            Ok(Ok(response)) => response.into_inner(),
-        };
-        match timeout(self.patience, stream.message()).await {
-            Err(_) => return Contact::Failed(format!("{address}: no answer")),
-            Ok(Err(status)) => return refused(address, &status),
-            Ok(Ok(None)) => return Contact::Made,
-            Ok(Ok(Some(news))) => self.learn(address, &news),
-        }
+    async fn follow(&mut self, address: &Address, (mut stream, first): Opened) -> Contact {
+        self.learn(address, &first);
         loop {
             tokio::select! {
                 news = stream.message() => match news {
@@ -215,14 +229,11 @@ impl Task {
     }
 
     fn learn(&self, address: &Address, news: &WatchPlacementResponse) {
-        let mut news = news.clone();
+        let endpoints = self.endpoints.borrow().clone();
+        let mut next = self.placement.borrow().learnt(news, &endpoints);
         if self.only_endpoints {
-            news.nodes.clear();
+            next = next.confined_to(&endpoints);
         }
-        let next = self
-            .placement
-            .borrow()
-            .learnt(&news, &self.endpoints.borrow());
         tracing::debug!(%address, shards = news.shards.len(), nodes = news.nodes.len(), "placement");
         self.channels.keep_only(&next.address_set());
         self.placement.send_if_modified(|placement| {
@@ -233,6 +244,27 @@ impl Task {
             news
         });
         self.found(Contact::Made);
+    }
+}
+
+/// Asks a node for the placement.
+async fn open(
+    channels: &Channels,
+    address: &Address,
+    patience: Duration,
+) -> Result<Opened, Contact> {
+    let silent = |_| Contact::Failed(format!("{address}: no answer"));
+    let mut client = channels.cluster(address);
+    let opening = timeout(patience, client.watch_placement(WatchPlacementRequest {}));
+    let response = opening.await.map_err(silent)?;
+    let mut stream = response
+        .map_err(|status| refused(address, &status))?
+        .into_inner();
+    let first = timeout(patience, stream.message()).await.map_err(silent)?;
+    match first {
+        Err(status) => Err(refused(address, &status)),
+        Ok(None) => Err(Contact::Made),
+        Ok(Some(news)) => Ok((stream, news)),
     }
 }
 

@@ -71,7 +71,7 @@ impl Task {
         loop {
             let mut last = "no node is known".to_owned();
             let mut served = false;
-            let mut candidates = self.client.placement().candidates(&self.key);
+            let mut candidates = self.client.candidates(&self.key);
             candidates.sort_by_key(|address| before.as_ref() == Some(address));
             for address in candidates {
                 match self.follow(&address).await {

@@ -37,7 +37,7 @@ pub async fn inspect(router: &Router, key: CacheKey) -> Result<pb::InspectRespon
     let nodes = directory.nodes();
     let key = &key;
     let looks = nodes.iter().map(|node| async move {
-        let seen = timeout(PATIENCE, look(router, node, key)).await.ok()??;
+        let seen = look(router, node, key).await?;
         Some((node, seen))
     });
     let seen: Vec<_> = join_all(looks).await.into_iter().flatten().collect();
@@ -77,7 +77,10 @@ async fn look(
         namespace_id: key.namespace().0,
         key: bytes::Bytes::copy_from_slice(key.name()),
     };
-    let answer = peer.client().inspect_cache_line(request).await.ok()?;
+    let mut client = peer.client();
+    let asked = client.inspect_cache_line(request);
+    let answer = timeout(peer.liveness.timeout(PATIENCE), asked);
+    let answer = answer.await.ok()?.ok()?;
     Some(answer.into_inner())
 }
 

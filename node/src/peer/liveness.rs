@@ -20,6 +20,8 @@ const SILENT: Duration = Duration::from_millis(700);
 /// How long entries wait for a silent peer before Raft gets them back and retries. This bounds how
 /// long an ended replication stays around.
 const HELD_BACK: Duration = Duration::from_secs(4);
+/// Enough for the answer of a peer that has just come back.
+const ROUND_TRIP: Duration = Duration::from_millis(150);
 
 /// How long a peer has owed an answer.
 pub struct Liveness {
@@ -80,6 +82,14 @@ impl Liveness {
             0 => false,
             asked => Duration::from_millis(self.elapsed().saturating_sub(asked)) > SILENT,
         }
+    }
+
+    /// How long a listing waits for the peer: `limit`, or about a round trip if it is silent anyway.
+    pub fn timeout(&self, limit: Duration) -> Duration {
+        if self.is_silent() {
+            return limit.min(ROUND_TRIP);
+        }
+        limit
     }
 
     /// Waits until the peer answers; false if it stays silent.
