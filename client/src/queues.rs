@@ -301,7 +301,8 @@ impl Queues {
         Producer::start(self.client.clone(), queue.into())
     }
 
-    /// Takes messages from a queue, at most `concurrency` (1 to 4,096) at a time; see [`Consumer`].
+    /// Takes messages from a queue, at most `concurrency` at a time; see [`Consumer`]. It fetches so many whether or
+    /// not you ask for them, so name as many as you handle at once. 0 counts as 1, and more than 4,096 as that.
     /// Must be called within a tokio runtime.
     pub fn consumer(&self, queue: impl Into<String>, concurrency: u32) -> Consumer {
         Consumer::start(self.client.clone(), queue.into(), concurrency)

@@ -36,6 +36,7 @@ mod index;
 mod lease;
 mod message;
 mod offer;
+mod order;
 mod partition;
 mod publish;
 mod purge;
@@ -53,6 +54,7 @@ mod window;
 #[path = "../tests/suite/seed.rs"]
 pub(crate) mod seed;
 
+pub use attach::AttachedConsumer;
 pub use command::QueueCommand;
 pub use definition::{Definition, Overflow};
 pub use effect::{Delivery, MoveOrder, Origin, QueueEffect};
@@ -72,6 +74,7 @@ use crate::{
 use id::{ConsumerEpoch, MessageId, PartitionId, QueueId};
 use index::Index;
 use lease::{Consumer, Lease};
+use order::Order;
 use partition::Partition;
 use row::{MessageAt, Row};
 use window::{Numberer, RememberedId, Window};
@@ -109,6 +112,8 @@ pub struct Queues {
     is_advanced: bool,
     /// How many of its bodies were seen.
     bodies: u32,
+    /// Whether messages of the command in hand may overtake each other.
+    order: Order,
     /// Where something may have become ready by it.
     touched: BTreeSet<PartitionId>,
     /// When the next thing was due before it.
@@ -159,6 +164,10 @@ impl Queues {
                 partition,
                 producer,
             } => self.open_producer(partition, producer),
+            QueueCommand::CloseProducer { queue, producer } => {
+                Ok(self.close_producer(queue, producer))
+            }
+            QueueCommand::InOrder(command) => self.in_order(*command),
             QueueCommand::Attach {
                 partition,
                 consumer,

@@ -3,10 +3,11 @@
 //! `service` is what gRPC calls, `convert` turns wire types into the model's and back. `publish` stores messages,
 //! `consumer` gathers a client's deliveries from all partitions, and `partition` serves them where a partition is led.
 //! `definitions` knows queues by name, `telling` tells shards of them, and `deletion` has them go; `chores` does what is
-//! due, and `moves` brings dead letters to their queues.
+//! due, `absent` detaches consumers that have died, and `moves` brings dead letters to their queues.
 //!
 //! Invariant: nothing here decides about messages but the model, and nothing changes them but the log.
 
+mod absent;
 pub mod chores;
 pub mod consumer;
 pub mod content;

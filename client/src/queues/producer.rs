@@ -1,7 +1,7 @@
 //! Sending messages.
 //!
 //! Invariants: a message is stored once, however often it is sent; messages are stored in the order in
-//! which they were given, as long as the cluster refuses none of them; what waits is bounded.
+//! which they were given, also if some have to wait for room; what waits is bounded.
 //!
 //! One request is under way at a time, and the next one fills meanwhile: batches grow with the load, and
 //! a lone message waits for nobody.
@@ -94,6 +94,8 @@ struct Shared {
     room: Arc<Semaphore>,
     /// Everything before this message is answered; see [`Outbox::answered_below`].
     answered_below: watch::Sender<u64>,
+    /// True once the task has ended.
+    ended: watch::Sender<bool>,
 }
 
 /// Held by [`Producer`]s: the last one to go closes the outbox.
@@ -124,6 +126,7 @@ impl Producer {
             wake: Notify::new(),
             room: Arc::new(Semaphore::new(ROOM_BYTES)),
             answered_below: watch::Sender::new(0),
+            ended: watch::Sender::new(false),
         });
         tokio::spawn(sender::run(Arc::clone(&shared)));
         Self {
@@ -184,10 +187,12 @@ impl Producer {
         let _answered = answered.wait_for(|below| *below >= last).await;
     }
 
-    /// Takes no more messages, from any clone, and waits until all are answered. A producer that is
-    /// dropped instead sends what it has in the background.
+    /// Takes no more messages, from any clone, waits until all are answered, and frees the producer's
+    /// place in the queue. A producer that is dropped instead does that in the background.
     pub async fn close(self) {
         self.handle.shared.close();
-        self.flush().await;
+        let mut ended = self.handle.shared.ended.subscribe();
+        // The sender lives as long as this handle.
+        let _ended = ended.wait_for(|ended| *ended).await;
     }
 }

@@ -5,6 +5,7 @@ mod bad_input;
 mod cache;
 mod cache_sdk;
 mod console;
+mod consumers;
 mod documents;
 mod expiry;
 mod faults;

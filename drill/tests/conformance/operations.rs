@@ -10,6 +10,7 @@ use lockstep_client::{
     WatchEvent,
 };
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
 use crate::{
     case::{Case, Made},
@@ -20,6 +21,7 @@ pub(crate) async fn carry_out(case: &Case, step: &Step) -> Result<Value> {
     if step.on.is_empty() {
         return match step.operation.as_str() {
             "create_queue" | "publish" | "consumer" | "depth" => on_queue(case, step).await,
+            "publish_all" | "publish_and_close" => on_producer(case, step).await,
             "create_namespace" | "get" | "put" | "delete" | "increment" => {
                 on_cache(case, step).await
             }
@@ -141,6 +143,7 @@ async fn end(operation: &str, made: &mut Made) -> Result<()> {
         ("release", Made::Permits(guard)) => _ = guard.release().await?,
         ("release", Made::Lead(leader)) => leader.resign().await?,
         ("close", Made::Consumer(consumer)) => consumer.close().await,
+        ("drop", Made::Consumer(consumer)) => drop(consumer),
         ("ack", Made::Delivery(delivery)) => delivery.ack().await?,
         ("nack", Made::Delivery(delivery)) => delivery.nack(Duration::ZERO).await?,
         ("reject", Made::Delivery(delivery)) => delivery.reject().await?,
@@ -156,6 +159,8 @@ async fn on_queue(case: &Case, step: &Step) -> Result<Value> {
             let mut settings = QueueSettings::default();
             settings.max_deliveries = step.max_deliveries.unwrap_or(settings.max_deliveries);
             settings.partitions = 1;
+            settings.max_bytes = (step.max_bytes > 0).then_some(step.max_bytes);
+            settings.single_active_consumer = step.single_active;
             queues.create(&case.scope, &settings).await?;
         }
         "publish" => {
@@ -180,6 +185,34 @@ async fn on_queue(case: &Case, step: &Step) -> Result<Value> {
             }));
         }
         other => bail!("a queue cannot {other}"),
+    }
+    Ok(Value::Null)
+}
+
+async fn on_producer(case: &Case, step: &Step) -> Result<Value> {
+    if step.operation == "publish_all" {
+        let mut sent = Vec::new();
+        for value in &step.values {
+            let message = Message::new(value.clone()).with_key(&step.key);
+            sent.push(case.producer.send(message).await?);
+        }
+        for confirmation in sent {
+            confirmation.await?;
+        }
+        return Ok(Value::Null);
+    }
+    let mut all = JoinSet::new();
+    for _ in 0..step.size {
+        let producer = case.client.queues().producer(&case.scope);
+        let value = step.value.clone();
+        all.spawn(async move {
+            let published = producer.publish(value).await;
+            producer.close().await;
+            published
+        });
+    }
+    for published in all.join_all().await {
+        published?;
     }
     Ok(Value::Null)
 }

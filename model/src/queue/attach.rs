@@ -12,8 +12,36 @@ use super::{
     index::{DeliveryAt, Due},
     lease::{CONSUMER_LIFE, Consumer, MAX_CONSUMERS},
 };
+use crate::id::Millis;
+
+/// A consumer that a partition remembers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AttachedConsumer {
+    /// Its partition.
+    pub partition: PartitionId,
+    /// Its epoch.
+    pub consumer: ConsumerEpoch,
+    /// True if messages are leased to it.
+    pub has_leases: bool,
+    /// How long its queue's leases are.
+    pub visibility: Millis,
+}
 
 impl Queues {
+    /// The consumers of all partitions.
+    pub fn attached_consumers(&self) -> impl Iterator<Item = AttachedConsumer> + '_ {
+        self.consumers.iter().filter_map(|(at, known)| {
+            let (partition, consumer) = *at;
+            let queue = self.definitions.get(&partition.queue)?;
+            Some(AttachedConsumer {
+                partition,
+                consumer,
+                has_leases: known.in_flight > 0,
+                visibility: queue.definition.visibility,
+            })
+        })
+    }
+
     pub(super) fn attach(
         &mut self,
         id: PartitionId,

@@ -60,6 +60,16 @@ pub enum QueueCommand {
         /// The producer.
         producer: ProducerId,
     },
+    /// A producer has ended, and none of its requests can still arrive: the queue's partitions in this shard forget it.
+    CloseProducer {
+        /// The queue.
+        queue: QueueId,
+        /// The producer.
+        producer: ProducerId,
+    },
+    /// A command that stores messages, none of which may overtake another: once one is refused for want of room, the
+    /// new ones after it are refused alike. Never nested.
+    InOrder(Box<Self>),
     /// A consumer comes, for the first time or again: it is sent what it has leased and not received.
     Attach {
         /// The partition.
@@ -146,6 +156,7 @@ impl QueueCommand {
     #[must_use]
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
+            Self::CloseProducer { .. } | Self::InOrder(_) => ClusterVersion::V3,
             Self::Publish { .. }
             | Self::ReceiveMoved { .. }
             | Self::Set { .. }
@@ -167,10 +178,12 @@ impl QueueCommand {
     #[must_use]
     pub const fn grows(&self) -> bool {
         match self {
+            Self::InOrder(command) => command.grows(),
             Self::Publish { .. } | Self::ReceiveMoved { .. } => true,
             Self::Set { .. }
             | Self::Remove { .. }
             | Self::OpenProducer { .. }
+            | Self::CloseProducer { .. }
             | Self::Attach { .. }
             | Self::Detach { .. }
             | Self::Offer { .. }
@@ -188,12 +201,14 @@ impl QueueCommand {
     #[must_use]
     pub fn repeatable(&self) -> bool {
         match self {
+            Self::InOrder(command) => command.repeatable(),
             Self::Publish { messages, .. } => messages
                 .iter()
                 .all(|message| message.id.is_some() || message.number.is_some()),
             Self::Set { .. }
             | Self::Remove { .. }
             | Self::OpenProducer { .. }
+            | Self::CloseProducer { .. }
             | Self::Attach { .. }
             | Self::Detach { .. }
             | Self::Offer { .. }
@@ -213,6 +228,7 @@ impl QueueCommand {
         /// Of a message, an offer or a verdict.
         const EACH: usize = 24;
         match self {
+            Self::InOrder(command) => command.weight(),
             Self::Publish { messages, .. } => {
                 let weights = messages.iter().map(|message| {
                     let key = message.key.as_ref().map_or(0, |key| key.as_str().len());
@@ -234,6 +250,7 @@ impl QueueCommand {
             Self::ConfirmMoves { moves, .. } | Self::AbandonMoves { moves, .. } => moves.len() * 8,
             Self::Remove { .. }
             | Self::OpenProducer { .. }
+            | Self::CloseProducer { .. }
             | Self::Attach { .. }
             | Self::Detach { .. }
             | Self::ExpireDue
@@ -242,14 +259,34 @@ impl QueueCommand {
         }
     }
 
+    /// As [`Self::InOrder`], in a cluster that knows it.
+    #[must_use]
+    pub fn in_order(self, version: ClusterVersion) -> Self {
+        if version < ClusterVersion::V3 {
+            return self;
+        }
+        Self::InOrder(Box::new(self))
+    }
+
+    /// The command inside [`Self::InOrder`], or else this one.
+    #[must_use]
+    pub const fn unwrapped(&self) -> &Self {
+        if let Self::InOrder(command) = self {
+            return command;
+        }
+        self
+    }
+
     /// The bodies that come with it, in order.
     pub fn bodies(&self) -> impl Iterator<Item = Body> + '_ {
-        let (published, moved) = match self {
+        let (published, moved) = match self.unwrapped() {
             Self::Publish { messages, .. } => (messages.as_slice(), [].as_slice()),
             Self::ReceiveMoved { messages, .. } => ([].as_slice(), messages.as_slice()),
             Self::Set { .. }
             | Self::Remove { .. }
             | Self::OpenProducer { .. }
+            | Self::CloseProducer { .. }
+            | Self::InOrder(_)
             | Self::Attach { .. }
             | Self::Detach { .. }
             | Self::Offer { .. }

@@ -12,7 +12,8 @@ use super::{
     command::{MoveCause, MovedMessage, NewMessage, Numbering},
     effect::Origin,
     id::{
-        MessageId, MoveNumber, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, Sequence,
+        MessageId, MoveNumber, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, QueueId,
+        Sequence,
     },
     index::Due,
     message::End,
@@ -58,6 +59,7 @@ impl Queues {
         let bodies = (first..).zip(messages);
         let published = bodies.map(|(ordinal, message)| {
             self.store_once(&mut storing, ordinal, window, message)
+                .inspect_err(|refusal| self.order.refused(refusal))
                 .unwrap_or_else(Published::Refused)
         });
         let published = published.collect();
@@ -192,6 +194,7 @@ impl Queues {
         length: u32,
         needs_row: bool,
     ) -> Result<(), QueueRefusal> {
+        self.order.admit(length, storing.definition.max_bytes)?;
         if needs_row && self.rows.len() >= MAX_ROWS {
             let limit = MAX_ROWS as u64;
             return Err(QueueRefusal::TooManyRows { limit });
@@ -297,6 +300,7 @@ impl Queues {
         let bodies = (first..).zip(messages);
         let published = bodies.map(|(ordinal, message)| {
             self.store_moved(&mut storing, ordinal, source, message)
+                .inspect_err(|refusal| self.order.refused(refusal))
                 .unwrap_or_else(Published::Refused)
         });
         let published = published.collect();
@@ -364,6 +368,16 @@ impl Queues {
         Ok(QueueReply::Producer { producer: epoch })
     }
 
+    pub(super) fn close_producer(&mut self, queue: QueueId, producer: ProducerId) -> QueueReply {
+        let partitions: Vec<_> = self.partitions_of(queue).collect();
+        for id in partitions {
+            if let Some(epoch) = self.index.producers.get(&(id, producer)).copied() {
+                self.forget_window(id, Numberer::Producer(epoch));
+            }
+        }
+        QueueReply::Done
+    }
+
     fn new_window(
         &mut self,
         id: PartitionId,
@@ -383,7 +397,7 @@ impl Queues {
         Ok(())
     }
 
-    /// Programs that publish one message and end would keep others out for [`PRODUCER_LIFE`]. Sources stay: a message
+    /// Producers that die, or are never closed, would keep others out for [`PRODUCER_LIFE`]. Sources stay: a message
     /// may come from them again after any time.
     fn forget_silent_producers(&mut self, id: PartitionId) {
         const LEFT: Millis = Millis(PRODUCER_LIFE.0 - PRODUCER_SILENCE.0);

@@ -86,6 +86,11 @@ impl Shard {
         self.kernel.releases(skipped, limit)
     }
 
+    /// The consumers of all partitions of queues.
+    pub fn attached_consumers(&self) -> impl Iterator<Item = crate::queue::AttachedConsumer> + '_ {
+        self.queues.attached_consumers()
+    }
+
     /// The deliveries that are leased to a consumer of a partition.
     pub fn leased_to(
         &self,

@@ -233,6 +233,10 @@ pub(crate) fn command() -> impl Strategy<Value = QueueCommand> {
         1 => (2..=QUEUES).prop_map(|queue| QueueCommand::Remove { queue: QueueId(queue) }),
         12 => publish,
         2 => producer,
+        1 => (partition(), 1..3_u64).prop_map(|(partition, id)| QueueCommand::CloseProducer {
+            queue: partition.queue,
+            producer: ProducerId(id)
+        }),
         4 => attach,
         1 => (partition(), epoch()).prop_map(|(partition, consumer)| QueueCommand::Detach {
             partition,

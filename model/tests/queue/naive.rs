@@ -206,6 +206,14 @@ impl Naive {
                     Ok(QueueReply::Published(all.collect()))
                 })
             }
+            QueueCommand::CloseProducer { queue, producer } => {
+                for (_, part) in self.parts.iter_mut().filter(|(id, _)| id.queue == queue) {
+                    part.producers
+                        .retain(|p| !matches!(p.who, Ok((_, id)) if id == producer));
+                }
+                Ok(QueueReply::Done)
+            }
+            QueueCommand::InOrder(_) => panic!("histories have none: see the rules"),
             QueueCommand::OpenProducer {
                 partition,
                 producer,

@@ -171,6 +171,71 @@ fn sequences(deliveries: &[Delivery]) -> Vec<u64> {
     deliveries.iter().map(|d| d.sequence.0).collect()
 }
 
+fn in_order(lengths: &[u32]) -> QueueCommand {
+    let messages = lengths.iter().map(|&length| NewMessage {
+        body: Body {
+            length,
+            checksum: 0,
+        },
+        ..keyed("k")
+    });
+    QueueCommand::InOrder(Box::new(QueueCommand::Publish {
+        partition: HERE,
+        producer: None,
+        messages: messages.collect(),
+    }))
+}
+
+#[test]
+fn no_message_overtakes_one_that_waits_for_room() {
+    let mut world = World::new(Definition {
+        max_bytes: 1_000,
+        ..definition()
+    });
+    let full = Published::Refused(QueueRefusal::TooManyBytes { limit: 1_000 });
+    let (length, limit) = (1_001, 1_000);
+    let never = Published::Refused(QueueRefusal::TooLarge { length, limit });
+    let stored = |sequence| Published::Stored(Sequence(sequence));
+    assert_eq!(
+        world.reply(in_order(&[length, 600, 600, 10])),
+        QueueReply::Published(vec![never, stored(1), full.clone(), full.clone()])
+    );
+    // The bare command is applied as it always was.
+    let bare = in_order(&[length, 600, 10]).unwrapped().clone();
+    assert_eq!(
+        world.reply(bare),
+        QueueReply::Published(vec![full.clone(), full, stored(2)])
+    );
+}
+
+#[test]
+fn a_command_in_order_is_read_back_and_never_nested() {
+    let read = |command: &QueueCommand| {
+        let mut bytes = Vec::new();
+        command.encode_into(&mut bytes);
+        QueueCommand::decode_from(&mut Reader::new(&bytes)).ok()
+    };
+    let command = in_order(&[3, 5]);
+    assert_eq!(read(&command).as_ref(), Some(&command));
+    assert_eq!(command.bodies().count(), 2);
+    assert_eq!(read(&QueueCommand::InOrder(Box::new(command))), None);
+}
+
+#[test]
+fn closed_producers_leave_room_for_others() {
+    let mut world = World::new(definition());
+    for producer in (1..=MAX_PRODUCERS + 1).map(ProducerId) {
+        let (partition, queue) = (HERE, HERE.queue);
+        let opened = world.reply(QueueCommand::OpenProducer {
+            partition,
+            producer,
+        });
+        let epoch = ProducerEpoch(producer.0);
+        assert_eq!(opened, QueueReply::Producer { producer: epoch });
+        world.reply(QueueCommand::CloseProducer { queue, producer });
+    }
+}
+
 /// A leader that dies before it sent does not stall its consumer until the lease is over.
 #[test]
 fn what_was_not_received_is_sent_again_under_its_numbers() {

@@ -75,6 +75,7 @@ const QUEUE: Methods = &[
     ("ListQueues", Read, All),
     ("Publish", Use, In(&["queue"])),
     ("PublishStream", Use, ByHandler),
+    ("CloseProducer", Use, In(&["queue"])),
     ("Consume", Use, ByHandler),
     ("Receive", Use, In(&["queue"])),
     ("Settle", Use, In(&["queue"])),

@@ -12,7 +12,7 @@ use lockstep_model::{Machine, QueueCommand, ShardTime};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::moves::Moves;
+use super::{absent::Absent, moves::Moves};
 use crate::{replica::Replica, router::Router};
 
 /// How often is looked for what is due.
@@ -33,6 +33,7 @@ async fn look_after(replica: &Replica) {
     let mut ticks = ticks();
     let mut leads_since: Option<(u64, Instant)> = None;
     let mut retried = Instant::now();
+    let mut absent = Absent::default();
     loop {
         ticks.tick().await;
         if !replica.leads() {
@@ -53,6 +54,9 @@ async fn look_after(replica: &Replica) {
         let _ = replica.end_timers().await;
         if since.elapsed() >= GRACE {
             expire(replica).await;
+            absent.look(replica);
+        } else {
+            absent = Absent::default();
         }
     }
 }

@@ -4,7 +4,7 @@
 //! a message comes when a majority has it on disk.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::atomic::{AtomicU32, Ordering},
 };
 
@@ -125,6 +125,32 @@ impl Publisher {
         results.into_response()
     }
 
+    /// Has the partitions of a queue forget a producer.
+    ///
+    /// # Errors
+    /// If a shard does not answer, or the cluster's version is too low.
+    pub async fn close(&self, router: &Router, queue: &Queue, producer: u64) -> Result<(), Fault> {
+        if producer == 0 {
+            return Err(Fault::invalid("producer_id", "must not be 0"));
+        }
+        let (id, producer) = (queue.record.queue, ProducerId(producer));
+        let mut shards = BTreeSet::new();
+        for number in queue.partitions() {
+            let partition = PartitionId { queue: id, number };
+            self.producers.lock().remove(&(partition, producer));
+            shards.insert(queue.shard_of(number));
+        }
+        let closing = shards.into_iter().map(|shard| {
+            let queue = id;
+            let command = QueueCommand::CloseProducer { queue, producer };
+            router.command(shard, command.into())
+        });
+        for closed in join_all(closing).await {
+            telling::answered(closed?)?;
+        }
+        Ok(())
+    }
+
     /// Stores messages, each in its partition. Gives back those that were refused because the queue is gone, with the
     /// refusal.
     async fn store_all(
@@ -232,6 +258,7 @@ impl Publisher {
                 producer: numbering,
                 messages: group.iter().map(|one| one.message.clone()).collect(),
             };
+            let command = command.in_order(router.directory().version());
             let bodies = group.iter().map(|one| one.body.clone()).collect();
             let stored = router.store(shard, command.into(), bodies);
             let reply = stored.await?;

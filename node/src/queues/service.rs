@@ -342,6 +342,17 @@ impl QueueService for QueueServer {
         Ok(Response::new(ReceiverStream::new(outgoing)))
     }
 
+    async fn close_producer(
+        &self,
+        request: Request<pb::CloseProducerRequest>,
+    ) -> Result<Response<pb::CloseProducerResponse>, Status> {
+        let request = request.into_inner();
+        let (router, queue) = self.find(&request.queue).await?;
+        let closed = self.publisher.close(&router, &queue, request.producer_id);
+        closed.await?;
+        Ok(Response::new(pb::CloseProducerResponse {}))
+    }
+
     async fn consume(
         &self,
         request: Request<Streaming<pb::ConsumeRequest>>,

@@ -50,7 +50,7 @@ pub enum ConsumerEvent {
 }
 
 /// Who consumes, and where.
-type Key = (PartitionId, ConsumerEpoch);
+pub type Key = (PartitionId, ConsumerEpoch);
 
 /// See the module. One for each replica; empty while it does not lead.
 #[derive(Default)]
@@ -144,6 +144,14 @@ impl Consumers {
             number: registration,
         };
         (place, told)
+    }
+
+    /// Calls `absent` unless the consumer has a stream here. It gets none before that returns.
+    pub fn if_absent(&self, key: Key, absent: impl FnOnce()) {
+        let state = self.state.lock();
+        if !state.served.contains_key(&key) {
+            absent();
+        }
     }
 
     /// Consumers that got nothing are offered for again: what kept them may be over.
@@ -393,22 +401,16 @@ impl Offers {
 
 /// Where a command may make something available within its own batch.
 const fn publishes_to(command: &Command) -> Option<PartitionId> {
-    match command {
-        Command::Queue(
-            QueueCommand::Publish { partition, .. }
-            | QueueCommand::ReceiveMoved { partition, .. }
-            | QueueCommand::Redrive { partition, .. }
-            | QueueCommand::Settle { partition, .. }
-            | QueueCommand::Detach { partition, .. },
-        ) => Some(*partition),
-        Command::Queue(_)
-        | Command::Cache(_)
-        | Command::Clock(_)
-        | Command::Session(_)
-        | Command::Lock(_)
-        | Command::Meta(_)
-        | Command::Expire => None,
+    if let Command::Queue(command) = command
+        && let QueueCommand::Publish { partition, .. }
+        | QueueCommand::ReceiveMoved { partition, .. }
+        | QueueCommand::Redrive { partition, .. }
+        | QueueCommand::Settle { partition, .. }
+        | QueueCommand::Detach { partition, .. } = command.unwrapped()
+    {
+        return Some(*partition);
     }
+    None
 }
 
 const fn all_of(partition: PartitionId) -> RangeInclusive<Key> {

@@ -306,6 +306,13 @@ impl QueueService for Door {
         Err(Status::unimplemented(UNUSED))
     }
 
+    async fn close_producer(
+        &self,
+        _: Request<pb::CloseProducerRequest>,
+    ) -> Result<Response<pb::CloseProducerResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
     async fn redrive(
         &self,
         _: Request<pb::RedriveRequest>,

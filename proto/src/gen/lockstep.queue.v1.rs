@@ -36,7 +36,8 @@ pub struct QueueSettings {
     /// For how long the ids of messages are remembered, in milliseconds: up to 86,400,000, default 300,000.
     #[prost(uint64, tag = "11")]
     pub id_window_ms: u64,
-    /// Most deliveries that a consumer may have of a partition at a time: 1 to 4,096, which is the default.
+    /// Most deliveries that a consumer may have of a partition at a time: 1 to 4,096, which is the default. Below the
+    /// default, and with a single active consumer, the callers of `Receive` at one node can count as one consumer.
     #[prost(uint32, tag = "12")]
     pub max_in_flight: u32,
     /// Refuse these settings unless every node encrypts its disk.
@@ -320,6 +321,16 @@ pub mod publish_stream_response {
         Failure(super::Failure),
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseProducerRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// See `PublishRequest.producer_id`.
+    #[prost(uint64, tag = "2")]
+    pub producer_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseProducerResponse {}
 /// ConsumeRequest is what a consumer says. The first message opens the stream, and no other does.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeRequest {
@@ -897,7 +908,7 @@ pub mod queue_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Stores messages. The answer comes when a majority has them on disk; it says of each message what became
-        /// of it.
+        /// of it. Once a message finds no room, the later ones for its partition are refused too, so that none overtakes it.
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
@@ -950,6 +961,34 @@ pub mod queue_service_client {
                     GrpcMethod::new("lockstep.queue.v1.QueueService", "PublishStream"),
                 );
             self.inner.streaming(req, path, codec).await
+        }
+        /// Frees the place of a `producer_id` that sends no more: a partition remembers 4,096. Do not call it if a request of
+        /// the producer went unanswered: that may still arrive, and its messages would be stored again.
+        pub async fn close_producer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CloseProducerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseProducerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.queue.v1.QueueService/CloseProducer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.queue.v1.QueueService", "CloseProducer"),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Delivers messages, and takes what becomes of them. See `ConsumeRequest`.
         pub async fn consume(
@@ -1150,7 +1189,7 @@ pub mod queue_service_server {
             tonic::Status,
         >;
         /// Stores messages. The answer comes when a majority has them on disk; it says of each message what became
-        /// of it.
+        /// of it. Once a message finds no room, the later ones for its partition are refused too, so that none overtakes it.
         async fn publish(
             &self,
             request: tonic::Request<super::PublishRequest>,
@@ -1167,6 +1206,15 @@ pub mod queue_service_server {
             request: tonic::Request<tonic::Streaming<super::PublishStreamRequest>>,
         ) -> std::result::Result<
             tonic::Response<Self::PublishStreamStream>,
+            tonic::Status,
+        >;
+        /// Frees the place of a `producer_id` that sends no more: a partition remembers 4,096. Do not call it if a request of
+        /// the producer went unanswered: that may still arrive, and its messages would be stored again.
+        async fn close_producer(
+            &self,
+            request: tonic::Request<super::CloseProducerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseProducerResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Consume method.
@@ -1598,6 +1646,51 @@ pub mod queue_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.queue.v1.QueueService/CloseProducer" => {
+                    #[allow(non_camel_case_types)]
+                    struct CloseProducerSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::CloseProducerRequest>
+                    for CloseProducerSvc<T> {
+                        type Response = super::CloseProducerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CloseProducerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::close_producer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CloseProducerSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -268,6 +268,13 @@ impl QueueService for Node {
         not_faked()
     }
 
+    async fn close_producer(
+        &self,
+        _: tonic::Request<queue::CloseProducerRequest>,
+    ) -> Answered<queue::CloseProducerResponse> {
+        not_faked()
+    }
+
     async fn publish_stream(
         &self,
         request: tonic::Request<Streaming<PublishStreamRequest>>,

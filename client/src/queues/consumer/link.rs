@@ -74,7 +74,7 @@ impl Task {
     async fn run(mut self) {
         let mut failed = None;
         while !self.shared.leases.lock().is_done() {
-            let mut candidates = self.shared.client.placement().candidates(&Key::Any);
+            let mut candidates = self.shared.client.candidates(&Key::Any);
             candidates.sort_by_key(|address| failed.as_ref() == Some(address));
             let end = match candidates.into_iter().next() {
                 Some(address) => {

@@ -4,7 +4,10 @@
 //! once; the cluster is told that numbers are answered only once they are; messages are sent in their
 //! order, those that have to be sent again first.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    time::Duration,
+};
 
 use lockstep_proto::queue::v1::{
     Message, PublishRequest, PublishResult, publish_result::Result as Answer,
@@ -89,6 +92,8 @@ pub(super) struct Outbox {
     /// How many, from the first, are in the request that has no answer yet.
     under_way: usize,
     closed: bool,
+    /// True if a request may still be on its way to the cluster, although its messages are answered by now.
+    has_stray: bool,
 }
 
 impl Outbox {
@@ -100,6 +105,7 @@ impl Outbox {
             pending: VecDeque::new(),
             under_way: 0,
             closed: false,
+            has_stray: false,
         }
     }
 
@@ -122,6 +128,12 @@ impl Outbox {
     /// True if nothing is left and nothing more comes.
     pub(super) fn is_done(&self) -> bool {
         self.closed && self.pending.is_empty()
+    }
+
+    /// The id that the cluster may forget once all is answered. None while only the memory of it keeps a stray request
+    /// from being stored again.
+    pub(super) fn forgettable(&self) -> Option<u64> {
+        (!self.has_stray).then_some(self.producer)
     }
 
     /// That of the next message to come.
@@ -222,6 +234,7 @@ impl Outbox {
 
     /// The request under way may have been carried out, but will not be answered.
     pub(super) fn unanswered(&mut self, words: &str) {
+        self.has_stray = true;
         let under_way = std::mem::take(&mut self.under_way);
         for pending in self.pending.iter_mut().take(under_way) {
             pending.in_doubt = true;
@@ -237,25 +250,30 @@ impl Outbox {
         }
     }
 
-    /// Gives up the messages that were tried for too long. Only while no request is under way.
+    /// Gives up the messages that were tried for too long, and the later ones of their keys: stored, those would be
+    /// ahead of a message that the caller sends again. Only while no request is under way.
     pub(super) fn expire(&mut self, now: LeaseTime) {
+        let mut keys = HashMap::new();
         while self.expires().is_some_and(|expires| expires <= now)
             && let Some(pending) = self.pending.pop_front()
         {
-            let after = now - pending.submission.started;
-            let error = match (pending.in_doubt, pending.last) {
-                (true, last) => PublishError::UnknownOutcome {
-                    after,
-                    last: last.map_or_else(String::new, Trouble::into_words),
-                },
-                (false, Some(Trouble::Refused(error))) => PublishError::Refused(error),
-                (false, Some(Trouble::Silence(last))) => PublishError::Unreachable { after, last },
-                (false, None) => PublishError::Unreachable {
-                    after,
-                    last: "earlier messages were not answered".to_owned(),
-                },
-            };
-            pending.submission.answer(Err(error));
+            let key = &pending.submission.message.key;
+            if !key.is_empty() && !keys.contains_key(key) {
+                keys.insert(key.clone(), pending.last.clone());
+            }
+            pending.give_up(now);
+        }
+        if keys.is_empty() {
+            return;
+        }
+        for mut pending in std::mem::take(&mut self.pending) {
+            match keys.get(&pending.submission.message.key) {
+                Some(last) => {
+                    pending.last = pending.last.or_else(|| last.clone());
+                    pending.give_up(now);
+                }
+                None => self.pending.push_back(pending),
+            }
         }
     }
 
@@ -293,6 +311,7 @@ impl Outbox {
                 }
                 Judgement::Again { error, in_doubt } => {
                     pending.in_doubt |= in_doubt;
+                    self.has_stray |= in_doubt;
                     error
                 }
                 Judgement::Renumber(error) if pending.in_doubt => {
@@ -314,6 +333,25 @@ impl Outbox {
             self.next_number = 1;
         }
         pause
+    }
+}
+
+impl Pending {
+    fn give_up(self, now: LeaseTime) {
+        let after = now - self.submission.started;
+        let error = match (self.in_doubt, self.last) {
+            (true, last) => PublishError::UnknownOutcome {
+                after,
+                last: last.map_or_else(String::new, Trouble::into_words),
+            },
+            (false, Some(Trouble::Refused(error))) => PublishError::Refused(error),
+            (false, Some(Trouble::Silence(last))) => PublishError::Unreachable { after, last },
+            (false, None) => PublishError::Unreachable {
+                after,
+                last: "earlier messages were not answered".to_owned(),
+            },
+        };
+        self.submission.answer(Err(error));
     }
 }
 

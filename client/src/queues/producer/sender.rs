@@ -5,8 +5,8 @@
 use std::{sync::Arc, time::Duration};
 
 use lockstep_proto::queue::v1::{
-    PublishRequest, PublishResult, PublishStreamRequest, PublishStreamResponse,
-    publish_stream_response::Outcome,
+    CloseProducerRequest, PublishRequest, PublishResult, PublishStreamRequest,
+    PublishStreamResponse, publish_stream_response::Outcome,
 };
 use tokio::{
     sync::mpsc,
@@ -24,6 +24,9 @@ use crate::{
     lease_time::LeaseTime,
     placement::Key,
 };
+
+/// How long a node may take to free the place of a producer that has ended.
+const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 
 struct Sender {
     shared: Arc<Shared>,
@@ -74,6 +77,20 @@ impl Sender {
             let left = expires.map_or(Duration::ZERO, LeaseTime::left);
             sleep(backoff::pause(failures).max(least).min(left)).await;
         }
+        self.leave().await;
+        self.shared.ended.send_replace(true);
+    }
+
+    /// Frees the producer's place. If that fails, the partitions free it once they need it.
+    async fn leave(&mut self) {
+        let producer = self.shared.outbox.lock().forgettable();
+        let (Some(link), Some(producer_id)) = (self.link.take(), producer) else {
+            return;
+        };
+        let queue = self.shared.queue.clone();
+        let mut service = self.shared.client.channels().queues(&link.address);
+        let closed = service.close_producer(CloseProducerRequest { queue, producer_id });
+        let _either_way = timeout(LEAVE_LIMIT, closed).await;
     }
 
     /// The next request, once there is one; none if none will come.
@@ -161,7 +178,7 @@ impl Sender {
 
     /// Opens a stream to a node, another one than the last if that failed.
     async fn open(&mut self, patience: Duration) -> Result<Link, Fate> {
-        let mut candidates = self.shared.client.placement().candidates(&Key::Any);
+        let mut candidates = self.shared.client.candidates(&Key::Any);
         candidates.sort_by_key(|address| self.failed.as_ref() == Some(address));
         let Some(address) = candidates.into_iter().next() else {
             return Err(Fate::Unsent("no node is known".to_owned()));

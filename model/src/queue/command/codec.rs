@@ -27,6 +27,8 @@ mod tag {
     pub(super) const ABANDON_MOVES: u8 = 12;
     pub(super) const REDRIVE: u8 = 13;
     pub(super) const PURGE: u8 = 14;
+    pub(super) const IN_ORDER: u8 = 25;
+    pub(super) const CLOSE_PRODUCER: u8 = 26;
 }
 
 impl Encode for QueueCommand {
@@ -47,6 +49,10 @@ impl Encode for QueueCommand {
                 partition,
                 producer,
             } => put(out, tag::OPEN_PRODUCER, &[partition, producer]),
+            Self::CloseProducer { queue, producer } => {
+                put(out, tag::CLOSE_PRODUCER, &[queue, producer]);
+            }
+            Self::InOrder(command) => put(out, tag::IN_ORDER, &[&**command]),
             Self::Attach {
                 partition,
                 consumer,
@@ -87,7 +93,20 @@ impl Encode for QueueCommand {
 
 impl Decode for QueueCommand {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(match input.byte()? {
+        match input.byte()? {
+            tag::IN_ORDER => {
+                let tag = input.byte()?;
+                Ok(Self::InOrder(Box::new(Self::decode_tagged(tag, input)?)))
+            }
+            tag => Self::decode_tagged(tag, input),
+        }
+    }
+}
+
+impl QueueCommand {
+    /// Any but [`Self::InOrder`], so that damaged input cannot nest them without end.
+    fn decode_tagged(tag: u8, input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(match tag {
             tag::SET => Self::Set {
                 queue: Decode::decode_from(input)?,
                 revision: Decode::decode_from(input)?,
@@ -103,6 +122,10 @@ impl Decode for QueueCommand {
             },
             tag::OPEN_PRODUCER => Self::OpenProducer {
                 partition: Decode::decode_from(input)?,
+                producer: Decode::decode_from(input)?,
+            },
+            tag::CLOSE_PRODUCER => Self::CloseProducer {
+                queue: Decode::decode_from(input)?,
                 producer: Decode::decode_from(input)?,
             },
             tag::ATTACH => Self::Attach {

@@ -200,3 +200,33 @@ fn a_forgotten_producer_takes_another_id_for_what_cannot_be_stored_yet() {
     assert_eq!(fixture.answer([stored(1)]), None);
     assert!(fresh.try_recv().unwrap().is_ok());
 }
+
+#[test]
+fn a_message_that_is_given_up_takes_the_later_ones_of_its_key_along() {
+    let mut fixture = Fixture::new();
+    let _first = fixture.push("first");
+    fixture.request();
+    fixture.answer([failure(Code::ResourceExhausted, "OVERLOADED")]);
+    let end = fixture.start + PUBLISH_LIMIT;
+    fixture.start = fixture.start + PUBLISH_LIMIT / 2;
+    let [mut second, _other] = ["second", "other"].map(|data| fixture.push(data));
+    for (pending, key) in fixture.outbox.pending.iter_mut().zip(["k", "k", "l"]) {
+        pending.submission.message.key = key.to_owned();
+    }
+    fixture.outbox.expire(end);
+    let error = second.try_recv().unwrap().unwrap_err();
+    assert!(matches!(error, PublishError::Refused(_)), "{error}");
+    assert_eq!(fixture.request(), (7, 2, named(&[(2, "other")])));
+}
+
+#[test]
+fn a_producer_stays_known_if_a_request_of_its_may_still_arrive() {
+    let mut fixture = Fixture::new();
+    let _answer = fixture.push("a");
+    fixture.request();
+    assert_eq!(fixture.outbox.forgettable(), Some(7));
+    fixture.outbox.unanswered("gone");
+    fixture.request();
+    fixture.answer([stored(1)]);
+    assert_eq!(fixture.outbox.forgettable(), None);
+}

@@ -1,0 +1,56 @@
+//! Keeping the order of messages when some are refused.
+//!
+//! Invariant: within [`QueueCommand::InOrder`], no message is stored after one that its sender will send again. A
+//! message that can never be stored holds up no other.
+
+use super::{QueueCommand, QueueRefusal, QueueReply, Queues};
+
+/// What a refusal means for the later messages of the command in hand. No part of the state.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Order {
+    /// Nothing: each is stored or refused on its own.
+    #[default]
+    Any,
+    /// They would be refused too, but there was none so far.
+    Kept,
+    /// They get this refusal.
+    Blocked(QueueRefusal),
+}
+
+impl Order {
+    /// Whether a message of so many bytes may ask for room in a partition of `max_bytes`.
+    pub(super) fn admit(&self, length: u32, max_bytes: u64) -> Result<(), QueueRefusal> {
+        match (self, u32::try_from(max_bytes)) {
+            // Its sender would wait for room in vain, with all its other messages behind it.
+            (Self::Kept | Self::Blocked(_), Ok(limit)) if length > limit => {
+                Err(QueueRefusal::TooLarge { length, limit })
+            }
+            (Self::Blocked(refusal), _) => Err(refusal.clone()),
+            (Self::Any | Self::Kept, _) => Ok(()),
+        }
+    }
+
+    /// A message was refused.
+    pub(super) fn refused(&mut self, refusal: &QueueRefusal) {
+        let is_sent_again = matches!(
+            refusal,
+            QueueRefusal::TooManyMessages { .. }
+                | QueueRefusal::TooManyBytes { .. }
+                | QueueRefusal::TooManyRows { .. }
+                | QueueRefusal::TooManyIds { .. }
+                | QueueRefusal::WindowFull { .. }
+        );
+        if is_sent_again && matches!(self, Self::Kept) {
+            *self = Self::Blocked(refusal.clone());
+        }
+    }
+}
+
+impl Queues {
+    pub(super) fn in_order(&mut self, command: QueueCommand) -> Result<QueueReply, QueueRefusal> {
+        self.order = Order::Kept;
+        let reply = self.execute(command);
+        self.order = Order::Any;
+        reply
+    }
+}
