@@ -1,5 +1,6 @@
 """The operations of the conformance suite, as calls of the client. What one makes is kept under its `label`."""
 
+import asyncio
 from dataclasses import asdict
 from itertools import pairwise
 from typing import Any
@@ -82,11 +83,24 @@ class Operations:
         leader = await anext(observer)
         return leader and leader.value.decode()
 
-    async def create_queue(self, **settings: Any) -> None:
-        await self.queue.create(partitions=1, **settings)
+    async def create_queue(self, single_active: bool = False, **settings: Any) -> None:
+        await self.queue.create(partitions=1, single_active_consumer=single_active, **settings)
 
     async def publish(self, value: str, delay_ms: int = 0, **options: Any) -> None:
         await self.producer.publish(aio.Message(value, delay=delay_ms / 1000, **options))
+
+    async def publish_all(self, values: list[str], key: str) -> None:
+        await asyncio.gather(*[await self.producer.send(aio.Message(value, key=key)) for value in values])
+
+    async def publish_and_close(self, value: str, size: int) -> None:
+        async def once() -> None:
+            async with self.queue.producer() as producer:
+                await producer.publish(value)
+
+        await asyncio.gather(*(once() for _ in range(size)))
+
+    async def drop(self, consumer: aio.Consumer) -> None:
+        self.made = {label: made for label, made in self.made.items() if made is not consumer}
 
     async def consumer(self, size: int, label: str) -> None:
         self.made[label] = await self.queue.consumer(size)

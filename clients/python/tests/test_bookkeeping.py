@@ -59,6 +59,28 @@ async def test_a_message_keeps_its_number_while_it_may_be_stored() -> None:
     assert [(message.number, message.data) for message in renumbered.messages] == [(1, b"b")]
 
 
+async def test_a_message_that_is_given_up_takes_the_later_ones_of_its_key_along() -> None:
+    outbox = Outbox("q")
+    first = outbox.put(Message("first", key="k").to_wire())
+    outbox.request()
+    outbox.answered([_refused("OVERLOADED")])
+    later = [outbox.put(Message(key, key=key).to_wire()) for key in "lkm"]
+    outbox._pending[0].started -= 60
+    outbox.expire()
+    assert first.exception() is later[1].exception() is not None
+    assert [message.data for message in outbox.request().messages] == [b"l", b"m"]
+
+
+async def test_a_producer_stays_known_if_a_request_of_its_may_still_arrive() -> None:
+    for answer, stays in (("NO_LEADER", False), ("UNKNOWN_OUTCOME", True)):
+        outbox = Outbox("q")
+        outbox.put(Message("a").to_wire())
+        for result in (_refused(answer, grpc.StatusCode.UNAVAILABLE), queue.PublishResult(stored=queue.Stored())):
+            outbox.request()
+            outbox.answered([result])
+        assert (outbox.farewell() is None) == stays
+
+
 async def test_a_request_holds_a_mebibyte() -> None:
     outbox = Outbox("q")
     for _ in range(3):

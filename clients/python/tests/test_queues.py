@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import signal
 
 import pytest
 from cluster import Cluster
@@ -64,6 +65,56 @@ async def test_a_lease_lasts_as_long_as_the_work_and_no_longer(client: aio.Clien
         again = await asyncio.wait_for(anext(consumer), 10)
         assert again.attempts == 0
         await again.ack()
+
+
+async def test_a_busy_worker_keeps_no_job_from_an_idle_one(client: aio.Client, name: str) -> None:
+    queue = client.queue(name)
+    await queue.create()
+    async with queue.producer() as producer:
+        for job in range(8):
+            await producer.publish(str(job))
+    async with asyncio.timeout(30), queue.consumer() as slow, queue.consumer() as other, await anext(slow):
+        for _ in range(7):
+            await (await anext(other)).ack()
+
+
+async def test_a_consumer_takes_as_many_as_are_asked_for_up_to_its_limit(client: aio.Client, name: str) -> None:
+    queue = client.queue(name)
+    await queue.create()
+    async with asyncio.timeout(30), queue.producer() as producer, queue.consumer(40) as consumer:
+        await asyncio.gather(*(producer.publish("job") for _ in range(50)))
+        taken = await asyncio.gather(*(anext(consumer) for _ in range(5)))
+        assert (await queue.depth()).in_flight == 5
+        taken += [await anext(consumer) for _ in range(35)]
+        assert await consumer.receive(timeout=0.2) is None
+        assert (await queue.depth()).in_flight == 40
+
+
+async def test_dropped_producers_free_their_places(client: aio.Client, name: str) -> None:
+    queue = client.queue(name)
+    await queue.create(partitions=1)
+
+    async def once() -> None:
+        await (await queue.producer()).publish("one")
+
+    for _ in range(14):
+        await asyncio.gather(*(once() for _ in range(300)))
+    assert await published(client, name) == 4_200
+
+
+async def test_a_frozen_node_is_not_asked(cluster: Cluster, client: aio.Client, name: str) -> None:
+    frozen = cluster.endpoints[2]
+    cluster.signal(2, signal.SIGSTOP)
+    try:
+        # Answered once the data shards and the meta shard have other leaders.
+        await client.list_locks(name)
+        await client.queue(name).create()
+        for endpoints in [cluster.endpoints, cluster.endpoints[:1]] * 8:
+            async with aio.connect(*endpoints) as other:
+                assert other._nodes.candidates()[0] != frozen
+    finally:
+        cluster.signal(2, signal.SIGCONT)
+        await asyncio.to_thread(cluster.wait_ready)
 
 
 async def test_bad_input_is_refused(client: aio.Client, name: str) -> None:

@@ -58,6 +58,57 @@ def test_a_certificate_says_who_calls(secure: Cluster, pki: Path) -> None:
         client.queue("q").create()
 
 
+def test_the_variables_of_lockstepctl_name_the_files(
+    secure: Cluster, pki: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("LOCKSTEP_CA", str(pki / "ca.crt"))
+    monkeypatch.setenv("LOCKSTEP_TOKEN_FILE", str(pki / "orders.token"))
+    monkeypatch.setenv("LOCKSTEP_KEY", "customer-17")
+    with lockstep.connect(*secure.endpoints) as client:
+        assert client.leader("orders/leader") is None
+    monkeypatch.setenv("LOCKSTEP_TOKEN_FILE", "")
+    monkeypatch.setenv("LOCKSTEP_CERT", str(pki / "ops/tls.crt"))
+    monkeypatch.setenv("LOCKSTEP_MESSAGE_KEY", "customer-17")
+    monkeypatch.setenv("LOCKSTEP_CERT_KEY", str(pki / "ops/tls.key"))
+    with lockstep.connect(*secure.endpoints) as client:
+        assert client.leader("others/leader") is None
+    with (
+        lockstep.connect(*secure.endpoints, token_file=pki / "orders.token") as client,
+        pytest.raises(lockstep.RefusedError, match="PERMISSION_DENIED"),
+    ):
+        client.leader("others/leader")
+    monkeypatch.setenv("LOCKSTEP_CA", str(pki / "missing"))
+    with pytest.raises(lockstep.InvalidArgumentError, match="missing, which authority= or LOCKSTEP_CA names"):
+        lockstep.connect(*secure.endpoints)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_files_may_be_saved_as_editors_do(secure: Cluster, pki: Path, tmp_path: Path, encoding: str) -> None:
+    def saved(name: str) -> Path:
+        lines = ["", *(pki / name).read_text().splitlines(), "", ""]
+        path = tmp_path / Path(name).name
+        path.write_bytes(" \r\n".join(lines).encode(encoding))
+        return path
+
+    for identity in (
+        {"token_file": saved("orders.token")},
+        {"certificate": saved("ops/tls.crt"), "key": saved("ops/tls.key")},
+    ):
+        with lockstep.connect(*secure.endpoints, authority=saved("ca.crt"), **identity) as client:
+            assert client.leader("orders/leader") is None
+
+
+def test_a_wrong_file_is_named(secure: Cluster, pki: Path) -> None:
+    for files, words in [
+        ({"authority": pki / "orders.token"}, "has no certificate"),
+        ({"token_file": pki / "ca.crt"}, "must have one token"),
+        ({"certificate": pki / "ops/tls.crt", "key": pki / "ops/tls.crt"}, "has no private key"),
+        ({"certificate": pki / "ops/tls.crt", "key": pki / "node-1/tls.key"}, "do not fit"),
+    ]:
+        with pytest.raises(lockstep.InvalidArgumentError, match=words):
+            lockstep.connect(*secure.endpoints, **{"authority": pki / "ca.crt", **files})
+
+
 def test_new_files_are_taken_while_a_session_lives(secure: Cluster, pki: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("lockstep.connection.channels._FILES_AGE", 0)
     own = pki / "ops"

@@ -3,7 +3,7 @@
 import os
 
 # Before gRPC is imported: its handlers abort some of the processes that a connected one forks, whether or not those use
-# it. Nothing is lost, because connections do not survive a fork anyway.
+# it. Nothing is lost, because they do not support asyncio anyway: see `connection.fork`.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 from lockstep.aio import (

@@ -13,6 +13,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from typing import Concatenate, Generic, ParamSpec, TypeVar
 
+from lockstep.connection import fork
+
 __all__ = ["Face", "begin", "blocking", "each", "wait_for"]
 
 A = TypeVar("A")
@@ -42,6 +44,7 @@ _background = _Background()
 
 def _after_fork() -> None:
     global _background  # noqa: PLW0603 - the thread of the parent is not here
+    fork.leak(_background)
     _background = _Background()
 
 
@@ -86,10 +89,14 @@ class Face(Generic[A]):
         self._process = os.getpid()
 
     @property
+    def _is_inherited(self) -> bool:
+        return self._process != os.getpid()
+
+    @property
     def inner(self) -> A:
         """What is behind the face."""
-        if self._process != os.getpid():
-            raise RuntimeError("this client was made before a fork: connect again in each process")
+        if self._is_inherited:
+            raise RuntimeError(fork.FORKED)
         return self._inner
 
 

@@ -11,6 +11,7 @@ from types import TracebackType
 from typing import Self, TypeVar
 
 from lockstep import aio
+from lockstep.arguments import as_bytes
 from lockstep.background import Face, begin, blocking, each, wait_for
 from lockstep.events import Event, Position
 
@@ -42,8 +43,9 @@ class _Closable(Face[C]):
     """Something that a `with` block closes."""
 
     def close(self) -> None:
-        """Close it, and everything that was opened with it."""
-        wait_for(self.inner.close())
+        """Close it, and everything that was opened with it. What a fork has inherited is left to the parent."""
+        if not self._is_inherited:
+            wait_for(self.inner.close())
 
     def __enter__(self) -> Self:
         """Use it for a block."""
@@ -205,8 +207,11 @@ class Producer(_Closable[aio.Producer]):
 
         For throughput, send many before you look at what became of them.
         """
+        inner = self.inner
+        if not isinstance(message, aio.Message):
+            message = as_bytes("a message", message)
         self._places.acquire()
-        answer = begin(self.inner.publish(message))
+        answer = begin(inner.publish(message))
         answer.add_done_callback(lambda _: self._places.release())
         return answer
 
@@ -275,7 +280,7 @@ class Queue(Face[aio.Queue]):
         return Producer(wait_for(self.inner.producer()))
 
     def consumer(self, concurrency: int = 16) -> Consumer:
-        """Take messages from it, at most so many at a time: 1 to 4,096."""
+        """Take messages from it, as many at a time as you ask for, up to `concurrency`: 1 to 65,536."""
         return Consumer(wait_for(self.inner.consumer(concurrency)))
 
 

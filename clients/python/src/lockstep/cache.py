@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Any, Literal, NamedTuple, Required, TypedDict
 
+from lockstep.arguments import WrongTypeError, as_bytes, integer, millis
 from lockstep.connection import clock
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import CACHE, Method, cache
-from lockstep.errors import RefusedError, UnknownOutcomeError, UnreachableError
+from lockstep.errors import InvalidArgumentError, RefusedError, UnknownOutcomeError, UnreachableError
 
 __all__ = ["Cache", "Entry", "RedisSettings", "Version", "Written"]
 
@@ -127,10 +128,10 @@ class Cache:
         `eviction="lru"` deletes the least recently used keys to make room. `redis` puts a Redis behind it.
         """
         if eviction not in ("none", "lru"):
-            raise ValueError(f'eviction must be "none" or "lru", not {eviction!r}')
+            raise InvalidArgumentError(f'eviction must be "none" or "lru", not {eviction!r}')
         settings = cache.NamespaceSettings(
             write_policy="WRITE_POLICY_" + (write_policy or "unspecified").upper().replace("-", "_"),
-            default_ttl_ms=round(default_ttl * 1000),
+            default_ttl_ms=millis("default_ttl", default_ttl),
             max_bytes=max_bytes,
             eviction="EVICTION_" + eviction.upper(),
             redis=redis,
@@ -183,6 +184,7 @@ class Cache:
 
     async def increment(self, key: bytes | str, by: int = 1, *, ttl: float | None = None) -> int:
         """Add to a key that has a number in decimal digits, or none; return the sum."""
+        by = integer("by", by, -(1 << 63), (1 << 63) - 1)
         request = cache.IncrementRequest(namespace=self.namespace, key=_bytes(key), by=by, lifetime=_lifetime(ttl))
         return int((await self._caller.write(CACHE.Increment, request)).value)
 
@@ -194,7 +196,7 @@ class Cache:
 
 
 def _bytes(text: bytes | str) -> bytes:
-    return text.encode() if isinstance(text, str) else text
+    return as_bytes("a key or value", text)
 
 
 def _version(answer: Any) -> Version:
@@ -207,12 +209,14 @@ def _lifetime(ttl: float | None) -> Any:
         return None
     if ttl == float("inf"):
         return cache.Lifetime(forever=True)
-    return cache.Lifetime(ttl_ms=round(ttl * 1000))
+    return cache.Lifetime(ttl_ms=millis("ttl", ttl))
 
 
 def _condition(
     *, absent: bool = False, present: bool = False, version: Version | None = None, value: bytes | str | None = None
 ) -> Any:
+    if version is not None and not isinstance(version, Version):
+        raise WrongTypeError(f"if_version must be the `version` of an entry, not {type(version).__name__}")
     given: Mapping[str, Any] = {
         "absent": absent or None,
         "present": present or None,
@@ -221,5 +225,5 @@ def _condition(
     }
     chosen = {name: condition for name, condition in given.items() if condition is not None}
     if len(chosen) > 1:
-        raise ValueError(f"a write has one condition, not {' and '.join(chosen)}")
+        raise InvalidArgumentError(f"a write has one condition, not {' and '.join(chosen)}")
     return cache.Condition(**chosen) if chosen else None

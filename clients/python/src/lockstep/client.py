@@ -4,6 +4,7 @@ Invariant: a client is connected from its making to its closing, which closes al
 """
 
 import asyncio
+import contextlib
 import logging
 import os
 import socket
@@ -14,11 +15,14 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+from lockstep.arguments import millis
 from lockstep.cache import Cache, Caller
 from lockstep.connection import clock
-from lockstep.connection.channels import Channels, Credentials
+from lockstep.connection.channels import Channels
+from lockstep.connection.credentials import Credentials
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import LOCKS, SESSIONS, lock, sessions
+from lockstep.errors import InvalidArgumentError
 from lockstep.events import Position
 from lockstep.locks.acquire import Session
 from lockstep.locks.election import Candidate, Leader, Observer
@@ -34,6 +38,8 @@ _log = logging.getLogger("lockstep")
 
 # What the cluster takes as labels of a session.
 _MAX_LABELS, _MAX_LABEL = 16, 256
+# What `lockstepctl` takes as false in a variable.
+_FALSE = ("", "0", "f", "false", "n", "no", "off")
 
 
 def connect(
@@ -47,21 +53,27 @@ def connect(
 ) -> "Opening[Client]":
     """Connect to a cluster, and wait until a node has answered.
 
-    `endpoints` are addresses of nodes, `host:port`; by default 127.0.0.1:7400. One that answers is enough: the client
-    learns the others from it, unless `only_endpoints` forbids that, as for a tunnel.
+    `endpoints` are addresses of nodes, `host:port`, one by one or separated by commas; by default those in
+    `LOCKSTEP_ENDPOINTS`, or 127.0.0.1:7400. One that answers is enough: the client learns the others from it, unless
+    `only_endpoints` forbids that, as for a tunnel.
 
     `request_timeout` is for one request with all its retries, in seconds. An operation that waits for a lock gets it in
     addition to its wait.
 
     With `authority`, a file with the authorities that issue the nodes' certificates, connections use TLS. A client
     shows who it is by the token in `token_file`, or by `certificate` and `key`. All are files in PEM, but for the
-    token.
+    token. They default to `LOCKSTEP_CA` and, if none of the other three is given, to `LOCKSTEP_TOKEN_FILE`,
+    `LOCKSTEP_CERT` and `LOCKSTEP_KEY`; an empty string stands for no file.
     """
-    paths = [None if path is None else Path(path) for path in (authority, certificate, key, token_file)]
+    if not millis("request_timeout", request_timeout):
+        raise InvalidArgumentError("request_timeout must be more than 0 seconds")
+    chosen = list(endpoints)
+    if not chosen:
+        chosen = [os.environ.get("LOCKSTEP_ENDPOINTS", "").strip() or "127.0.0.1"]
+        only_endpoints = only_endpoints or os.environ.get("LOCKSTEP_ONLY_ENDPOINTS", "").strip().lower() not in _FALSE
 
     async def opening() -> Client:
-        channels = Channels(Credentials(*paths))
-        chosen = list(endpoints) or ["127.0.0.1"]
+        channels = Channels(Credentials.of(authority, certificate, key, token_file))
         nodes = Nodes(chosen, channels, only_endpoints=only_endpoints, request_timeout=request_timeout)
         client = Client(nodes, channels)
         try:
@@ -129,6 +141,7 @@ class Client:
         """Follow who holds a lock, or with `prefix` all whose names begin so; `after` another watch's `positions`."""
 
         async def opening() -> Watch:
+            self._nodes.check()
             watch = Watch(self._nodes, {"prefix" if prefix else "name": name}, after)
             self._users.add(watch)
             return watch
@@ -152,7 +165,7 @@ class Client:
 
     async def get_session(self, session: str) -> tuple[SessionInfo, list[LockInfo]]:
         """A session, and the first 1,000 locks that it holds or waits for."""
-        found = await self._nodes.call(LOCKS.GetSession, lock.GetSessionRequest(session_id=int(session, 16)))
+        found = await self._nodes.call(LOCKS.GetSession, lock.GetSessionRequest(session_id=_session_id(session)))
         return SessionInfo.from_wire(found.session), list(map(LockInfo.from_wire, found.locks))
 
     async def list_sessions(self, *, page_size: int = 100, page_token: str = "") -> Page[SessionInfo]:
@@ -167,7 +180,7 @@ class Client:
         `at_once` does not wait for its lease: a lock then has two holders until the first has heard of it.
         Needs the right `lock admin *`.
         """
-        request = sessions.CloseSessionRequest(session_id=int(session, 16), at_once=at_once)
+        request = sessions.CloseSessionRequest(session_id=_session_id(session), at_once=at_once)
         return float((await self._nodes.call(SESSIONS.CloseSession, request)).lease_ms / 1000)
 
     async def deadlocks(self) -> list[Deadlock]:
@@ -181,6 +194,8 @@ class Client:
 
     async def close(self) -> None:
         """Close everything that was opened with this client, and its connections."""
+        if self._channels.is_inherited:
+            return
         for ended in await asyncio.gather(*(user.close() for user in self._users), return_exceptions=True):
             if ended is not None:
                 _log.warning("not closed in order: %s", ended)
@@ -199,7 +214,8 @@ class Client:
         await self.close()
 
     async def _open_session(self, ttl: float, labels: Mapping[str, str], priority: int) -> Session:
-        request = sessions.OpenSessionRequest(ttl_ms=round(ttl * 1000), labels=_with_origin(labels), priority=priority)
+        ttl_ms = millis("ttl", ttl)
+        request = sessions.OpenSessionRequest(ttl_ms=ttl_ms, labels=_with_origin(labels), priority=priority)
         tried_at = 0.0
 
         def on_try() -> None:
@@ -211,6 +227,13 @@ class Client:
         core = SessionCore(self._nodes, opened.session_id, opened.session_secret, opened.ttl_ms / 1000, tried_at)
         self._users.add(core)
         return Session(core)
+
+
+def _session_id(session: str) -> int:
+    with contextlib.suppress(TypeError, ValueError):
+        if 0 <= (number := int(session, 16)) < 1 << 64:
+            return number
+    raise InvalidArgumentError(f"{session!r} is not a session's id: take it from `Session.id` or `list_sessions`")
 
 
 def _with_origin(labels: Mapping[str, str]) -> dict[str, str]:

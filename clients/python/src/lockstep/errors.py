@@ -149,7 +149,7 @@ def refusal_of_call(error: grpc.aio.AioRpcError) -> RefusedError:
     return _KINDS.get(reason, RefusedError)(
         error.details() or "the call failed",
         reason=reason,
-        code=error.code(),
+        code=_CODES[error.code().value[0]],  # a forked process has a `grpc` of its own
         metadata=metadata,
         retry_after=retry_after,
     )

@@ -5,18 +5,17 @@ need no restart; connections that were opened with the old ones go on.
 """
 
 import contextlib
-import ssl
+import os
 from collections.abc import Callable
-from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 import grpc
 
-from lockstep.connection import clock
-from lockstep.errors import InvalidArgumentError
+from lockstep.connection import clock, fork
+from lockstep.connection.credentials import Credentials
+from lockstep.errors import InvalidArgumentError, LockstepError
 
-__all__ = ["Channels", "Credentials"]
+__all__ = ["Channels"]
 
 T = TypeVar("T")
 
@@ -24,8 +23,6 @@ T = TypeVar("T")
 _FILES_AGE = 10.0
 # Largest answer that is accepted: a page of 1,000 locks with 100 waiters each is about 16 MB.
 _MAX_ANSWER_BYTES = 32 * 1024 * 1024
-# Tells nodes that this client knows elections as a mode of their own, whoever leads.
-_API_VERSION = ("lockstep-api-version", "3")
 _OPTIONS = [
     # How soon a node that vanished without closing its connections is noticed.
     ("grpc.keepalive_time_ms", 2_000),
@@ -43,45 +40,6 @@ _OPTIONS = [
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.max_receive_message_length", _MAX_ANSWER_BYTES),
 ]
-
-
-@dataclass(frozen=True)
-class Credentials:
-    """Files that say who the client is, and which cluster it trusts."""
-
-    authority: Path | None
-    certificate: Path | None
-    key: Path | None
-    token_file: Path | None
-
-    def __post_init__(self) -> None:
-        """Check what belongs together."""
-        if (self.certificate is None) != (self.key is None) or (self.certificate and not self.authority):
-            message = "a client's certificate needs its key and the cluster's authority: give all three"
-            raise InvalidArgumentError(message)
-
-    def tls(self) -> tuple[bytes, bytes | None, bytes | None] | None:
-        """What connections are opened with; None for plain text."""
-        if self.authority is None:
-            return None
-        try:
-            context = ssl.create_default_context(cafile=self.authority)
-            if self.certificate is not None:
-                context.load_cert_chain(self.certificate, self.key)
-        except ssl.SSLError as error:
-            files = ", ".join(str(path) for path in (self.authority, self.certificate, self.key) if path)
-            raise InvalidArgumentError(f"{files}: not in PEM, or certificate and key do not fit: {error}") from None
-        own = [path.read_bytes() if path else None for path in (self.key, self.certificate)]
-        return self.authority.read_bytes(), own[0], own[1]
-
-    def metadata(self) -> tuple[tuple[str, str], ...]:
-        """What every call carries."""
-        if self.token_file is None:
-            return (_API_VERSION,)
-        token = self.token_file.read_text().strip()
-        if not token:
-            raise InvalidArgumentError(f"{self.token_file} has no token")
-        return (_API_VERSION, ("authorization", f"Bearer {token}"))
 
 
 class _Fresh(Generic[T]):
@@ -112,6 +70,22 @@ class Channels:
         self._metadata = _Fresh(credentials.metadata, 0)
         self._open: dict[str, tuple[Any, grpc.aio.Channel]] = {}
         self._replaced: list[grpc.aio.Channel] = []
+        self._is_closed = False
+        self._process = os.getpid()
+        self.grpc = fork.grpc_for(self)
+        """The module that the connections, and their errors, are of."""
+
+    @property
+    def is_inherited(self) -> bool:
+        """True if they belong to the process that forked this one."""
+        return self._process != os.getpid()
+
+    def check(self) -> None:
+        """Raise an error if they cannot be used any more."""
+        if self._is_closed:
+            raise LockstepError("the client is closed: connect again")
+        if self.is_inherited:
+            raise RuntimeError(fork.FORKED)
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """What every call carries."""
@@ -119,6 +93,7 @@ class Channels:
 
     def to(self, address: str) -> grpc.aio.Channel:
         """The connection to a node."""
+        self.check()
         tls = self._tls.get()
         present = self._open.get(address)
         if present is not None:
@@ -127,13 +102,16 @@ class Channels:
             # Streams in use keep it. There are as many as certificates were replaced, so one in months.
             self._replaced.append(present[1])
         if tls is None:
-            channel = grpc.aio.insecure_channel(address, options=_OPTIONS)
+            channel = self.grpc.aio.insecure_channel(address, options=_OPTIONS)
         else:
-            channel = grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(*tls), options=_OPTIONS)
+            channel = self.grpc.aio.secure_channel(address, self.grpc.ssl_channel_credentials(*tls), options=_OPTIONS)
         self._open[address] = (tls, channel)
         return channel
 
     async def close(self) -> None:
-        """Close all connections."""
-        for channel in [*self._replaced, *(channel for _, channel in self._open.values())]:
+        """Close all connections. gRPC ends its threads once nothing refers to a channel."""
+        self._is_closed = True
+        channels = [*self._replaced, *(channel for _, channel in self._open.values())]
+        self._replaced, self._open = [], {}
+        for channel in channels:
             await channel.close()

@@ -6,11 +6,10 @@ that are safe to repeat are made here, and each ends within its time limit.
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from typing import Any
 
-import grpc
-
+from lockstep.arguments import text
 from lockstep.connection import backoff, clock
 from lockstep.connection.channels import Channels
 from lockstep.connection.wire import CLUSTER, Method, cluster
@@ -21,6 +20,8 @@ __all__ = ["Nodes"]
 _DEFAULT_PORT = 7400
 # So that each node of a cluster of three is asked once if one is silent.
 _ATTEMPTS_PER_TIMEOUT = 3
+# How long an endpoint is waited for before the next one is tried as well, in seconds: what RFC 8305 recommends.
+_HEAD_START = 0.25
 
 
 class Nodes:
@@ -42,11 +43,16 @@ class Nodes:
 
     def set_endpoints(self, endpoints: list[str]) -> None:
         """Ask these first from now on."""
-        if not endpoints:
+        addresses = {_address(endpoint) for endpoint in _each(endpoints)}
+        if not addresses:
             raise InvalidArgumentError("no endpoint is given: name at least one node as host:port")
-        self._endpoints = sorted({_address(endpoint) for endpoint in endpoints})
+        self._endpoints = sorted(addresses)
         others = [] if self._only_endpoints else [known for known in self._order if known not in self._endpoints]
         self._order = random.sample(self._endpoints, len(self._endpoints)) + others
+
+    def check(self) -> None:
+        """Raise an error if the client is closed, or of another process."""
+        self._channels.check()
 
     def candidates(self) -> list[str]:
         """Every node, in the order in which to ask: it differs between clients, so that they spread.
@@ -74,6 +80,7 @@ class Nodes:
     async def follow(self) -> None:
         """Learn for ever which nodes there are, from one node after another."""
         failures = 0
+        await self._race()
         while True:
             address = self.candidates()[0]
             try:
@@ -136,18 +143,24 @@ class Nodes:
         channel = self._channels.to(address)
         try:
             async with asyncio.timeout(patience):
-                await _connected(channel)
+                await self._connected(channel)
         except (TimeoutError, ConnectionError):
+            self.check()
             self.suspect(address)
             raise UnreachableError(f"{address}: no connection") from None
         call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
         try:
             return await call(request, timeout=patience, metadata=self._channels.metadata())
-        except grpc.aio.AioRpcError as error:
+        except self._channels.grpc.aio.AioRpcError as error:
             refused = refusal_of_call(error)
             if not refused.reason:
                 self.suspect(address)
             raise refused from None
+        except asyncio.CancelledError:
+            # That is how gRPC ends the calls of a channel that is closed.
+            if (task := asyncio.current_task()) is not None and not task.cancelling():
+                self.check()
+            raise
 
     async def stream(
         self, address: str, method: Method, requests: Any, on_open: Callable[[], Awaitable[None]] | None = None
@@ -164,12 +177,43 @@ class Nodes:
                 await on_open()
             async for answer in answers:
                 yield answer
-        except grpc.aio.AioRpcError as error:
+        except self._channels.grpc.aio.AioRpcError as error:
             raise refusal_of_call(error) from None
         finally:
             answers.cancel()
             if is_queue:
                 requests.put_nowait(None)
+
+    async def _race(self) -> None:
+        """Put the endpoint first that connects first, so that a silent one costs no timeout."""
+        attempts: dict[asyncio.Task[None], str] = {}
+        untried = self.candidates()
+        if len(untried) == 1:
+            return
+        try:
+            while untried or attempts:
+                if untried:
+                    attempts[asyncio.create_task(self._connected(self._channels.to(untried[0])))] = untried[0]
+                    del untried[0]
+                done, _ = await asyncio.wait(attempts, timeout=_HEAD_START, return_when=asyncio.FIRST_COMPLETED)
+                ended = {attempts.pop(attempt): attempt.exception() for attempt in done}
+                if connected := [address for address, error in ended.items() if error is None]:
+                    self._order.sort(key=lambda address: address not in connected)
+                    return
+        finally:
+            for attempt in attempts:
+                attempt.cancel()
+
+    async def _connected(self, channel: Any) -> None:
+        """Wait for a connection, but not for a node that is not there."""
+        states = self._channels.grpc.ChannelConnectivity
+        try:
+            while (state := channel.get_state(try_to_connect=True)) is not states.READY:
+                if state in (states.TRANSIENT_FAILURE, states.SHUTDOWN):
+                    raise ConnectionError
+                await channel.wait_for_state_change(state)
+        except self._channels.grpc.aio.UsageError:  # it was closed meanwhile
+            raise ConnectionError from None
 
     def _learn(self, news: Any) -> None:
         if not self._contact.done():
@@ -177,8 +221,12 @@ class Nodes:
         if self._only_endpoints:
             return
         present = {*self._endpoints, *(node.client_address for node in news.nodes)}
+        # A node that is frozen or cut off soon leads no shard.
+        leaders = {shard.leader for shard in news.shards}
+        leading = {node.client_address for node in news.nodes if node.node_id in leaders}
         for address in present.difference(self._order):
-            self._order.insert(random.randint(0, len(self._order)), address)
+            last = len(self._order)
+            self._order.insert(random.randint(0, last) if address in leading else last, address)
         self._order = [address for address in self._order if address in present]
 
 
@@ -187,12 +235,11 @@ async def _drain(requests: asyncio.Queue[Any]) -> AsyncGenerator[Any, None]:
         yield request
 
 
-async def _connected(channel: grpc.aio.Channel) -> None:
-    """Wait for a connection, but not for a node that is not there."""
-    while (state := channel.get_state(try_to_connect=True)) is not grpc.ChannelConnectivity.READY:
-        if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
-            raise ConnectionError
-        await channel.wait_for_state_change(state)
+def _each(endpoints: Iterable[Any]) -> Iterable[str]:
+    """Single endpoints, of lists and of texts with commas."""
+    for given in endpoints:
+        for one in given if isinstance(given, list | tuple | set | frozenset) else [given]:
+            yield from filter(str.strip, text("an endpoint", one).split(","))
 
 
 def _address(endpoint: str) -> str:
@@ -201,6 +248,6 @@ def _address(endpoint: str) -> str:
     host, colon, port = address.rpartition(":")
     if not colon or address.endswith("]"):
         host, port = address, str(_DEFAULT_PORT)
-    if not host or not port.isdecimal() or any(sign in host for sign in "/ @"):
+    if not host or not (port.isdecimal() and 0 < int(port) < 1 << 16) or any(sign in host for sign in "/ @;"):
         raise InvalidArgumentError(f"endpoint {endpoint!r} is not an address: write host:port, such as 10.0.0.7:7400")
     return f"{host}:{port}"

@@ -7,6 +7,7 @@ from collections.abc import Callable, Set
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
+from lockstep.arguments import as_bytes
 from lockstep.connection.wire import lock
 from lockstep.locks.hold import Hold, Leadership
 from lockstep.locks.lock import Lock
@@ -48,6 +49,8 @@ class Session:
 
         A shared one excludes exclusive ones only. `shared` is for all of them, or the set of those to share.
         """
+        for name in names:
+            as_bytes("the name of a lock", name)
         read = set(names) if shared is True else shared or set()
         modes = ["LOCK_MODE_SHARED" if name in read else "LOCK_MODE_EXCLUSIVE" for name in names]
         specs = [lock.LockSpec(name=name, mode=mode) for name, mode in zip(names, modes, strict=True)]
@@ -65,7 +68,7 @@ class Session:
     ) -> Opening[Leadership]:
         """Wait to lead an election, and publish a value from that moment, such as an address: at most 4,096 bytes."""
         spec = lock.LockSpec(name=election, mode="LOCK_MODE_LEAD")
-        data = value.encode() if isinstance(value, str) else value
+        data = as_bytes("value", value)
         return Opening(self._take(Leadership, [spec], timeout, owner, data))
 
     async def barrier(self, name: str, parties: int, *, timeout: float | None = None) -> int:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import Any, Self
 
+from lockstep.arguments import as_bytes
 from lockstep.connection.wire import lock
 from lockstep.errors import RefusedError, SessionLostError, UnknownOutcomeError
 from lockstep.locks.session import SessionCore
@@ -128,7 +129,7 @@ class Leadership(Hold):
 
     async def proclaim(self, value: bytes | str) -> None:
         """Publish another value: at most 4,096 bytes."""
-        data = value.encode() if isinstance(value, str) else value
+        data = as_bytes("value", value)
         request = lock.ProclaimOperation(name=self.name, token=self.token, value=data)
         # One after another, so that an older value never replaces a newer one.
         await self._settle()

@@ -1,7 +1,8 @@
 """Taking messages.
 
-Invariants: a consumer has at most as many messages as it asked for; each is leased to it until it is settled, or
-visibly lost; what it has not settled is given back when it is closed.
+Invariants: a consumer has about as many messages as its program has ever wanted at one time, so that it keeps none
+from idle workers; each is leased to it until it is settled, or visibly lost; what it has not settled is given back when
+it is closed.
 """
 
 import asyncio
@@ -19,7 +20,7 @@ from lockstep.errors import RefusedError
 from lockstep.queues.delivery import Delivery
 from lockstep.queues.leases import Leases
 
-__all__ = ["Consumer"]
+__all__ = ["Consumer", "Subscription"]
 
 _log = logging.getLogger("lockstep")
 
@@ -30,27 +31,20 @@ _LEAVE_LIMIT = 2.0
 class Consumer:
     """Takes messages from one queue: iterate over it, or call `receive`.
 
-    It finds another node when one fails, and keeps its messages.
+    It finds another node when one fails, and keeps its messages. If it is dropped, it gives back what nobody has taken
+    from it, and leaves once the rest is settled.
     """
 
-    def __init__(self, nodes: Nodes, queue_name: str, concurrency: int) -> None:
-        """Ask for messages."""
-        self._queue = queue_name
-        self._id = secrets.randbits(64) or 1
-        """How the cluster knows this consumer on whatever node."""
-        self._credit = concurrency
-        self._nodes = nodes
-        self._leases = Leases(nodes.request_timeout)
-        self._arrived: asyncio.Queue[Delivery | None] = asyncio.Queue()  # bounded by the credit
-        self._link: Link | None = None
-        self._serving = asyncio.create_task(keep_linked(nodes, self._serve))
-        self._serving.add_done_callback(lambda _: self._arrived.put_nowait(None))
+    def __init__(self, subscription: "Subscription") -> None:
+        """Be the only handle of a subscription, which its task keeps alive."""
+        self._subscription = subscription
+        self._loop = asyncio.get_running_loop()
 
     async def receive(self, timeout: float | None = None) -> Delivery | None:
         """The next message; None if none comes within `timeout` seconds."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout):
-                return await anext(self)
+                return await self._subscription.next()
         return None
 
     def __aiter__(self) -> Self:
@@ -59,32 +53,13 @@ class Consumer:
 
     async def __anext__(self) -> Delivery:
         """Wait for a message, and for a cluster that does not answer."""
-        while (delivery := await self._arrived.get()) is not None:
-            if delivery.is_leased:
-                return delivery
-        self._arrived.put_nowait(None)  # for whoever else waits, and for the next call
-        if not self._serving.cancelled() and (error := self._serving.exception()) is not None:
-            raise error
-        raise StopAsyncIteration
+        if (delivery := await self._subscription.next()) is None:
+            raise StopAsyncIteration
+        return delivery
 
     async def close(self) -> None:
         """Take no more messages, and give back at once those that are not settled."""
-        self._credit = 0
-        while not self._arrived.empty():
-            self._arrived.get_nowait()
-        if self._link is not None:
-            self._link.send(queue.ConsumeRequest(credit=queue.SetCredit(credit=0)))
-        for lease in self._leases:
-            self._leases.give_back(lease)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self._nodes.request_timeout):
-                await self._leases.is_empty.wait()
-                if self._link is not None:
-                    # The end of the requests tells the node that the consumer has left.
-                    self._link.send(None)
-                    await asyncio.wait([self._serving], timeout=_LEAVE_LIMIT)
-        self._serving.cancel()
-        await asyncio.wait([self._serving])
+        await self._subscription.close()
 
     async def __aenter__(self) -> Self:
         """Use it for a block."""
@@ -95,6 +70,90 @@ class Consumer:
     ) -> None:
         """Close it."""
         await self.close()
+
+    def __del__(self) -> None:
+        """Take no more messages: nobody could get them. This may run in any thread."""
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(self._subscription.abandon)
+
+
+class Subscription:
+    """A consumer without its public face."""
+
+    def __init__(self, nodes: Nodes, queue_name: str, concurrency: int) -> None:
+        """Ask for a first message."""
+        self._queue = queue_name
+        self._id = secrets.randbits(64) or 1
+        """How the cluster knows this consumer on whatever node."""
+        self._concurrency = concurrency
+        self._credit = 1
+        """How many messages it takes at a time; 0 once it stops."""
+        self._waiting = 0
+        self._nodes = nodes
+        self._leases = Leases(nodes.request_timeout)
+        self._arrived: asyncio.Queue[Delivery | None] = asyncio.Queue()  # bounded by the credit
+        self._link: Link | None = None
+        self._leaving: asyncio.Task[None] | None = None
+        self._serving = asyncio.create_task(keep_linked(nodes, self._serve))
+        self._serving.add_done_callback(lambda _: self._arrived.put_nowait(None))
+
+    async def next(self) -> Delivery | None:
+        """Wait for a message; None once the consumer is closed."""
+        self._waiting += 1
+        try:
+            self._grow()
+            while (delivery := await self._arrived.get()) is not None:
+                if delivery.is_leased:
+                    return delivery
+        finally:
+            self._waiting -= 1
+        self._arrived.put_nowait(None)  # for whoever else waits, and for the next call
+        if not self._serving.cancelled() and (error := self._serving.exception()) is not None:
+            raise error
+        return None
+
+    async def close(self) -> None:
+        """Give back all messages, and leave."""
+        self._stop()
+        for lease in self._leases:
+            self._leases.give_back(lease)
+        await self._leave(self._nodes.request_timeout)
+
+    def abandon(self) -> None:
+        """Leave once the messages that were handed out are settled."""
+        if self._credit > 0 and not self._serving.done():
+            self._stop()
+            self._leaving = asyncio.create_task(self._leave(None))
+
+    def _grow(self) -> None:
+        """Raise the credit to what the program wants now. Large ones grow by an eighth, to get there soon."""
+        wanted = self._leases.unsettled - self._arrived.qsize() + self._waiting
+        if 0 < self._credit < min(wanted, self._concurrency):
+            self._set_credit(min(max(wanted, self._credit * 9 // 8), self._concurrency))
+
+    def _set_credit(self, credit: int) -> None:
+        self._credit = credit
+        if self._link is not None:
+            self._link.send(queue.ConsumeRequest(credit=queue.SetCredit(credit=credit)))
+
+    def _stop(self) -> None:
+        """Take no more messages, and drop those that nobody has taken, which gives them back."""
+        self._set_credit(0)
+        while not self._arrived.empty():
+            self._arrived.get_nowait()
+        if self._serving.done():
+            self._arrived.put_nowait(None)
+
+    async def _leave(self, timeout: float | None) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                await self._leases.is_empty.wait()
+                if self._link is not None:
+                    # The end of the requests tells the node that the consumer has left.
+                    self._link.send(None)
+                    await asyncio.wait([self._serving], timeout=_LEAVE_LIMIT)
+        self._serving.cancel()
+        await asyncio.wait([self._serving])
 
     async def _serve(self, link: Link) -> bool:
         """Serve the consumer over one node until that fails. True if the consumer is closed."""

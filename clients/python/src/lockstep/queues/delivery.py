@@ -9,10 +9,11 @@ import logging
 from types import TracebackType
 from typing import Any, Self
 
+from lockstep.arguments import millis
 from lockstep.connection.wire import queue
 from lockstep.errors import LeaseLostError, UnknownOutcomeError
 from lockstep.queues.leases import Lease, Leases
-from lockstep.queues.message import Message
+from lockstep.queues.message import MAX_SPAN, Message
 
 __all__ = ["Delivery"]
 
@@ -65,7 +66,7 @@ class Delivery:
         """
         if delay is None:
             delay = min(_FIRST_DELAY * 2 ** min(self.attempts, 10), _LONGEST_DELAY)
-        await self._leases.settle(self._lease, nack=queue.Nack(delay_ms=round(delay * 1000)))
+        await self._leases.settle(self._lease, nack=queue.Nack(delay_ms=millis("delay", delay, MAX_SPAN)))
 
     async def reject(self) -> None:
         """No try can succeed: the message is given up at once."""

@@ -64,6 +64,8 @@ class Leases:
         self._last_request = 0
         self._visibility = 0.0
         self._link: Link | None = None
+        self.unsettled = 0
+        """How many have no verdict yet: those count as the consumer's credit."""
         self.is_empty = asyncio.Event()
         """Set while there is none."""
         self.is_empty.set()
@@ -109,6 +111,7 @@ class Leases:
         length = delivery.lease_ms / 1000
         lease = Lease(delivery.receipt, clock.now() + length)
         self._held[lease.receipt] = lease
+        self.unsettled += 1
         self.is_empty.clear()
         self._then(lease, length * _EXTENDED_AFTER, self._extend)
         return lease
@@ -121,6 +124,7 @@ class Leases:
             return told
         lease.verdict = queue.Settlement(receipt=lease.receipt, **verdict)
         lease.told = told
+        self.unsettled -= 1
         self._then(lease, lease.until - clock.now(), self._lose)
         self._say(lease)
         return told
@@ -184,7 +188,8 @@ class Leases:
     def _conclude(self, lease: Lease, error: LockstepError | None) -> None:
         if lease.timer is not None:
             lease.timer.cancel()
-        self._held.pop(lease.receipt, None)
+        if self._held.pop(lease.receipt, None) is not None and lease.verdict is None:
+            self.unsettled -= 1
         self._unsaid.pop(lease.receipt, None)
         if not self._held:
             self.is_empty.set()

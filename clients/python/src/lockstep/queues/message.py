@@ -9,16 +9,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Self
 
+from lockstep.arguments import as_bytes, integer, millis, text
 from lockstep.connection.wire import queue
 from lockstep.errors import InvalidArgumentError
 
-__all__ = ["Message"]
+__all__ = ["MAX_SPAN", "Message"]
 
 # The most that any queue allows, headers included.
 _MAX_BYTES = 1 << 20
 _MAX_NAME_BYTES = 256
 _MAX_PRIORITY = 9
-_MAX_SPAN = 365 * 24 * 3600
+MAX_SPAN = 365 * 24 * 3600
 
 
 @dataclass(frozen=True)
@@ -42,23 +43,19 @@ class Message:
 
     def to_wire(self) -> Any:
         """Check it, and add the checksum."""
-        data = self.data.encode() if isinstance(self.data, str) else self.data
-        size = len(data) + sum(len(name.encode()) + len(value.encode()) for name, value in self.headers.items())
+        data = as_bytes("a message", self.data)
+        size = len(data) + sum(len(text("a header", part).encode()) for pair in self.headers.items() for part in pair)
         if size > _MAX_BYTES:
             raise InvalidArgumentError(f"a message of {size} bytes: at most {_MAX_BYTES} are allowed")
-        for what, text in (("key", self.key), ("id", self.id)):
-            if len(text.encode()) > _MAX_NAME_BYTES:
-                raise InvalidArgumentError(f"the message's {what} is longer than {_MAX_NAME_BYTES} bytes")
-        if not 0 <= self.priority <= _MAX_PRIORITY:
-            raise InvalidArgumentError(f"priority {self.priority}: give the message 0 to {_MAX_PRIORITY}")
-        if not (0 <= self.delay <= _MAX_SPAN and 0 <= self.ttl <= _MAX_SPAN):
-            raise InvalidArgumentError("the message's delay and ttl must be 0 to a year, in seconds")
+        for what, name in (("the message's key", self.key), ("the message's id", self.id)):
+            if len(text(what, name).encode()) > _MAX_NAME_BYTES:
+                raise InvalidArgumentError(f"{what} is longer than {_MAX_NAME_BYTES} bytes")
         return queue.Message(
             data=data,
             key=self.key,
-            priority=self.priority,
-            delay_ms=round(self.delay * 1000),
-            ttl_ms=round(self.ttl * 1000),
+            priority=integer("priority", self.priority, 0, _MAX_PRIORITY),
+            delay_ms=millis("delay", self.delay, MAX_SPAN),
+            ttl_ms=millis("ttl", self.ttl, MAX_SPAN),
             id=self.id,
             headers=dict(self.headers),
             content_type=self.content_type,

@@ -60,6 +60,8 @@ class Outbox:
         self._next_number = 1
         self._pending: deque[_Pending] = deque()
         self._under_way: list[_Pending] = []
+        self._has_stray = False
+        """True if a request may still be on its way to the cluster, although its messages are answered by now."""
         self.size = 0
         """Bytes of all messages without an answer, with an overhead that bounds their number too."""
 
@@ -78,6 +80,14 @@ class Outbox:
     def answers(self) -> list[asyncio.Future[Published]]:
         """Those that are awaited."""
         return [pending.answer for pending in self._pending]
+
+    def farewell(self) -> Any:
+        """The request that frees the producer's place. None if it has none, or a stray request may still need it."""
+        if self._has_stray or self._next_number == 1:
+            return None
+        request = queue.CloseProducerRequest(queue=self._queue, producer_id=self._producer)
+        self._producer, self._next_number = _new_id(), 1
+        return request
 
     def request(self) -> Any:
         """The next request: from the first message on, as many as it takes."""
@@ -126,22 +136,40 @@ class Outbox:
                 pause = _longer(pause, self._refused(pending, error))
             else:
                 pending.in_doubt |= isinstance(error, UnknownOutcomeError)
+                self._has_stray |= pending.in_doubt
                 pending.last = error
                 pause = 0.0
         return pause
 
     def expire(self) -> None:
-        """Give up the messages that were tried for too long. Only while no request is under way."""
+        """Give up the messages that were tried for too long. Only while no request is under way.
+
+        The later ones of their keys go too: stored, they would be ahead of a message that the caller sends again.
+        """
+        keys: dict[str, LockstepError | None] = {}
         while self._pending and clock.now() - self._pending[0].started >= _LIMIT:
             pending = self._pending[0]
-            if pending.in_doubt:
-                self._conclude(pending, UnknownOutcomeError(f"no answer within {_LIMIT:g} s ({pending.last})"))
-            elif isinstance(pending.last, RefusedError) and pending.last.reason:
-                self._conclude(pending, pending.last)
+            if pending.message.key:
+                keys.setdefault(pending.message.key, pending.last)
+            self._give_up(pending)
+        if not keys:
+            return
+        # In one pass, each from the front: taking them out of the middle would be quadratic.
+        for _ in range(len(self._pending)):
+            pending = self._pending[0]
+            if pending.message.key in keys:
+                pending.last = pending.last or keys[pending.message.key]
+                self._give_up(pending)
             else:
-                self._conclude(
-                    pending, UnreachableError(f"no node took the message within {_LIMIT:g} s ({pending.last})")
-                )
+                self._pending.rotate(-1)
+
+    def _give_up(self, pending: _Pending) -> None:
+        if pending.in_doubt:
+            self._conclude(pending, UnknownOutcomeError(f"no answer within {_LIMIT:g} s ({pending.last})"))
+        elif isinstance(pending.last, RefusedError) and pending.last.reason:
+            self._conclude(pending, pending.last)
+        else:
+            self._conclude(pending, UnreachableError(f"no node took the message within {_LIMIT:g} s ({pending.last})"))
 
     def _refused(self, pending: _Pending, error: RefusedError) -> float | None:
         """A message was refused. How long to wait, if it has to be sent again."""
@@ -156,6 +184,7 @@ class Outbox:
             self._conclude(pending, error)
             return None
         pending.in_doubt |= error.is_in_doubt
+        self._has_stray |= pending.in_doubt
         pending.last = error
         return error.retry_after
 

@@ -1,15 +1,16 @@
 """Sending messages.
 
 Invariants: a message is stored once, however often it is sent; messages are stored in the order in which they were
-given, as long as the cluster refuses none of them; what waits is bounded.
+given, also if some have to wait for room; what waits is bounded.
 
 One request is under way at a time, and the next one fills meanwhile: batches grow with the load, and a lone message
 waits for nobody.
 """
 
 import asyncio
+import contextlib
 from types import TracebackType
-from typing import Self
+from typing import Any, Self
 
 from lockstep.connection import backoff
 from lockstep.connection.nodes import Nodes
@@ -24,6 +25,11 @@ __all__ = ["Producer"]
 _ROOM_BYTES = 16 << 20
 # Failures in a row at one node before another is tried: this one may be cut off from the others.
 _FAILURES_BEFORE_DETOUR = 3
+# How long a node may take to free the place of a producer that has ended, in seconds.
+_LEAVE_LIMIT = 2.0
+
+# The last requests of producers that were dropped: the loop itself keeps no task alive.
+_leaving: set[asyncio.Task[None]] = set()
 
 
 class Producer:
@@ -37,6 +43,7 @@ class Producer:
         self._turn = asyncio.Lock()
         self._sending: asyncio.Task[None] | None = None
         self._is_closed = False
+        self._loop = asyncio.get_running_loop()
 
     async def send(self, message: Message | bytes | str) -> asyncio.Future[Published]:
         """Give a message to the producer once there is room, and return what resolves when it is stored.
@@ -45,6 +52,7 @@ class Producer:
         """
         if self._is_closed:
             raise LockstepError("the producer is closed")
+        self._nodes.check()
         wire = (message if isinstance(message, Message) else Message(message)).to_wire()
         async with self._turn:  # fair: first come, first served
             while self._outbox.size >= _ROOM_BYTES:
@@ -67,9 +75,12 @@ class Producer:
             await asyncio.wait(answers)
 
     async def close(self) -> None:
-        """Take no more messages, and wait until all are answered."""
+        """Take no more messages, wait until all are answered, and free the producer's place in the queue."""
         self._is_closed = True
         await self.flush()
+        # A message whose caller has stopped waiting is sent nevertheless.
+        if not self._outbox and (farewell := self._outbox.farewell()) is not None:
+            await _leave(self._nodes, farewell)
 
     async def __aenter__(self) -> Self:
         """Use it for a block."""
@@ -80,6 +91,12 @@ class Producer:
     ) -> None:
         """Close it."""
         await self.close()
+
+    def __del__(self) -> None:
+        """Free its place, unless that was done. This may run in any thread."""
+        if not self._outbox and (farewell := self._outbox.farewell()) is not None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(_leave_later, self._nodes, farewell)
 
     async def _send_all(self) -> None:
         """Send until nothing is left."""
@@ -104,3 +121,15 @@ class Producer:
             if failures % _FAILURES_BEFORE_DETOUR == 0:
                 self._nodes.suspect(address)
             await asyncio.sleep(max(pause, backoff.pause(failures)))
+
+
+async def _leave(nodes: Nodes, farewell: Any) -> None:
+    """Free the place of a producer. If that fails, the partitions free it once they need it."""
+    with contextlib.suppress(LockstepError):
+        await nodes.ask(nodes.candidates()[0], QUEUES.CloseProducer, farewell, _LEAVE_LIMIT)
+
+
+def _leave_later(nodes: Nodes, farewell: Any) -> None:
+    task = asyncio.create_task(_leave(nodes, farewell))
+    _leaving.add(task)
+    task.add_done_callback(_leaving.discard)

@@ -5,19 +5,20 @@ leased to it alone as long as it says so.
 """
 
 import weakref
-from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
+from lockstep.arguments import integer, millis
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, queue
 from lockstep.opening import Opening
-from lockstep.queues.consumer import Consumer
+from lockstep.queues.consumer import Consumer, Subscription
 from lockstep.queues.producer import Producer
 
 __all__ = ["Depth", "Queue"]
 
-U = TypeVar("U", Producer, Consumer)
+# The most credit that a node takes.
+_MAX_CONCURRENCY = 65_536
 
 
 @dataclass(frozen=True)
@@ -50,6 +51,8 @@ class Queue:
         max_deliveries: int = 0,
         dead_letter_queue: str = "",
         max_length: int = 0,
+        max_bytes: int = 0,
+        single_active_consumer: bool = False,
     ) -> None:
         """Create the queue. It is no error if it exists with the same settings. 0 stands for a default.
 
@@ -58,10 +61,12 @@ class Queue:
         """
         settings = queue.QueueSettings(
             partitions=partitions,
-            visibility_ms=round(visibility * 1000),
+            visibility_ms=millis("visibility", visibility),
             max_deliveries=max_deliveries,
             dead_letter_queue=dead_letter_queue,
             max_length=max_length,
+            max_bytes=max_bytes,
+            single_active_consumer=single_active_consumer,
         )
         await self._nodes.call(QUEUES.CreateQueue, queue.CreateQueueRequest(name=self.name, settings=settings))
 
@@ -77,13 +82,23 @@ class Queue:
 
     def producer(self) -> Opening[Producer]:
         """Send messages to it."""
-        return Opening(self._start(Producer))
+
+        async def opening() -> Producer:
+            self._nodes.check()
+            producer = Producer(self._nodes, self.name)
+            self._users.add(producer)
+            return producer
+
+        return Opening(opening())
 
     def consumer(self, concurrency: int = 16) -> Opening[Consumer]:
-        """Take messages from it, at most so many at a time: 1 to 4,096."""
-        return Opening(self._start(Consumer, concurrency))
+        """Take messages from it, as many at a time as you ask for, up to `concurrency`: 1 to 65,536."""
+        concurrency = integer("concurrency", concurrency, 1, _MAX_CONCURRENCY)
 
-    async def _start(self, kind: Callable[..., U], *options: Any) -> U:
-        user = kind(self._nodes, self.name, *options)
-        self._users.add(user)
-        return user
+        async def opening() -> Consumer:
+            self._nodes.check()
+            subscription = Subscription(self._nodes, self.name, concurrency)
+            self._users.add(subscription)
+            return Consumer(subscription)
+
+        return Opening(opening())
