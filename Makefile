@@ -240,10 +240,10 @@ fault-tools:
 WITH_LAST_RELEASE := from=$${LOCKSTEP_RELEASE_PROGRAMS:-$$(scripts/release-programs)}; LOCKSTEP_RELEASE_PROGRAMS=$$from
 
 drill: drill-name drill-programs ## Run a drill: NAME=kill ARGS="--cycles 100 --clients 64"
-	@$(if $(filter upgrade,$(NAME)),$(WITH_LAST_RELEASE)) '$(BIN)/lockstep-drill' '$(NAME)' $(ARGS)
+	@$(if $(filter upgrade,$(NAME)),$(WITH_LAST_RELEASE)) $(if $(filter evict,$(NAME)),$(WITH_REDIS)) '$(BIN)/lockstep-drill' '$(NAME)' $(ARGS)
 
 drill-name:
-	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(sort upgrade $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill)))))'; exit 2; }
+	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(sort upgrade evict $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill)))))'; exit 2; }
 
 fuzz: setup ## Feed the decoders random bytes for SECONDS=600
 	cargo run $(ROOT_FLAGS) -p lockstep-model --example fuzz_codecs -- --seconds $(SECONDS)

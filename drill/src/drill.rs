@@ -9,6 +9,7 @@ mod deadlock;
 mod descriptors;
 mod disk_full;
 mod driver_kill;
+mod evict;
 mod exercise;
 mod flood;
 mod foreign;
@@ -46,6 +47,7 @@ pub use self::{
     descriptors::descriptors,
     disk_full::disk_full,
     driver_kill::driver_kill,
+    evict::{EvictOptions, evict},
     exercise::{Exercise, Going, SERVE_LIMIT},
     flood::flood,
     foreign::{ForeignOptions, Service, load},

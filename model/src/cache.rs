@@ -41,8 +41,10 @@ pub mod id;
 pub mod lease;
 pub mod lender;
 pub mod line;
+pub mod lru;
 pub mod memory;
 pub mod message;
 pub mod operation;
+pub mod quota;
 
 pub use memory::{CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, CacheReply, Memory};

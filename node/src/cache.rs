@@ -14,6 +14,7 @@ pub mod here;
 pub mod inspect;
 mod redis;
 pub mod renewal;
+mod reporting;
 pub mod scan;
 pub mod service;
 pub mod through;

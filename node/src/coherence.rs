@@ -18,6 +18,7 @@ pub mod lines;
 pub mod namespaces;
 pub mod outbox;
 pub mod redis;
+pub mod reports;
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,15 +1,21 @@
-//! How much memory the node uses, and a mark above which it takes on nothing that grows.
+//! How much memory the node uses, and who gives way when it runs out.
 //!
 //! Sessions, locks, their holders and the answers that are kept for repetitions all live in memory. A bound for
 //! each would be too low for some cluster, or too high together; so they have one in common. It is the
 //! memory of the process, because that is what the system ends processes by, and on all nodes at once: each has
 //! the same state.
 //!
-//! Invariant: the mark is left only when clearly less is used, so that the node does not take on and refuse by
+//! The cache gives way first, in two steps: its lines shrink ([`Share`]), then it refuses writes. Only well above that
+//! does the node take on nothing that grows.
+//!
+//! Invariant: a mark is left only when clearly less is used, so that the node does not take on and refuse by
 //! turns.
+
+mod share;
 
 use std::{
     fs,
+    hint::black_box,
     path::Path,
     sync::{
         Arc,
@@ -21,15 +27,30 @@ use std::{
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
+pub use self::share::Share;
+
 /// How often it is looked at: little is taken on in that time beside what is left above the mark.
-const LOOK: Duration = Duration::from_secs(1);
+const LOOK: Duration = Duration::from_millis(100);
 /// Above this share of what there is, nothing is taken on that grows, in percent. The rest is for snapshots,
 /// which are encoded in memory, and for what is under way.
 const HIGH: u64 = 75;
 /// Below this share it is taken on again, in percent.
 const AMPLE: u64 = 65;
+/// The cache's lines grow only up to this share, and log entries are not kept in memory above it, in percent.
+const TARGET: u64 = 50;
+/// Every so many looks, log entries that were there the last time leave memory. They would hold on to pages that are
+/// otherwise free, long after the last write.
+const AGING_LOOKS: u64 = 50;
+/// Above this share the cache refuses writes, in percent. Its keys never take the rest from locks and queues.
+const SHORT: u64 = 62;
+/// Below this share it takes them again, in percent.
+const SHORT_UNTIL: u64 = 58;
+/// A block of this size has pages of its own in the allocator.
+const HUGE_BLOCK_BYTES: usize = 1 << 20;
 /// With so many shards, huge pages waste 64 MiB.
 const MAX_SHARDS_ON_HUGE_PAGES: usize = 32;
+/// With less memory, huge pages waste over a twentieth of it.
+const MIN_BYTES_ON_HUGE_PAGES: u64 = 1 << 30;
 
 /// See the module.
 #[derive(Debug)]
@@ -38,6 +59,7 @@ pub struct Memory {
     limit: Option<u64>,
     used: AtomicU64,
     low: AtomicBool,
+    short: AtomicBool,
 }
 
 impl Memory {
@@ -48,6 +70,7 @@ impl Memory {
             limit: configured.or_else(available),
             used: AtomicU64::new(0),
             low: AtomicBool::new(false),
+            short: AtomicBool::new(false),
         };
         memory.look();
         memory
@@ -57,6 +80,12 @@ impl Memory {
     #[must_use]
     pub fn is_low(&self) -> bool {
         self.low.load(Ordering::Relaxed)
+    }
+
+    /// True while the cache takes on nothing that needs more. Always so while [`Self::is_low`].
+    #[must_use]
+    pub fn is_short(&self) -> bool {
+        self.short.load(Ordering::Relaxed)
     }
 
     /// Bytes that were used at the last look.
@@ -88,11 +117,23 @@ impl Memory {
         let is_low = used > limit / 100 * mark;
         self.low.store(is_low, Ordering::Relaxed);
         let (used_mib, limit_mib) = (used >> 20, limit >> 20);
+        let was_short = self.is_short();
+        let is_short = used > limit / 100 * if was_short { SHORT_UNTIL } else { SHORT };
+        self.short.store(is_short, Ordering::Relaxed);
+        match (was_short, is_short) {
+            (false, true) => tracing::warn!(
+                used_mib,
+                limit_mib,
+                "memory short: the cache refuses writes, so that locks and queues go on"
+            ),
+            (true, false) => tracing::info!(used_mib, limit_mib, "the cache takes writes again"),
+            (false, false) | (true, true) => {}
+        }
         match (was_low, is_low) {
             (false, true) => tracing::warn!(
                 used_mib,
                 limit_mib,
-                "memory low: nothing is taken on that needs more, until locks are released and sessions closed, or the node has more memory"
+                "memory low: nothing is taken on that needs more, until there are fewer locks, sessions, messages or cached keys, or the node has more memory"
             ),
             (true, false) => tracing::info!(used_mib, limit_mib, "there is memory again"),
             (false, false) | (true, true) => {}
@@ -100,26 +141,49 @@ impl Memory {
     }
 }
 
-/// Turns huge pages off for this process if it may hold many shards. The allocator uses them, which makes locks a tenth
+/// Turns huge pages off for this process if it may hold many shards, or has little memory. The allocator uses them, which makes locks a tenth
 /// faster, but also makes 2 MiB of Raft's untouched buffers resident for each replica.
-pub fn fit_pages_to(shards: usize) {
+pub fn fit_pages_to(shards: usize, memory: &Memory) {
     #[cfg(target_os = "linux")]
-    if shards > MAX_SHARDS_ON_HUGE_PAGES
+    if (shards > MAX_SHARDS_ON_HUGE_PAGES
+        || memory
+            .limit
+            .is_some_and(|limit| limit < MIN_BYTES_ON_HUGE_PAGES))
         && let Err(error) = nix::sys::prctl::set_thp_disable(true)
     {
         tracing::warn!(%error, "huge pages stay on: each replica takes 2 MiB more");
     }
 }
 
-/// Looks at it now and then, until cancelled.
-pub async fn watch(memory: Arc<Memory>, stop: CancellationToken) {
+/// Lets the allocator return unused pages to the system. mimalloc does that only when it frees a page, which an idle
+/// node never does; `mi_collect` would need `unsafe`.
+fn return_unused_pages() {
+    drop(black_box(Vec::<u8>::with_capacity(HUGE_BLOCK_BYTES)));
+}
+
+/// Looks at it now and then, until cancelled. After each look, the cache may `fit` itself into its share; and now and
+/// then, the shards are to `forget_old` log entries.
+pub async fn watch(
+    memory: Arc<Memory>,
+    fit: impl Fn(&Memory, &mut Share),
+    forget_old: impl Fn(),
+    stop: CancellationToken,
+) {
+    let mut share = Share::default();
     let mut looks = interval(LOOK);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
+    for look in 0_u64.. {
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = looks.tick() => memory.look(),
+            _ = looks.tick() => {}
         }
+        return_unused_pages();
+        memory.look();
+        let is_above = |limit: u64| memory.used() > limit / 100 * TARGET;
+        if look.is_multiple_of(AGING_LOOKS) || memory.limit.is_some_and(is_above) {
+            forget_old();
+        }
+        fit(&memory, &mut share);
     }
 }
 
@@ -169,6 +233,7 @@ mod tests {
             limit: Some(1_000),
             used: AtomicU64::new(0),
             low: AtomicBool::new(false),
+            short: AtomicBool::new(false),
         };
         let at = |used| {
             memory.learn(used);
@@ -176,6 +241,12 @@ mod tests {
         };
         assert_eq!([at(750), at(751)], [false, true]);
         assert_eq!([at(651), at(650), at(750)], [true, false, false]);
+        let short_at = |used| {
+            memory.learn(used);
+            memory.is_short()
+        };
+        let short = [581, 580, 620, 621].map(short_at);
+        assert_eq!(short, [true, false, false, true]);
     }
 
     #[test]

@@ -43,7 +43,7 @@ use crate::{
     http,
     identity::Identity,
     locks::{chase, owner::Owners, service::LockServer},
-    memory::{self, Memory},
+    memory::{self, Memory, Share},
     peer::Peers,
     peer_service::PeerServer,
     placement,
@@ -392,9 +392,9 @@ async fn start(
         Pace::new(config.snapshot_bytes_per_second),
         stop.clone(),
     ));
-    memory::fit_pages_to(directory.data_shards().count());
     let memory = Arc::new(Memory::new(config.memory));
-    let (held, used) = (Arc::clone(storage), Arc::clone(&memory));
+    memory::fit_pages_to(directory.data_shards().count(), &memory);
+    let (held, used) = (Arc::clone(storage), memory);
     let cache = Arc::new(Cache::new(
         identity.node,
         directory.data_shards(),
@@ -418,7 +418,7 @@ async fn start(
     components.spawn(component("the storage", lasting));
     let watching = watch_space(storage.space(), stop.clone());
     components.spawn(component("the watch over disk space", watching));
-    let watching = memory::watch(memory, stop.clone());
+    let watching = share_memory(Arc::clone(&router), stop.clone());
     components.spawn(component("the watch over memory", watching));
     let following = follow::follow(Arc::clone(&router), stop.clone());
     components.spawn(component("the follower of the tables", following));
@@ -433,4 +433,15 @@ async fn start(
     let driving = placement::drive(Arc::clone(&router), config.replace_lost_after, stop.clone());
     components.spawn(component("the driver of the placement", driving));
     (router, components)
+}
+
+/// Watches the node's memory, and has what only saves time give way, until cancelled.
+async fn share_memory(router: Arc<Router>, stop: CancellationToken) {
+    let fit = |memory: &Memory, share: &mut Share| router.cache.agent.fit(memory, share);
+    let forget_old = || {
+        for replica in router.replicas() {
+            replica.bodies.forget_old();
+        }
+    };
+    memory::watch(Arc::clone(&router.memory), fit, forget_old, stop).await;
 }

@@ -104,7 +104,7 @@ pub struct Replica {
     /// Cancelled once its state machine has ended.
     inert: CancellationToken,
     space: Arc<Space>,
-    memory: Arc<Memory>,
+    pub(crate) memory: Arc<Memory>,
     lease: Duration,
     confirmations: Arc<Confirmations>,
     /// The vote under which the lead was last handed over.

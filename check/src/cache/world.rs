@@ -290,7 +290,8 @@ impl World {
             CallReply::NotANumber { .. }
             | CallReply::UnknownOutcome
             | CallReply::NotDone
-            | CallReply::WrongType => {
+            | CallReply::WrongType
+            | CallReply::NoRoom => {
                 self.wrongs.insert(Wrong::Unknown);
                 return;
             }

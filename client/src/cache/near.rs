@@ -124,20 +124,25 @@ impl Task {
             ..BorrowRequest::default()
         };
         loop {
-            let is_due = next != BorrowRequest::default() || keeper.has_returns();
+            let is_due = next != BorrowRequest::default() || keeper.has_news();
             let room = MAX_KEYS_AT_ONCE - next.keys.len();
             tokio::select! {
                 answer = answers.message() => {
                     let Some(answer) = answer? else { return Ok(()) };
+                    keeper.want_reads(answer.wants_reads);
                     for event in answer.events {
                         // It may be a new kind of recall.
                         keeper.apply(event.event.ok_or_else(|| Status::unimplemented("an unknown event"))?);
                     }
                 }
-                _ = renewals.tick() => next.renew_at_ms = Some(LeaseTime::now().millis()),
+                _ = renewals.tick() => {
+                    next.renew_at_ms = Some(LeaseTime::now().millis());
+                    keeper.collect_reads();
+                }
                 1.. = self.keys.recv_many(&mut next.keys, room) => {}
                 Ok(permit) = requests.reserve(), if is_due => {
                     next.returned = keeper.take_returns();
+                    next.read = keeper.take_reads();
                     permit.send(std::mem::take(&mut next));
                 }
             }

@@ -29,6 +29,21 @@ async def test_values_are_written_read_and_compared(client: aio.Client, name: st
         await cache.put("alice", "x", if_absent=True, if_value="y")
 
 
+async def test_a_full_namespace_refuses_or_evicts(client: aio.Client, name: str) -> None:
+    refusing, evicting = client.cache(name), client.cache(name + "-lru")
+    await refusing.create(max_bytes=100)
+    with pytest.raises(RefusedError, match="NAMESPACE_FULL"):
+        await refusing.put("key", "v" * 98)
+    with pytest.raises(ValueError, match="eviction must be"):
+        await evicting.create(max_bytes=100, eviction="lfu")
+    await evicting.create(max_bytes=100, eviction="lru")
+    for nth in range(40):
+        assert await evicting.put(str(nth), "v" * 90)
+    kept = [nth for nth in range(40) if await evicting.get(str(nth))]
+    assert 39 in kept
+    assert len(kept) <= 16  # one in each shard
+
+
 async def test_each_increment_counts_once_when_a_node_dies(cluster: Cluster, client: aio.Client, name: str) -> None:
     cache = client.cache(name)
     await cache.create()

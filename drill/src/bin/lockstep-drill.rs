@@ -8,10 +8,10 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
-    CacheFault, CachePolicy, DrillOptions, ForeignOptions, ModelOptions, Outcome, QueueFault,
-    Service, cache, clock, deadlock, descriptors, disk_full, driver_kill, flood, kill, load,
-    lose_disk, model, overload, partition, pause, queue, recover, removed_voter, restore, roll,
-    rotate, scale, upgrade,
+    CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, ModelOptions, Outcome,
+    QueueFault, Service, cache, clock, deadlock, descriptors, disk_full, driver_kill, evict, flood,
+    kill, load, lose_disk, model, overload, partition, pause, queue, recover, removed_voter,
+    restore, roll, rotate, scale, upgrade,
 };
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},
@@ -73,6 +73,9 @@ enum Drill {
     Cache(AskedCache),
     /// Runs random programs on queues and the cache, and checks each step against a reference model.
     Model(AskedModel),
+    /// Floods an evicting namespace while locks are taken, and compares its hit ratio with that of the Redis that
+    /// LOCKSTEP_REDIS names.
+    Evict(AskedEvict),
     /// Breaks nothing: puts load on a cluster that is there, and judges what came of it, whatever
     /// happened to the cluster meanwhile. SIGTERM ends it early, with its verdict.
     Load(AskedLoad),
@@ -147,6 +150,31 @@ struct AskedModel {
     seed: Option<u64>,
 }
 
+#[derive(Args)]
+struct AskedEvict {
+    /// The namespace's limit in each shard.
+    #[arg(long, default_value_t = 32 << 20)]
+    max_bytes: u64,
+    /// The size of each value.
+    #[arg(long, default_value_t = 20_000)]
+    value_bytes: u64,
+    /// How many times the limit is written.
+    #[arg(long, default_value_t = 10)]
+    times: u64,
+    /// The memory of each node.
+    #[arg(long, default_value_t = 512)]
+    memory_mib: u64,
+    /// How many clients read, and write what they miss.
+    #[arg(long, default_value_t = 48)]
+    clients: usize,
+    /// How many data shards the cluster has.
+    #[arg(long, default_value_t = 8)]
+    shards: u32,
+    /// Repeats the random choices of an earlier run [default: random].
+    #[arg(long)]
+    seed: Option<u64>,
+}
+
 impl AskedModel {
     fn options(&self) -> ModelOptions {
         ModelOptions {
@@ -157,6 +185,20 @@ impl AskedModel {
             steps: self.steps,
             jobs: self.jobs,
             shrink_runs: self.shrink_runs,
+            seed: self.seed.unwrap_or_else(rand::random),
+        }
+    }
+}
+
+impl AskedEvict {
+    fn options(&self) -> EvictOptions {
+        EvictOptions {
+            max_bytes: self.max_bytes,
+            value_bytes: self.value_bytes,
+            times: self.times,
+            memory_mib: self.memory_mib,
+            shards: self.shards,
+            clients: self.clients,
             seed: self.seed.unwrap_or_else(rand::random),
         }
     }
@@ -260,6 +302,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
             policy,
         }) => cache(asked.options(), cluster("cache"), *fault, *policy).await,
         Drill::Model(asked) => model(asked.options(), cluster("model")).await,
+        Drill::Evict(asked) => evict(asked.options(), cluster("evict")).await,
         Drill::Load(asked) => {
             load(ForeignOptions {
                 endpoints: asked.endpoints.clone(),
@@ -298,6 +341,7 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::Model(_)
         | Drill::Queue(_)
         | Drill::Cache(_)
+        | Drill::Evict(_)
         | Drill::Restore(_) => outcome.figures.publish()?,
         // It runs where the cluster is, which may be a container that cannot write.
         Drill::Load(_) => outcome.figures.print()?,

@@ -3,6 +3,7 @@
 mod backup;
 mod bad_input;
 mod cache;
+mod cache_limits;
 mod cache_sdk;
 mod console;
 mod consumers;

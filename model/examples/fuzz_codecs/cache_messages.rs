@@ -158,6 +158,7 @@ pub(crate) fn tell_line(message: LineToAgent) -> Vec<LineToHome> {
         link: &link,
         acknowledge: Acknowledge::Durable,
         requests: &mut RequestNumber(0),
+        allowance: None,
     };
     let call = Call {
         id: CallId(1),

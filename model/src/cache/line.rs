@@ -30,6 +30,7 @@ use super::{
     lease::Link,
     message::{LineToAgent, LineToHome, Mode},
     operation::{Call, CallReply, Outcome},
+    quota::{Allowance, Fit},
 };
 use lent::Lent;
 use task::Task;
@@ -58,6 +59,8 @@ pub struct Access<'a> {
     pub acknowledge: Acknowledge,
     /// The last request for a line of this home; a step that asks counts on.
     pub requests: &'a mut RequestNumber,
+    /// By how much the line may grow; none in a namespace without a limit.
+    pub allowance: Option<Allowance>,
 }
 
 /// What happens to a line.
@@ -503,7 +506,7 @@ impl Line {
     /// Gives the task back if the line does not allow it.
     fn carry_out(
         &mut self,
-        access: &Access<'_>,
+        access: &mut Access<'_>,
         mut task: Task,
         effects: &mut Vec<LineEffect>,
     ) -> Option<Task> {
@@ -530,6 +533,16 @@ impl Line {
             Outcome::Answered(reply) => (reply, false),
             Outcome::Changes(_) if self.lent.is_some() => return Some(task),
             Outcome::Changes(change) => {
+                // What was acknowledged has to be written again, whatever the limit.
+                let allowance = access.allowance.as_mut().filter(|_| !task.is_answered);
+                match allowance.map(|it| it.charge(content.value.as_ref(), &change.store)) {
+                    None | Some(Fit::Yes) => {}
+                    Some(Fit::NotYet) => return Some(task),
+                    Some(Fit::No) => {
+                        task.answer(CallReply::NoRoom, effects);
+                        return None;
+                    }
+                }
                 let writes = writes.get_or_insert_default();
                 let grant = (access.link.term(), grant);
                 let answer = writes.write(content, grant, &task.call, &change);

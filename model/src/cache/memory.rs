@@ -13,6 +13,7 @@ mod define;
 pub mod definition;
 mod expire;
 pub mod history;
+pub mod limit;
 pub mod query;
 pub mod redis;
 pub mod reply;
@@ -83,6 +84,8 @@ struct Index {
     usage: BTreeMap<NamespaceId, Usage>,
     /// Namespaces that have a Redis behind them.
     backed: BTreeSet<NamespaceId>,
+    /// Namespaces that evict.
+    evicting: BTreeSet<NamespaceId>,
     /// What Redis may lack, in the order of the changes, and the bytes of each.
     unsaved: BTreeMap<(NamespaceId, Change), (CacheKey, u64)>,
     unsaved_usage: BTreeMap<NamespaceId, Usage>,

@@ -134,6 +134,8 @@ pub enum CallReply {
     NotDone,
     /// The Redis behind the key holds what the cache cannot, such as a list. Nothing was done.
     WrongType,
+    /// It would take the namespace above its limit: nothing was changed.
+    NoRoom,
 }
 
 /// What a write makes of the value.

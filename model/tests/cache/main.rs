@@ -8,6 +8,8 @@ mod history;
 #[cfg(test)]
 mod homes;
 #[cfg(test)]
+mod limits;
+#[cfg(test)]
 mod memory;
 #[cfg(test)]
 mod naive;

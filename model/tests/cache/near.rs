@@ -227,6 +227,7 @@ impl World {
             link: &self.link,
             acknowledge: Acknowledge::Durable,
             requests: &mut self.requests,
+            allowance: None,
         };
         let mut effects = self.line.step(&mut access, event);
         if self.line.wants_back() {

@@ -55,6 +55,7 @@ impl Owner {
             link: &self.link,
             acknowledge: self.acknowledge,
             requests: &mut self.requests,
+            allowance: None,
         };
         self.line.step(&mut access, event)
     }

@@ -21,6 +21,7 @@ use tonic::{Code, Status, Streaming};
 use super::{convert, definitions};
 use crate::{
     access::{Access, Verb},
+    coherence::namespaces::Namespace,
     fault::Fault,
     router::Router,
 };
@@ -51,7 +52,7 @@ impl Borrower {
             return;
         };
         let namespace = match self.admit(&first.namespace).await {
-            Ok(namespace) => namespace,
+            Ok(namespace) => namespace.record.namespace,
             Err(fault) => return self.end(Err(fault)),
         };
         let agent = Arc::clone(&self.router.cache.agent);
@@ -91,11 +92,13 @@ impl Borrower {
                 // News goes first: that bounds it.
                 biased;
                 1.. = news.recv_many(&mut batch, MAX_EVENTS) => {
-                    if self.admit(&first.namespace).await? != namespace {
+                    let present = self.admit(&first.namespace).await?;
+                    if present.record.namespace != namespace {
                         return Err(CacheRefusal::NamespaceGone { namespace }.into());
                     }
                     let events = batch.drain(..).map(event).collect();
-                    if self.answers.send_timeout(Ok(pb::BorrowResponse { events }), UNREAD).await.is_err() {
+                    let answer = pb::BorrowResponse { events, wants_reads: present.evicts() };
+                    if self.answers.send_timeout(Ok(answer), UNREAD).await.is_err() {
                         return Ok(());
                     }
                 }
@@ -108,14 +111,14 @@ impl Borrower {
     }
 
     /// The namespace of a name, if the client may have a near cache of it.
-    async fn admit(&self, name: &str) -> Result<NamespaceId, Fault> {
+    async fn admit(&self, name: &str) -> Result<Arc<Namespace>, Fault> {
         self.access.may(Verb::Read, [name])?;
         let namespace = definitions::find(&self.router, name).await?;
         if !namespace.record.definition.near_cache {
             let words = "the namespace refuses near caches: read without one, or `cache ns update --near-cache true`";
             return Err(Fault::failed("NEAR_CACHE_OFF", words.to_owned()));
         }
-        Ok(namespace.record.namespace)
+        Ok(namespace)
     }
 
     fn carry_out(
@@ -127,6 +130,7 @@ impl Borrower {
         for (field, count) in [
             ("returned", request.returned.len()),
             ("keys", request.keys.len()),
+            ("read", request.read.len()),
         ] {
             if count > MAX_KEYS_AT_ONCE {
                 let words = format!("must be at most {MAX_KEYS_AT_ONCE}, not {count}");
@@ -142,6 +146,9 @@ impl Borrower {
         }
         if let Some(sent) = request.renew_at_ms {
             agent.renew_child(child, BootTime(sent));
+        }
+        for name in &request.read {
+            agent.note_use(namespace, name);
         }
         for name in &request.keys {
             agent.lend(child, &key("keys", name)?);

@@ -253,12 +253,11 @@ pub fn operation(
         return Err(Fault::invalid(format!("{field}key"), words));
     }
     let identity = identity(field, wire.identity.as_ref())?;
-    let max = namespace.definition.max_value_bytes;
     let (operation, asked) = match &wire.operation {
         Some(Wire::Get(pb::Get {})) => (Operation::Get, Asked::Get),
         Some(Wire::Put(put)) => {
             let operation = Operation::Put {
-                value: checked_value(&put.value, max)?,
+                value: checked_value(&key, &put.value, &namespace.definition)?,
                 ttl: ttl(field, put.lifetime.as_ref())?,
                 condition: condition(field, put.condition.as_ref())?,
             };
@@ -292,7 +291,17 @@ pub fn operation(
     Ok((checked, asked))
 }
 
-fn checked_value(bytes: &[u8], limit: u32) -> Result<CacheValue, Fault> {
+fn checked_value(key: &CacheKey, bytes: &[u8], of: &Definition) -> Result<CacheValue, Fault> {
+    let size = (key.name().len() + bytes.len()) as u64;
+    if of.eviction == Eviction::Lru && size > of.max_bytes {
+        let words = format!(
+            "a key and value of {size} bytes: this namespace keeps {} in a shard, so no eviction makes room; store less, or raise its max_bytes",
+            of.max_bytes
+        );
+        let fault = Fault::new(Code::InvalidArgument, "VALUE_TOO_LARGE", words);
+        return Err(fault.with("limit", of.max_bytes));
+    }
+    let limit = of.max_value_bytes;
     let too_large = |words: String| {
         Fault::new(Code::InvalidArgument, "VALUE_TOO_LARGE", words).with("limit", limit)
     };
@@ -424,6 +433,10 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
             let words = "the operation was sent before, and what became of it is not known any more: read the key, and decide anew";
             return Err(Fault::new(Code::Aborted, "OUTCOME_FORGOTTEN", words));
         }
+        CallReply::NoRoom => {
+            let words = "the write would take the namespace above its limit in the key's shard: delete keys, raise its max_bytes, or let it evict";
+            return Err(Fault::new(Code::ResourceExhausted, "NAMESPACE_FULL", words));
+        }
         CallReply::NotDone => {
             let words =
                 "the key was busy, or without a home, for too long: nothing was done; try again";
@@ -447,11 +460,12 @@ impl From<CallError> for Fault {
                 Self::new(Code::ResourceExhausted, "OVERLOADED", words).retriable()
             }
             CallError::NoRoom(shard, NoRoom::Disk) => RouteError::DiskLow { shard }.into(),
-            CallError::NoRoom(shard, NoRoom::Memory) => RouteError::MemoryLow { shard }.into(),
-            CallError::NoRoom(_, NoRoom::Namespace) => {
-                let words = "the namespace has as many bytes in the key's shard as it may have: delete keys, or raise its max_bytes";
-                Self::new(Code::ResourceExhausted, "NAMESPACE_FULL", words)
-            }
+            CallError::NoRoom(shard, NoRoom::Memory) => Self {
+                message: format!(
+                    "the memory of the node that answers, or of the one that leads shard {shard}, is running out, and the cache stops growing first, so that locks and queues go on: delete keys or namespaces, write fewer new keys a minute, or give the nodes more memory, then try again"
+                ),
+                ..RouteError::MemoryLow { shard }.into()
+            },
             CallError::NamespaceGone(namespace) => CacheRefusal::NamespaceGone { namespace }.into(),
             CallError::NoHome(shard) => RouteError::NoLeader { shard }.into(),
             CallError::NoRedis => {

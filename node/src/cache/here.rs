@@ -70,18 +70,23 @@ fn place(
         operation,
     } = checked;
     let agent = &router.cache.agent;
+    let used = namespace.evicts().then(|| key.clone());
+    let note_use = || used.inspect(|key| agent.note_use(key.namespace(), key.name()));
     if operation.only_reads()
         && let Some((value, version)) = agent.hit(key.namespace(), key.name())
     {
+        note_use();
         return Ok(Placed::Hit(CallReply::Value { value, version }));
     }
     let pending = agent.enqueue(agent::Asked {
         shard: router.directory().shard_of_cache_key(&key),
         key,
         policy: namespace.policy(),
+        limit: namespace.limit(),
         identity,
         sent,
         operation,
     });
+    note_use();
     pending.map(Placed::Enqueued)
 }

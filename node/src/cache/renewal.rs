@@ -16,6 +16,7 @@ use lockstep_proto::raft::v1 as pb;
 use tokio::time::timeout;
 use tonic::Status;
 
+use super::reporting;
 use crate::{
     coherence::{downlink::agent_of, home::Renewed, lease::NoRoom},
     peer::PeerClient,
@@ -52,8 +53,8 @@ impl Leases {
         patience: Duration,
     ) -> Option<Vec<Renewed>> {
         let agent = router.cache.agent.id;
-        // A name may stand for another namespace by now, while somebody still writes in the one that was deleted.
-        let mut known = router.cache.agent.awaited();
+        // A name may stand for another namespace by now, while lines of the one that was deleted are still here.
+        let mut known = router.cache.agent.namespaces();
         known.extend(router.cache.namespaces.ids());
         let known: Vec<_> = known.into_iter().collect();
         let asked = async {
@@ -84,6 +85,26 @@ impl Leases {
             }
         };
         timeout(patience + ANSWER_TIMEOUT, asked).await.ok()?
+    }
+
+    /// Hands the homes the agent's reports. Their answers; none if they do not answer.
+    pub(super) async fn report(
+        &self,
+        router: &Router,
+        reports: Vec<pb::CacheReport>,
+    ) -> Option<Vec<pb::CacheCredit>> {
+        match self {
+            Self::Here => Some(reporting::serve(router, router.cache.agent.id, &reports)),
+            Self::There { node, client } => {
+                let request = pb::RenewCacheLeasesRequest {
+                    reports,
+                    ..to(router, *node)
+                };
+                let mut client = client.clone();
+                let answer = timeout(ANSWER_TIMEOUT, client.renew_cache_leases(request)).await;
+                Some(answer.ok()?.ok()?.into_inner().credits)
+            }
+        }
     }
 }
 
@@ -176,6 +197,7 @@ pub async fn serve(
     let answers = join_all(answers).await.into_iter().map(told);
     Ok(pb::RenewCacheLeasesResponse {
         answers: answers.collect(),
+        credits: reporting::serve(router, agent, &request.reports),
     })
 }
 
@@ -187,9 +209,14 @@ fn told(renewed: Renewed) -> pb::CacheLeaseAnswer {
         refuses_growth: match renewed.no_room {
             Some(NoRoom::Disk) => "DISK_LOW".to_owned(),
             Some(NoRoom::Memory) => "MEMORY_LOW".to_owned(),
-            Some(NoRoom::Namespace) | None => String::new(),
+            None => String::new(),
         },
         full_namespaces: renewed.full.iter().map(|namespace| namespace.0).collect(),
+        limited_namespaces: renewed
+            .limited
+            .iter()
+            .map(|namespace| namespace.0)
+            .collect(),
         gone_namespaces: renewed.gone.iter().map(|namespace| namespace.0).collect(),
         cut_off_namespaces: renewed
             .cut_off
@@ -202,6 +229,7 @@ fn told(renewed: Renewed) -> pb::CacheLeaseAnswer {
 /// An answer of another node.
 fn heard(answer: pb::CacheLeaseAnswer) -> Renewed {
     let full = answer.full_namespaces.into_iter().map(NamespaceId);
+    let limited = answer.limited_namespaces.into_iter().map(NamespaceId);
     let gone = answer.gone_namespaces.into_iter().map(NamespaceId);
     let cut_off = answer.cut_off_namespaces.into_iter().map(NamespaceId);
     Renewed {
@@ -213,6 +241,7 @@ fn heard(answer: pb::CacheLeaseAnswer) -> Renewed {
             _ => None,
         },
         full: full.collect(),
+        limited: limited.collect(),
         gone: gone.collect(),
         cut_off: cut_off.collect(),
     }

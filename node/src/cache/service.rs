@@ -13,7 +13,8 @@ use lockstep_model::{
     Reply, ShardId,
     cache::{
         id::{BootTime, NamespaceId, NamespaceName},
-        lease::Timing,
+        lease::{RENEWAL, Timing},
+        memory::definition::MAX_BYTES,
     },
     meta::{MAX_MANAGER_BYTES, NamespaceRecord, UntoldNamespace},
 };
@@ -118,7 +119,11 @@ impl CacheServer {
         };
         tell(&router, namespace, Some(record.clone())).await;
         let wire = convert::namespace(&record);
-        router.cache.namespaces.remember(record);
+        let known = router.cache.namespaces.remember(record);
+        if known.limit().is_some() && present.is_some_and(|it| it.max_bytes == MAX_BYTES) {
+            // Other nodes hear with their next renewal that they need credit from now on.
+            sleep(Duration::from_millis(2 * RENEWAL.0)).await;
+        }
         Ok(wire)
     }
 
@@ -286,6 +291,11 @@ impl CacheService for CacheServer {
         let namespace = definitions::find(&router, &request.namespace).await?;
         let began = Instant::now();
         if let Some((value, version)) = cache.agent.hit(namespace.record.namespace, &request.key) {
+            if namespace.evicts() {
+                cache
+                    .agent
+                    .note_use(namespace.record.namespace, &request.key);
+            }
             latency::READS.observe(began.elapsed().as_secs_f64());
             return Ok(Response::new(pb::GetResponse {
                 value: value.map(convert::value),

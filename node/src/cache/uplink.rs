@@ -33,7 +33,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::renewal::{Leases, PATIENCE};
+use super::{
+    renewal::{Leases, PATIENCE},
+    reporting::keep_reporting,
+};
 use crate::{
     coherence::{
         downlink,
@@ -229,8 +232,10 @@ impl Uplink {
                 }
             }
         };
+        let report = |reports| leases.report(&self.router, reports);
         tokio::select! {
             () = listening => {}
+            never = keep_reporting(&self.router, self.node, report) => match never {},
             () = self.renew(number, &out, &leases) => {}
         }
     }
@@ -296,6 +301,7 @@ impl Uplink {
                 self.router.cache.namespaces.drop_gone(namespace);
                 agent.forget(namespace);
             }
+            self.router.cache.namespaces.drop_unlimited(&answer.limited);
             if let Some(term) = answer.term {
                 lease.hear(term, answer.no_room, answer.full);
                 lease.hear_of_redis(answer.cut_off);

@@ -6,6 +6,7 @@
 mod calls;
 mod eviction;
 mod lending;
+mod limits;
 mod write_back;
 
 use std::{
@@ -29,6 +30,7 @@ use lockstep_model::{
         line::{Access, Line, LineEffect, LineEvent, Mesi},
         message::LineToAgent,
         operation::Operation,
+        quota::Counted,
     },
 };
 use parking_lot::RwLock;
@@ -46,7 +48,7 @@ use super::{
 
 /// Parts of the lines that are locked apart: several for each core of a large machine.
 const SEGMENTS: usize = 64;
-/// Most bytes of calls that wait for homes: some of the largest values.
+/// Most bytes of calls that wait for homes: some of the largest values. Less on a small node.
 const MAX_WAITING_BYTES: usize = 128 << 20;
 /// Bytes that a call takes beside its value, about.
 const CALL_BYTES: usize = 256;
@@ -63,6 +65,8 @@ pub struct Agent {
     pub id: AgentId,
     /// Notified when a shard is used for the first time.
     pub wanted: Notify,
+    /// Notified when there is something to report to a home.
+    pub reports_due: Notify,
     /// How long leases are.
     pub timing: Timing,
     /// What it did.
@@ -77,6 +81,10 @@ pub struct Agent {
     hand: AtomicUsize,
     /// Bytes of calls that wait.
     waiting: Arc<AtomicUsize>,
+    /// The most of these.
+    max_waiting: AtomicUsize,
+    /// True while this node's memory leaves the cache no room to grow.
+    is_short_of_memory: AtomicBool,
     /// True once nothing is acknowledged before it is committed.
     is_stopping: AtomicBool,
     calls: AtomicU64,
@@ -107,6 +115,8 @@ pub struct Asked {
     pub shard: ShardId,
     /// When writes are acknowledged.
     pub policy: Policy,
+    /// What the limit of its namespace counts, if there is one.
+    pub limit: Option<Counted>,
     /// None: doing it again may have an effect again.
     pub identity: Option<Identity>,
     /// When it was sent, as far as is known.
@@ -147,6 +157,7 @@ impl Agent {
                 incarnation: rand::random(),
             },
             wanted: Notify::new(),
+            reports_due: Notify::new(),
             timing,
             counts: Counts::default(),
             children: Children::default(),
@@ -156,6 +167,8 @@ impl Agent {
             room: Room::new(capacity),
             hand: AtomicUsize::new(0),
             waiting: Arc::default(),
+            max_waiting: AtomicUsize::new(MAX_WAITING_BYTES),
+            is_short_of_memory: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             calls: AtomicU64::new(1),
             client: ClientId(rand::random()),
@@ -216,30 +229,40 @@ impl Agent {
         let hash = self.hash_of(&letter.key);
         let mut segment = self.segment(hash).write();
         let under = Some((letter.shard, letter.term, letter.lease));
+        let is_outdated = matches!(
+            letter.message,
+            LineToAgent::Recall {
+                may_read: false,
+                ..
+            }
+        );
         let event = LineEvent::Receive(letter.message);
         self.step(&mut segment, hash, &letter.key, under, event);
+        if is_outdated {
+            self.drop_outdated(&mut segment, hash, &letter.key);
+        }
         self.make_room(&mut segment);
         drop(segment);
         self.sweep();
     }
 
-    /// Namespaces in which somebody waits for an answer.
+    /// Namespaces of which it may have lines.
     #[must_use]
-    pub fn awaited(&self) -> BTreeSet<NamespaceId> {
+    pub fn namespaces(&self) -> BTreeSet<NamespaceId> {
         let mut all = BTreeSet::new();
         for segment in &self.segments {
-            let segment = segment.read();
-            all.extend(segment.waiting.values().map(|(namespace, _)| *namespace));
+            all.extend(segment.read().namespaces());
         }
         all
     }
 
-    /// A namespace was deleted: nobody is told any more that something was written there. What is left of its lines
-    /// goes when its room is needed.
+    /// A namespace was deleted: nobody is told any more that something was written there. Its lines go with the
+    /// next calls of [`Self::fit`].
     pub fn forget(&self, namespace: NamespaceId) {
         for segment in &self.segments {
             let mut segment = segment.write();
             segment.waiting.retain(|_, (of, _)| *of != namespace);
+            segment.begin_purge(namespace);
         }
     }
 
@@ -292,13 +315,11 @@ impl Agent {
             link: &present.link,
             acknowledge: policy.acknowledge(),
             requests: &mut requests,
+            allowance: None,
         };
         let effects = match slot {
             Some(slot) => {
-                let mut effects = slot.line.step(&mut access, event);
-                if slot.line.wants_back() {
-                    effects.extend(self.reclaim(slot, &mut access));
-                }
+                let effects = self.step_line(lease, slot, &mut access, event);
                 if let Policy::Local(delay) = policy
                     && slot.line.has_unsent()
                     && !std::mem::replace(&mut slot.is_to_flush, true)

@@ -4,6 +4,7 @@
 //! only while a majority has confirmed the leader; and what it proposes is repeated until it is applied, or refused for
 //! good.
 
+mod limits;
 mod saving;
 
 use std::{
@@ -24,7 +25,7 @@ use lockstep_model::{
         home::{Granted, HolderView, Home, HomeEffect, HomeEvent, Proposal},
         id::{AgentId, BootTime, CacheKey, CacheValue, LeaseNumber, NamespaceId, Term, Version},
         lease::{Renewal, Timing},
-        memory::command::RowWrite,
+        memory::{command::RowWrite, definition::MAX_BYTES},
         message::{LineToAgent, LineToHome, ToHome},
     },
 };
@@ -36,7 +37,11 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::saving::{Loaded, Savers};
+pub use self::limits::EVICTED_KEYS;
+use self::{
+    limits::Limits,
+    saving::{Loaded, Savers},
+};
 use super::{Cache, downlink::Downlinks, lease::NoRoom, letter::Letter, now};
 use crate::{directory::Directory, replica::Replica, request::RequestError};
 
@@ -66,6 +71,8 @@ pub struct ShardHome {
     forgets: AtomicBool,
     /// What serves namespaces that have a Redis behind them.
     savers: Savers,
+    /// What holds namespaces to their limits.
+    limits: Limits,
 }
 
 /// What became of a renewal, and what the agent is to know beside it.
@@ -79,6 +86,8 @@ pub struct Renewed {
     pub no_room: Option<NoRoom>,
     /// Namespaces that have all the bytes here that they may have.
     pub full: HashSet<NamespaceId>,
+    /// Namespaces that have a limit.
+    pub limited: HashSet<NamespaceId>,
     /// Namespaces that were deleted.
     pub gone: Vec<NamespaceId>,
     /// Namespaces whose Redis does not answer.
@@ -140,6 +149,7 @@ pub async fn run(
         forgets: AtomicBool::new(false),
         savers: Savers::default(),
         directory,
+        limits: Limits::default(),
         replica,
     });
     homes.homes.write().insert(shard, Arc::clone(&home));
@@ -196,11 +206,13 @@ impl ShardHome {
             (Some(led), Some(term)) if led == term => {
                 self.tick(term);
                 self.tend_savers(term);
+                self.tend_limits();
             }
             (Some(_), _) => self.begin().await,
             (None, Some(_)) => {
                 *self.home.lock() = None;
                 self.savers.stop();
+                self.limits.reset(None);
             }
             (None, None) => {}
         }
@@ -223,6 +235,7 @@ impl ShardHome {
         };
         let home = Home::new(term, self.timing, now(), admitted);
         *self.home.lock() = Some(home);
+        self.limits.reset(Some(term));
         self.changed.notify_waiters();
         tracing::debug!(shard = %self.replica.shard, %term, "the home of its keys is here");
     }
@@ -328,6 +341,8 @@ impl ShardHome {
         if let Machine::Data(shard) = &*self.replica.machine.read() {
             let (memory, known) = (shard.cache(), known.iter().copied());
             renewed.full = known.clone().filter(|one| memory.is_full(*one)).collect();
+            let is_limited = |one| memory.limit(one).is_some_and(|it| it.max_bytes < MAX_BYTES);
+            renewed.limited = known.clone().filter(|one| is_limited(*one)).collect();
             renewed.gone = known.filter(|one| memory.is_gone(*one)).collect();
         }
         renewed
@@ -513,6 +528,9 @@ impl ShardHome {
                 .store(command.clone().into(), bodies.clone());
             match proposed.await {
                 Ok(Reply::Cache(_)) => {
+                    if let HomeEvent::Applied(key) = &event {
+                        self.applied(key);
+                    }
                     self.step(term, event);
                     self.changed.notify_waiters();
                     return;
@@ -556,13 +574,10 @@ impl ShardHome {
 
     /// Why nothing is to be written here that needs more room.
     fn no_room(&self) -> Option<NoRoom> {
-        let refusal = self.replica.refuses_growth()?;
-        let is_memory = refusal == RequestError::MemoryLow;
-        Some(if is_memory {
-            NoRoom::Memory
-        } else {
-            NoRoom::Disk
-        })
+        if self.replica.refuses_growth() == Some(RequestError::DiskLow) {
+            return Some(NoRoom::Disk);
+        }
+        self.replica.memory.is_short().then_some(NoRoom::Memory)
     }
 
     /// For how long the oldest recall has waited for an answer, or for the end of its holder's lease.

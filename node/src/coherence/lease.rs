@@ -17,12 +17,14 @@ use lockstep_model::{
 };
 use parking_lot::{RwLock, RwLockReadGuard};
 
-use super::{letter::Letter, outbox::Outbox};
+use super::{letter::Letter, outbox::Outbox, reports::Reports};
 
 /// See the module.
 pub struct Lease {
     /// The shard.
     pub shard: ShardId,
+    /// What the home has yet to hear.
+    pub reports: Reports,
     state: RwLock<Present>,
     /// How many requests for lines were made.
     requests: AtomicU64,
@@ -51,10 +53,8 @@ pub struct Present {
 pub enum NoRoom {
     /// The disk of the home's node is nearly full.
     Disk,
-    /// Its memory is nearly used up.
+    /// Its memory, or this node's, is short.
     Memory,
-    /// The namespace may not have more.
-    Namespace,
 }
 
 impl Present {
@@ -92,6 +92,7 @@ impl Lease {
         };
         Self {
             shard,
+            reports: Reports::default(),
             state: RwLock::new(present),
             requests: AtomicU64::new(0),
             wanted: AtomicBool::new(false),
@@ -118,11 +119,14 @@ impl Lease {
         self.wanted.load(Ordering::Relaxed)
     }
 
-    /// Why nothing is written in a namespace that needs more room.
-    pub fn refuses_growth(&self, namespace: NamespaceId) -> Option<NoRoom> {
-        let present = self.state.read();
-        let is_full = present.full.contains(&namespace);
-        present.no_room.or(is_full.then_some(NoRoom::Namespace))
+    /// Why nothing is written that needs more room.
+    pub fn refuses_growth(&self) -> Option<NoRoom> {
+        self.state.read().no_room
+    }
+
+    /// True if a namespace had reached its limit in this shard at the last renewal.
+    pub fn is_full(&self, namespace: NamespaceId) -> bool {
+        self.state.read().full.contains(&namespace)
     }
 
     /// What to ask the home for, over a connection. A lease that began on another one is over.

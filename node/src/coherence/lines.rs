@@ -6,11 +6,12 @@
 //! Room is made as by a clock: the hand goes round the slots, and takes those that nobody has read since it passed
 //! last. So a read only sets a mark, and needs no lock for itself.
 
+mod purge;
 mod slot;
 mod slots;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     hash::{BuildHasher as _, RandomState},
     sync::atomic::{AtomicU64, AtomicUsize, Ordering},
 };
@@ -27,7 +28,7 @@ use lockstep_model::{
 use tokio::sync::oneshot;
 
 pub use self::slot::{OpenLine, Slot};
-use self::slots::Slots;
+use self::{purge::Purge, slots::Slots};
 
 /// Lines that are looked at to make room for one: more than come with it, so that the bound is reached again.
 const LOOKS: usize = 32;
@@ -61,6 +62,9 @@ pub struct Segment {
     index: HashTable<u32>,
     /// The position that the clock looks at next.
     hand: usize,
+    /// Namespaces that may have lines here, except those that are being purged.
+    namespaces: BTreeSet<NamespaceId>,
+    purge: Purge,
     /// Lines that wait for something.
     pub busy: HashSet<CacheKey>,
     /// Who waits for the answer to a call, and in which namespace.
@@ -81,7 +85,9 @@ pub struct Hits {
 /// What all lines take together, and may take.
 pub struct Room {
     used: AtomicUsize,
-    capacity: usize,
+    capacity: AtomicUsize,
+    /// The capacity while the node has memory to spare.
+    configured: usize,
 }
 
 impl Room {
@@ -90,7 +96,8 @@ impl Room {
     pub const fn new(capacity: usize) -> Self {
         Self {
             used: AtomicUsize::new(0),
-            capacity,
+            capacity: AtomicUsize::new(capacity),
+            configured: capacity,
         }
     }
 
@@ -100,13 +107,19 @@ impl Room {
     }
 
     /// Bytes that they may take.
-    pub const fn capacity(&self) -> usize {
+    pub fn capacity(&self) -> usize {
+        self.capacity.load(Ordering::Relaxed)
+    }
+
+    /// They may take so many bytes from now on, or as many as are configured.
+    pub fn resize(&self, capacity: usize) {
         self.capacity
+            .store(capacity.min(self.configured), Ordering::Relaxed);
     }
 
     /// True if some have to go.
     pub fn is_short(&self) -> bool {
-        self.used() > self.capacity
+        self.used() > self.capacity()
     }
 }
 
@@ -162,6 +175,7 @@ impl Segment {
         if found.is_none() {
             let at = u32::try_from(len).ok()?;
             self.slots.push(Slot::new(key.clone(), shard));
+            self.namespaces.insert(key.namespace());
             self.index
                 .insert_unique(hash, at, rehash(&self.slots, hasher));
         }
@@ -220,6 +234,19 @@ impl Segment {
         }
         self.hand = first_lent.unwrap_or(self.hand);
         (gone, lent)
+    }
+
+    /// Drops a line that is idle, and that no home counts on.
+    pub fn discard(&mut self, hash: u64, key: &CacheKey, room: &Room, hasher: &RandomState) {
+        let at = self.position(hash, (key.namespace(), key.name()));
+        if let Some(slot) = at.and_then(|at| self.remove(at, hasher)) {
+            room.used.fetch_sub(slot.bytes(), Ordering::Relaxed);
+        }
+    }
+
+    /// How many lines it has.
+    pub fn count(&self) -> usize {
+        self.slots.len()
     }
 
     /// All lines.

@@ -4,7 +4,7 @@
 //! shard is away.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -15,7 +15,8 @@ use std::{
 use lockstep_model::{
     cache::{
         id::{NamespaceId, NamespaceName},
-        memory::WritePolicy,
+        memory::{Eviction, WritePolicy, definition::MAX_BYTES},
+        quota::Counted,
     },
     meta::{MAX_NAMESPACES, NamespaceRecord},
 };
@@ -45,6 +46,22 @@ impl Namespace {
             WritePolicy::Back | WritePolicy::Through => Policy::Durable,
             WritePolicy::BackLocal(delay) => Policy::Local(delay),
         }
+    }
+
+    /// What its limit counts; none if it has no limit.
+    #[must_use]
+    pub fn limit(&self) -> Option<Counted> {
+        let definition = &self.record.definition;
+        (definition.max_bytes < MAX_BYTES).then_some(match definition.redis {
+            Some(_) => Counted::Unsaved,
+            None => Counted::Stored,
+        })
+    }
+
+    /// True if its homes have to hear which keys are used.
+    #[must_use]
+    pub fn evicts(&self) -> bool {
+        self.record.definition.eviction == Eviction::Lru
     }
 
     /// True for the one who is to look at it again.
@@ -96,6 +113,16 @@ impl Namespaces {
     pub fn drop_gone(&self, namespace: NamespaceId) {
         let mut known = self.known.write();
         known.retain(|_, known| known.record.namespace != namespace);
+    }
+
+    /// These have a limit. One that is remembered without is looked up again before its next use.
+    pub fn drop_unlimited(&self, limited: &HashSet<NamespaceId>) {
+        let is_stale = |known: &Arc<Namespace>| {
+            known.limit().is_none() && limited.contains(&known.record.namespace)
+        };
+        if !limited.is_empty() && self.known.read().values().any(is_stale) {
+            self.known.write().retain(|_, known| !is_stale(known));
+        }
     }
 
     /// It is gone.

@@ -8,7 +8,10 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use crate::{coherence::latency, router::Router};
+use crate::{
+    coherence::{home::EVICTED_KEYS, latency},
+    router::Router,
+};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct State {
@@ -44,6 +47,8 @@ pub(super) struct Cache {
     writes: Gauge<u64, AtomicU64>,
     write_backs: Gauge<u64, AtomicU64>,
     evictions: Gauge<u64, AtomicU64>,
+    evicted_keys: Gauge<u64, AtomicU64>,
+    capacity: Gauge<u64, AtomicU64>,
     bytes: Gauge<u64, AtomicU64>,
     near_caches: Gauge<u64, AtomicU64>,
     near_copies: Gauge<u64, AtomicU64>,
@@ -65,6 +70,7 @@ impl Cache {
         registry.register("cache_hits", hits, self.hits.clone());
         let lines = "Keys that the node has, by the state of the line";
         registry.register("cache_lines", lines, self.lines.clone());
+        self.register_limits(registry);
         for (name, help, gauge) in [
             (
                 "cache_misses",
@@ -164,6 +170,18 @@ impl Cache {
         );
     }
 
+    fn register_limits(&self, registry: &mut Registry) {
+        let evicted = "Keys that this node has deleted from full namespaces so far";
+        registry.register("cache_evicted_keys", evicted, self.evicted_keys.clone());
+        let capacity = "Memory that the lines may take now";
+        registry.register_with_unit(
+            "cache_capacity",
+            capacity,
+            Unit::Bytes,
+            self.capacity.clone(),
+        );
+    }
+
     pub(super) fn look_up(&self, router: Option<&Router>) {
         let Some(router) = router else { return };
         let agent = &router.cache.agent;
@@ -217,6 +235,7 @@ impl Cache {
             }
         }
         let counts = &agent.counts;
+        self.capacity.set(router.cache.agent.capacity() as u64);
         for (gauge, counter) in [
             (&self.misses, &counts.misses),
             (&self.recalls, &counts.recalls),
@@ -226,6 +245,7 @@ impl Cache {
             (&self.writes, &counts.writes),
             (&self.write_backs, &counts.write_backs),
             (&self.evictions, &counts.evictions),
+            (&self.evicted_keys, &EVICTED_KEYS),
         ] {
             gauge.set(counter.load(Ordering::Relaxed));
         }

@@ -84,6 +84,12 @@ impl BodyStore {
         Ok(spawn_blocking(read).await.map_err(io::Error::other)??)
     }
 
+    /// Frees the memory of entries that were read, or written before the last call. They are read from disk then.
+    pub fn forget_old(&self) {
+        self.log.tail.lock().forget_old();
+        self.recent.clear();
+    }
+
     /// The entries after one that a snapshot up to `last` needs, ascending. None if that snapshot is so new that they
     /// are not known yet.
     #[must_use]

@@ -25,6 +25,11 @@ impl RecentEntries {
         Some(content.clone())
     }
 
+    /// Forgets all.
+    pub(crate) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
     /// Keeps an entry in place of the oldest ones.
     pub(crate) fn add(&self, index: u64, content: BatchBytes) {
         let mut entries = self.0.lock();

@@ -38,6 +38,8 @@ pub(crate) struct Tail {
     bytes: usize,
     /// Entries below this index are in the engine.
     written: u64,
+    /// What `written` was at the last [`Self::forget_old`].
+    old: u64,
 }
 
 /// Where the entries of a range are.
@@ -66,6 +68,7 @@ impl Tail {
             entries: VecDeque::new(),
             bytes: 0,
             written,
+            old: 0,
         }
     }
 
@@ -115,6 +118,20 @@ impl Tail {
                 .entries
                 .front()
                 .is_some_and(|entry| entry.log_id.index < self.written)
+        {
+            self.forget_first();
+        }
+    }
+
+    /// Forgets the entries that were already in the engine when this was last called.
+    pub(crate) fn forget_old(&mut self) {
+        let old = self
+            .written
+            .min(std::mem::replace(&mut self.old, self.written));
+        while self
+            .entries
+            .front()
+            .is_some_and(|entry| entry.log_id.index < old)
         {
             self.forget_first();
         }
@@ -247,6 +264,20 @@ mod tests {
         match tail.read(from, to, usize::MAX) {
             Found::InMemory(entries) => indexes(&entries),
             found @ Found::Below { .. } => panic!("{from}..{to} is not in memory: {found:?}"),
+        }
+    }
+
+    #[test]
+    fn old_entries_are_forgotten_once_they_are_written() {
+        let mut tail = Tail::of_written(None, None, 0);
+        tail.append(entries(1..6)).unwrap();
+        tail.written(3);
+        tail.forget_old();
+        tail.written(5);
+        for left in [&[3, 4, 5][..], &[5], &[5]] {
+            tail.forget_old();
+            let indexes = tail.entries.iter().map(|entry| entry.log_id.index);
+            assert_eq!(indexes.collect::<Vec<_>>(), left);
         }
     }
 

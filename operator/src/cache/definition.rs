@@ -122,12 +122,7 @@ pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition,
             "LRU needs spec.maxSizePerShard, and does not go with spec.backing",
         ),
     ];
-    let wrong = checks.into_iter().filter(|(_, is_good, _)| !is_good);
-    let wrong = wrong.map(|(field, _, remedy)| Problem {
-        field,
-        remedy: remedy.to_owned(),
-    });
-    let problems: Vec<Problem> = wrong.collect();
+    let problems = problems(checks);
     if !problems.is_empty() {
         return Err(problems);
     }
@@ -149,4 +144,14 @@ pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition,
         // Filled in from its Secret.
         redis: spec.backing.as_ref().map(|_| Redis::default()),
     })
+}
+
+/// The checks that failed. Each is a field, whether it is good, and what to do if not.
+fn problems<const N: usize>(checks: [(&'static str, bool, &str); N]) -> Vec<Problem> {
+    let wrong = checks.into_iter().filter(|(_, is_good, _)| !is_good);
+    let wrong = wrong.map(|(field, _, remedy)| Problem {
+        field,
+        remedy: remedy.to_owned(),
+    });
+    wrong.collect()
 }

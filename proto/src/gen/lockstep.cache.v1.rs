@@ -489,11 +489,17 @@ pub struct BorrowRequest {
     /// Asks for a lease: the present time in milliseconds, by a clock that keeps counting while the machine sleeps.
     #[prost(uint64, optional, tag = "4")]
     pub renew_at_ms: ::core::option::Option<u64>,
+    /// Up to 256 keys whose copies were read lately, so that they are not evicted: see `BorrowResponse.wants_reads`.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub read: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BorrowResponse {
     #[prost(message, repeated, tag = "1")]
     pub events: ::prost::alloc::vec::Vec<BorrowEvent>,
+    /// The namespace evicts: name the keys that are read, about once for each lease.
+    #[prost(bool, tag = "2")]
+    pub wants_reads: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BorrowEvent {
@@ -588,7 +594,7 @@ pub struct WatchResponse {
     /// Keys that were written or touched.
     #[prost(message, repeated, tag = "1")]
     pub written: ::prost::alloc::vec::Vec<KeyValue>,
-    /// Keys that were deleted or have expired. No key is in both lists.
+    /// Keys that were deleted, evicted or have expired. No key is in both lists.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub deleted: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// Some changes are no longer known: read the keys again. The watch goes on.

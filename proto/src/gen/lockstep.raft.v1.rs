@@ -474,6 +474,48 @@ pub struct RenewCacheLeasesRequest {
     /// The ids of the namespaces that the agent knows.
     #[prost(uint64, repeated, tag = "6")]
     pub namespaces: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "60")]
+    pub reports: ::prost::alloc::vec::Vec<CacheReport>,
+}
+/// CacheReport is what an agent tells the home of one shard about namespaces with a limit.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CacheReport {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// Keys of evicting namespaces that were used since the last report.
+    #[prost(message, repeated, tag = "2")]
+    pub used: ::prost::alloc::vec::Vec<CacheUsedKey>,
+    #[prost(message, repeated, tag = "3")]
+    pub quotas: ::prost::alloc::vec::Vec<CacheQuota>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheUsedKey {
+    #[prost(uint64, tag = "1")]
+    pub namespace_id: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+}
+/// CacheQuota is a `lockstep_model::cache::quota::Report`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheQuota {
+    #[prost(uint64, tag = "1")]
+    pub namespace_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub held: u64,
+    #[prost(uint64, tag = "3")]
+    pub needed: u64,
+    #[prost(uint64, tag = "4")]
+    pub wanted: u64,
+}
+/// CacheCredit is a `lockstep_model::cache::quota::Credit`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheCredit {
+    #[prost(uint64, tag = "1")]
+    pub granted: u64,
+    #[prost(uint64, optional, tag = "2")]
+    pub free: ::core::option::Option<u64>,
+    #[prost(bool, tag = "3")]
+    pub is_contended: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheLease {
@@ -492,6 +534,9 @@ pub struct RenewCacheLeasesResponse {
     /// One for each that was asked for, in order.
     #[prost(message, repeated, tag = "1")]
     pub answers: ::prost::alloc::vec::Vec<CacheLeaseAnswer>,
+    /// One for each quota that was reported, in order.
+    #[prost(message, repeated, tag = "60")]
+    pub credits: ::prost::alloc::vec::Vec<CacheCredit>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheLeaseAnswer {
@@ -512,6 +557,9 @@ pub struct CacheLeaseAnswer {
     /// Namespaces whose Redis does not answer: keys that only it has cannot be granted.
     #[prost(uint64, repeated, tag = "6")]
     pub cut_off_namespaces: ::prost::alloc::vec::Vec<u64>,
+    /// Of the namespaces that were named, those that have a limit.
+    #[prost(uint64, repeated, tag = "60")]
+    pub limited_namespaces: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecuteInCacheRequest {

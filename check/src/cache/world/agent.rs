@@ -99,6 +99,7 @@ impl World {
                 link,
                 acknowledge,
                 requests,
+                allowance: None,
             };
             Some(lines.get_mut(key)?.step(&mut access, event))
         })?;

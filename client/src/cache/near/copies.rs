@@ -14,7 +14,7 @@ use bytes::Bytes;
 use hashbrown::HashTable;
 use lockstep_model::cache::lender::{MAX_KEYS_AT_ONCE, MAX_LENT_BYTES};
 use lockstep_proto::cache::v1::{LentCopy, Loan, borrow_event::Event};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use crate::cache::entry::{CacheEntry, from_wire};
 
@@ -24,6 +24,8 @@ const SEGMENTS: usize = 64;
 const COPY_BYTES: usize = 320;
 /// Copies that are spared while room is made for one: readers may mark them as fast as the hand moves.
 const MAX_SPARED: usize = 64;
+/// Most keys of a segment that wait to be reported as read. Another is reported after its next read.
+const MAX_READ: usize = 128;
 
 /// What a near cache did, and has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +46,8 @@ pub(super) struct Copies {
     hasher: RandomState,
     /// When the lease ends, in milliseconds.
     until: AtomicU64,
+    /// True while the node wants to hear of reads, because the namespace evicts.
+    wants_reads: AtomicBool,
     bytes: AtomicUsize,
     capacity: usize,
 }
@@ -53,6 +57,8 @@ pub(super) struct Copies {
 #[repr(align(128))]
 struct Segment {
     table: RwLock<HashTable<Held>>,
+    /// Keys that were read since the last report.
+    read: Mutex<Vec<Bytes>>,
     hits: AtomicU64,
     misses: AtomicU64,
 }
@@ -64,6 +70,8 @@ struct Held {
     place: u64,
     /// Read since the hand passed last.
     used: AtomicBool,
+    /// True while its key waits to be reported as read.
+    is_in_report: AtomicBool,
 }
 
 fn cost(key: &[u8], entry: Option<&CacheEntry>) -> usize {
@@ -76,6 +84,7 @@ impl Copies {
             segments: (0..SEGMENTS).map(|_| Segment::default()).collect(),
             hasher: RandomState::new(),
             until: AtomicU64::new(0),
+            wants_reads: AtomicBool::new(false),
             bytes: AtomicUsize::new(0),
             capacity,
         }
@@ -97,6 +106,14 @@ impl Copies {
         {
             if !held.used.load(Ordering::Relaxed) {
                 held.used.store(true, Ordering::Relaxed);
+            }
+            if self.wants_reads.load(Ordering::Relaxed)
+                && !held.is_in_report.load(Ordering::Relaxed)
+            {
+                let mut read = segment.read.lock();
+                if read.len() < MAX_READ && !held.is_in_report.swap(true, Ordering::Relaxed) {
+                    read.push(held.loan.key.clone());
+                }
             }
             segment.hits.fetch_add(1, Ordering::Relaxed);
             return Some(held.entry.clone());
@@ -129,6 +146,8 @@ pub(super) struct Keeper<'a> {
     clock: BTreeMap<u64, Bytes>,
     /// What the node is yet to get back: at most twice what it has lent.
     returns: VecDeque<Loan>,
+    /// Keys that the node is yet to hear were read.
+    read: Vec<Bytes>,
 }
 
 impl Drop for Keeper<'_> {
@@ -147,6 +166,7 @@ impl<'a> Keeper<'a> {
             copies,
             clock: BTreeMap::new(),
             returns: VecDeque::new(),
+            read: Vec::new(),
         }
     }
 
@@ -161,8 +181,38 @@ impl<'a> Keeper<'a> {
         }
     }
 
-    pub(super) fn has_returns(&self) -> bool {
-        !self.returns.is_empty()
+    /// True if there are returns or reads to send.
+    pub(super) fn has_news(&self) -> bool {
+        !self.returns.is_empty() || !self.read.is_empty()
+    }
+
+    pub(super) fn want_reads(&self, is_wanted: bool) {
+        // Written only where that changes something: every hit reads it.
+        if self.copies.wants_reads.load(Ordering::Relaxed) != is_wanted {
+            self.copies.wants_reads.store(is_wanted, Ordering::Relaxed);
+        }
+    }
+
+    /// Collects the keys that were read, unless the last ones are still unsent.
+    pub(super) fn collect_reads(&mut self) {
+        if !self.read.is_empty() {
+            return;
+        }
+        for segment in &self.copies.segments {
+            self.read.append(&mut segment.read.lock());
+        }
+        for key in &self.read {
+            let (hash, segment) = self.copies.locate(key);
+            if let Some(held) = segment.table.read().find(hash, |held| held.loan.key == key) {
+                held.is_in_report.store(false, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// As many as fit into a message.
+    pub(super) fn take_reads(&mut self) -> Vec<Bytes> {
+        self.read
+            .split_off(self.read.len().saturating_sub(MAX_KEYS_AT_ONCE))
     }
 
     /// As many as fit into a message.
@@ -217,6 +267,7 @@ impl<'a> Keeper<'a> {
             entry,
             place,
             used: AtomicBool::new(false),
+            is_in_report: AtomicBool::new(false),
         };
         let rehash = |held: &Held| self.copies.locate(&held.loan.key).0;
         segment.table.write().insert_unique(hash, held, rehash);

@@ -5,7 +5,7 @@
 
 use std::ops::Bound;
 
-use super::{CacheRefusal, Definition, Due, Known, Memory};
+use super::{CacheRefusal, Definition, Due, Eviction, Known, Memory};
 use crate::{
     cache::id::{CacheKey, NamespaceId},
     id::ShardTime,
@@ -30,6 +30,10 @@ impl Memory {
                 Some(_) => self.index.backed.insert(namespace),
                 None => self.index.backed.remove(&namespace),
             };
+            match definition.eviction {
+                Eviction::Lru => self.index.evicting.insert(namespace),
+                Eviction::None => self.index.evicting.remove(&namespace),
+            };
             let known = Known {
                 revision,
                 definition,
@@ -45,6 +49,7 @@ impl Memory {
         }
         self.namespaces.remove(&namespace);
         self.index.backed.remove(&namespace);
+        self.index.evicting.remove(&namespace);
         if self.has_left(namespace) {
             self.sweep_at_once(namespace);
         }
@@ -61,17 +66,11 @@ impl Memory {
         self.gone.contains(namespace.0)
     }
 
-    /// True if a namespace has as many bytes as it may have here: agents write nothing more there.
+    /// True if a namespace has as many bytes as it may have here.
     #[must_use]
     pub fn is_full(&self, namespace: NamespaceId) -> bool {
-        let known = self.namespaces.get(&namespace);
-        let usage = match self.index.backed.contains(&namespace) {
-            true => self.index.unsaved_usage.get(&namespace),
-            false => self.index.usage.get(&namespace),
-        };
-        known
-            .zip(usage)
-            .is_some_and(|(known, usage)| usage.bytes >= known.definition.max_bytes)
+        let limit = self.limit(namespace);
+        limit.is_some_and(|limit| limit.bytes >= limit.max_bytes)
     }
 
     /// # Errors

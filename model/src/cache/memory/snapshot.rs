@@ -3,7 +3,7 @@
 //! Invariants: each fact is written once, and the index is rebuilt; a state that is restored keeps every
 //! invariant of [`Memory`], or it is refused.
 
-use super::{Due, Known, Memory, define::AT_ONCE};
+use super::{Due, Eviction, Known, Memory, define::AT_ONCE};
 use crate::{
     cache::id::{AgentId, Version},
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
@@ -114,6 +114,9 @@ impl Memory {
         for (namespace, known) in &self.namespaces {
             if known.definition.redis.is_some() {
                 self.index.backed.insert(*namespace);
+            }
+            if known.definition.eviction == Eviction::Lru {
+                self.index.evicting.insert(*namespace);
             }
         }
         self.restore_unsaved()

@@ -22,12 +22,11 @@ use lockstep_model::{
 use tokio::{sync::oneshot, time::timeout};
 
 use super::{
-    Agent, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, Identity,
-    MAX_WAITING_BYTES, PATIENCE,
+    Agent, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, Identity, PATIENCE,
 };
 use crate::coherence::{
     counts::Counts,
-    lease::Lease,
+    lease::{Lease, NoRoom},
     lines::{Policy, Segment},
     now,
 };
@@ -103,8 +102,11 @@ impl Agent {
             Operation::Add { .. } => Some(0),
             Operation::Get | Operation::Delete { .. } | Operation::Touch { .. } => None,
         };
+        let is_short = self.is_short_of_memory.load(Ordering::Relaxed);
         if value.is_some()
-            && let Some(no_room) = lease.refuses_growth(key.namespace())
+            && let Some(no_room) = lease
+                .refuses_growth()
+                .or(is_short.then_some(NoRoom::Memory))
         {
             return Err(CallError::NoRoom(lease.shard, no_room));
         }
@@ -114,7 +116,7 @@ impl Agent {
             waiting: Arc::clone(&self.waiting),
             bytes,
         };
-        match waiting > MAX_WAITING_BYTES {
+        match waiting > self.max_waiting.load(Ordering::Relaxed) {
             true => Err(CallError::Busy),
             false => Ok(held),
         }
@@ -123,7 +125,8 @@ impl Agent {
     /// Makes room for another line. Lines that cannot go may take as much again as lines may.
     fn find_room(self: &Arc<Self>) -> Result<(), CallError> {
         self.sweep();
-        match self.room.used() / 2 > self.room.capacity().max(MAX_WAITING_BYTES) {
+        let max_waiting = self.max_waiting.load(Ordering::Relaxed);
+        match self.room.used() / 2 > self.room.capacity().max(max_waiting) {
             true => Err(CallError::Busy),
             false => Ok(()),
         }
@@ -178,6 +181,7 @@ impl Agent {
             key,
             shard,
             policy,
+            limit,
             identity,
             sent,
             operation,
@@ -218,6 +222,8 @@ impl Agent {
             let open = segment.open_or_insert(hash, &key, shard, &self.hasher);
             let open = open.ok_or(CallError::Busy)?;
             open.policy = policy;
+            // A line that owes its quota something keeps its limit.
+            open.limit = limit.or(open.limit);
             open.line.enqueue(now, call);
             let namespace = key.namespace();
             segment.waiting.insert(id, (namespace, sender));

@@ -44,6 +44,7 @@ fn asked(nth: u64, operation: Operation) -> Asked {
         key: key(nth),
         shard: SHARD,
         policy: Policy::Durable,
+        limit: None,
         identity: None,
         sent: now(),
         operation,
@@ -331,8 +332,8 @@ async fn more_is_committed_than_may_wait_at_once() {
 async fn a_namespace_is_asked_about_while_somebody_waits() {
     let (agent, mut outgoing) = agent(1 << 20);
     let pending = agent.begin(asked(1, Operation::Get)).unwrap();
-    assert_eq!(agent.awaited(), BTreeSet::from([NamespaceId(1)]));
+    assert_eq!(agent.namespaces(), BTreeSet::from([NamespaceId(1)]));
     answer(&agent, &mut outgoing).await;
     pending.wait().await.unwrap();
-    assert_eq!(agent.awaited(), BTreeSet::new());
+    assert_eq!(agent.namespaces(), BTreeSet::new());
 }

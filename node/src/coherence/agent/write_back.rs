@@ -67,6 +67,7 @@ impl Agent {
                     key: key.clone(),
                     shard,
                     policy: Policy::Durable,
+                    limit: None,
                     identity: None,
                     sent: now(),
                     operation: Operation::Get,

@@ -10,6 +10,7 @@ use lockstep_model::{
         id::{BootTime, CacheKey, CacheValue, NamespaceId, Version},
         lease::Link,
         line::{Line, Mesi, PackedLine},
+        quota::Counted,
     },
 };
 
@@ -29,6 +30,8 @@ pub struct Slot {
     pub shard: ShardId,
     /// Read since the hand passed last.
     used: AtomicBool,
+    /// True while its key waits in a report to the home.
+    is_in_report: AtomicBool,
     form: Form,
 }
 
@@ -47,6 +50,8 @@ pub struct OpenLine {
     pub line: Line,
     /// Of its latest call.
     pub policy: Policy,
+    /// What the limit of its namespace counts, if a call has brought one.
+    pub limit: Option<Counted>,
     /// True while it is to be flushed.
     pub is_to_flush: bool,
     /// True while a timer waits for the end of its loans.
@@ -62,6 +67,7 @@ impl Form {
             shard,
             line,
             policy: Policy::default(),
+            limit: None,
             is_to_flush: false,
             is_to_reclaim: false,
             bytes,
@@ -74,6 +80,7 @@ impl Slot {
         Self {
             shard,
             used: AtomicBool::new(true),
+            is_in_report: AtomicBool::new(false),
             form: Form::open(shard, (key, Line::default()), 0),
         }
     }
@@ -126,6 +133,17 @@ impl Slot {
         if !self.used.load(Ordering::Relaxed) {
             self.used.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// True for the one who is to put its key into the next report.
+    pub fn begin_report(&self) -> bool {
+        !self.is_in_report.load(Ordering::Relaxed)
+            && !self.is_in_report.swap(true, Ordering::Relaxed)
+    }
+
+    /// Its next use is to be reported again.
+    pub fn end_report(&self) {
+        self.is_in_report.store(false, Ordering::Relaxed);
     }
 
     /// True if it was read since this was last asked.

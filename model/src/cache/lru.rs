@@ -1,0 +1,169 @@
+//! The order in which the keys of an evicting namespace were last used, at the home of one shard.
+//!
+//! Invariants: a key is evicted only when all that were used before it have been; one call does a bounded amount of
+//! work.
+//!
+//! The order is not replicated, so reads cost no log entry. A new home begins with the order of the writes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
+
+use super::{
+    Memory,
+    id::{CacheKey, NamespaceId, Version},
+};
+
+/// Stamps below this are log indexes, of keys that nobody has used under this home.
+const FIRST_USE: u64 = 1 << 63;
+/// Rows that one call scans: about a millisecond under the shard's lock.
+const MAX_SCANNED: usize = 2_048;
+/// Most evictions under way: each takes a recall and room in a log entry.
+const MAX_LEAVING: usize = 1_024;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Lru {
+    namespace: NamespaceId,
+    stamps: BTreeMap<CacheKey, u64>,
+    order: BTreeSet<(u64, CacheKey)>,
+    last_use: u64,
+    /// Victims whose deletion is not applied yet, with their version and bytes.
+    leaving: BTreeMap<CacheKey, (Version, u64)>,
+    leaving_bytes: u64,
+    /// Set while the memory is scanned for keys that are missing here: the last one seen.
+    scan: Option<Cursor>,
+    /// True once the first scan has ended.
+    is_complete: bool,
+    /// The last key that was checked for having lost its value unnoticed.
+    pruned: Cursor,
+}
+
+/// None: at the beginning.
+type Cursor = Option<CacheKey>;
+
+impl Lru {
+    /// Knows no key yet.
+    #[must_use]
+    pub const fn new(namespace: NamespaceId) -> Self {
+        Self {
+            namespace,
+            stamps: BTreeMap::new(),
+            order: BTreeSet::new(),
+            last_use: FIRST_USE,
+            leaving: BTreeMap::new(),
+            leaving_bytes: 0,
+            scan: Some(None),
+            is_complete: false,
+            pruned: None,
+        }
+    }
+
+    /// Somebody has used a key.
+    pub fn used(&mut self, memory: &Memory, key: &CacheKey) {
+        // The key that is here already, so that no second copy of its name is kept.
+        let known = self.remove(key);
+        if !self.leaving.contains_key(key) && memory.stored(key).is_some() {
+            self.last_use += 1;
+            self.insert(known.unwrap_or_else(|| key.clone()), self.last_use);
+        }
+    }
+
+    /// A write or a deletion of a key was applied. True if it is a victim that is gone now.
+    pub fn applied(&mut self, memory: &Memory, key: &CacheKey) -> bool {
+        let stored = memory.stored(key).map(|(version, _)| version);
+        // A scan may have found the value, and chosen it, before this is told of its write.
+        let victim = self.leaving.get(key).copied();
+        let victim = victim.filter(|(version, _)| Some(*version) != stored);
+        if let Some((_, bytes)) = victim {
+            self.leaving.remove(key);
+            self.leaving_bytes -= bytes;
+        }
+        self.used(memory, key);
+        victim.is_some() && stored.is_none()
+    }
+
+    /// The values to delete next, so that `wanted` more bytes fit. [`Self::applied`] has to follow for each.
+    pub fn victims(&mut self, memory: &Memory, wanted: u64) -> Vec<(CacheKey, Version)> {
+        let mut victims = Vec::new();
+        let Some(limit) = memory.limit(self.namespace) else {
+            return victims;
+        };
+        let keep = limit.max_bytes.saturating_sub(wanted);
+        let known = (self.stamps.len() + self.leaving.len()) as u64;
+        // A restore adds keys behind the home's back, and expiry may remove some.
+        if known + known / 16 < limit.keys {
+            self.scan.get_or_insert(None);
+        } else if known > 2 * limit.keys {
+            self.prune(memory);
+        }
+        if let Some(after) = self.scan.take() {
+            self.scan = self.scan_on(memory, after.as_ref()).map(Some);
+            self.is_complete |= self.scan.is_none();
+        }
+        for _ in 0..MAX_SCANNED {
+            let is_enough = limit.bytes.saturating_sub(self.leaving_bytes) <= keep;
+            if is_enough || !self.is_complete || self.leaving.len() >= MAX_LEAVING {
+                break;
+            }
+            let Some((_, key)) = self.order.pop_first() else {
+                break;
+            };
+            self.stamps.remove(&key);
+            if let Some((version, bytes)) = memory.stored(&key) {
+                self.leaving.insert(key.clone(), (version, bytes));
+                self.leaving_bytes += bytes;
+                victims.push((key, version));
+            }
+        }
+        victims
+    }
+
+    /// Adds the next keys of the memory. The last one seen; none at the end.
+    fn scan_on(&mut self, memory: &Memory, after: Option<&CacheKey>) -> Option<CacheKey> {
+        let rows = memory.written_after(self.namespace, after);
+        for (seen, (key, written)) in (1..).zip(rows) {
+            if let Some(index) = written
+                && !self.stamps.contains_key(key)
+                && !self.leaving.contains_key(key)
+            {
+                // What a later scan finds has only just come.
+                self.last_use += 1;
+                let stamp = if self.is_complete {
+                    self.last_use
+                } else {
+                    index.0
+                };
+                self.insert(key.clone(), stamp);
+            }
+            if seen == MAX_SCANNED {
+                return Some(key.clone());
+            }
+        }
+        None
+    }
+
+    /// Drops the next keys that have no value any more.
+    fn prune(&mut self, memory: &Memory) {
+        let from = self.pruned.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let keys = self.stamps.range((from, Bound::Unbounded));
+        let keys: Vec<_> = keys.take(MAX_SCANNED).map(|(key, _)| key.clone()).collect();
+        for key in keys.iter().filter(|key| memory.stored(key).is_none()) {
+            self.remove(key);
+        }
+        self.pruned = keys.get(MAX_SCANNED - 1).cloned();
+    }
+
+    fn insert(&mut self, key: CacheKey, stamp: u64) {
+        self.order.insert((stamp, key.clone()));
+        self.stamps.insert(key, stamp);
+    }
+
+    fn remove(&mut self, key: &CacheKey) -> Option<CacheKey> {
+        let (key, stamp) = self.stamps.remove_entry(key)?;
+        let place = (stamp, key);
+        self.order.remove(&place);
+        Some(place.1)
+    }
+}

@@ -1,0 +1,75 @@
+//! How full a namespace is, and what its keys take.
+//!
+//! Invariant: nothing here changes the memory. An evicted key is deleted as an expired one is.
+
+use std::ops::Bound;
+
+use super::{Eviction, Memory};
+use crate::{
+    cache::id::{CacheKey, NamespaceId, Version},
+    id::LogIndex,
+};
+
+/// A namespace's limit in one shard, and how much of it is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limit {
+    /// Its definition's.
+    pub max_bytes: u64,
+    /// What happens there.
+    pub eviction: Eviction,
+    /// Committed bytes that count towards it.
+    pub bytes: u64,
+    /// Their keys.
+    pub keys: u64,
+}
+
+impl Memory {
+    /// A namespace's limit; none if the namespace is not here.
+    #[must_use]
+    pub fn limit(&self, namespace: NamespaceId) -> Option<Limit> {
+        let definition = &self.namespaces.get(&namespace)?.definition;
+        let usage = match definition.redis {
+            Some(_) => self.index.unsaved_usage.get(&namespace),
+            None => self.index.usage.get(&namespace),
+        };
+        let usage = usage.copied().unwrap_or_default();
+        Some(Limit {
+            max_bytes: definition.max_bytes,
+            eviction: definition.eviction,
+            bytes: usage.bytes,
+            keys: usage.keys,
+        })
+    }
+
+    /// Namespaces that evict.
+    pub fn evicting(&self) -> impl Iterator<Item = NamespaceId> {
+        self.index.evicting.iter().copied()
+    }
+
+    /// True if a namespace is one of these.
+    #[must_use]
+    pub fn evicts(&self, namespace: NamespaceId) -> bool {
+        self.index.evicting.contains(&namespace)
+    }
+
+    /// The version of a key's value, and the bytes of both; none if it has no value.
+    #[must_use]
+    pub fn stored(&self, key: &CacheKey) -> Option<(Version, u64)> {
+        let row = self.rows.get(key)?;
+        let bytes = key.name().len() as u64 + u64::from(row.body?.length);
+        Some((row.version, bytes))
+    }
+
+    /// The rows of a namespace after a key, each with the log entry of its value, if it has one.
+    pub fn written_after(
+        &self,
+        namespace: NamespaceId,
+        after: Option<&CacheKey>,
+    ) -> impl Iterator<Item = (&CacheKey, Option<LogIndex>)> {
+        let first = CacheKey::from_prefix(namespace, &[]);
+        let from = after.map_or(Bound::Included(&first), Bound::Excluded);
+        let rows = self.rows.range_from(from);
+        rows.take_while(move |(key, _)| key.namespace() == namespace)
+            .map(|(key, row)| (key, row.body.map(|body| body.index)))
+    }
+}
