@@ -23,7 +23,9 @@ pub(crate) use self::{
     },
     certs::{CertsAction, Init, Issue},
     lock::{BarrierAction, ElectAction, LockAction, SemaphoreAction},
-    queue::{ConsumeOptions, OverflowOption, PublishOptions, QueueAction, SettingOptions},
+    queue::{
+        ConsumeOptions, MessageAt, OverflowOption, PublishOptions, QueueAction, SettingOptions,
+    },
     run::{ElectRun, LockRun, RunTerms, SemaphoreRun},
     upgrade::UpgradeAction,
 };

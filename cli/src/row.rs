@@ -33,8 +33,8 @@ pub(crate) use self::{
     election::{Election, Leads},
     lock::{Lock, LockList, Passed, Validated, mode},
     queue::{
-        MessageList, Queue, QueueList, QueueMessage, QueueMessages, QueuePublished, QueueRemoved,
-        overflow, peeked_state,
+        MessageList, Queue, QueueList, QueueMessage, QueueMessages, QueuePublished, QueueRedriven,
+        QueueRemoved, overflow, peeked_state,
     },
     upgrade::{Finalized, Upgrade},
     watch::{Event, kind},

@@ -120,9 +120,9 @@ pub use self::{
     guard::LockGuard,
     lock::{LockManyRequest, LockRequest},
     queues::{
-        Confirmation, Consumer, Delivery, Depth, Message, Origin, PartitionInfo, PeekedMessage,
-        PeekedState, Producer, PublishError, Published, Queue, QueueInfo, QueueSettings,
-        QueueTotals, Queues, Received, SettleError,
+        Confirmation, Consumer, Delivery, Depth, Message, Origin, PartitionInfo, PeekedDetails,
+        PeekedMessage, PeekedState, Producer, PublishError, Published, Queue, QueueInfo,
+        QueueSettings, QueueTotals, Queues, Received, Redriven, SettleError,
     },
     security::SecurityError,
     semaphore::{PermitGuard, SemaphoreRequest},

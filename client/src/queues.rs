@@ -4,6 +4,7 @@
 //! consumer's messages are leased to it alone as long as it says so.
 
 mod consumer;
+mod dead_letters;
 mod delivery;
 mod error;
 mod info;
@@ -15,13 +16,13 @@ use std::time::Duration;
 
 use lockstep_proto::queue::v1::{
     self as wire, CreateQueueRequest, DeleteQueueRequest, GetQueueRequest, ListQueuesRequest,
-    PeekRequest, PurgeRequest, RedriveRequest, UpdateQueueRequest,
-    queue_service_client::QueueServiceClient,
+    PurgeRequest, UpdateQueueRequest, queue_service_client::QueueServiceClient,
 };
 use tonic::Status;
 
 pub use self::{
     consumer::Consumer,
+    dead_letters::{PeekedDetails, Redriven},
     delivery::{Delivery, Received},
     error::{PublishError, SettleError},
     info::{Depth, PartitionInfo, PeekedMessage, PeekedState, Queue, QueueInfo, QueueTotals},
@@ -61,7 +62,7 @@ impl Client {
 
 impl Queues {
     /// Creates a queue: 1 to 255 bytes of UTF-8 without control characters. If it exists with the same
-    /// settings, that is no error.
+    /// settings, paused or not, that is no error.
     ///
     /// # Errors
     /// If a setting is out of bounds, if the queue exists with other settings
@@ -245,23 +246,14 @@ impl Queues {
         after_sequence: u64,
         limit: u32,
     ) -> Result<Vec<PeekedMessage>, RequestError> {
-        let request = PeekRequest {
-            queue: name.to_owned(),
-            partition,
-            after_sequence,
-            limit,
-            headers_only: false,
-        };
         let seen = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.peek(request).await }
-            })
+            .peek_details(name, partition, after_sequence, limit)
             .await?;
-        Ok(seen.messages.into_iter().map(Into::into).collect())
+        Ok(seen.into_iter().map(|details| details.peeked).collect())
     }
 
-    /// Drops all messages that wait, and says how many. Those with consumers and dead ones stay.
+    /// Drops all messages that wait, and says how many. Those with consumers and dead ones stay: see
+    /// [`Self::purge_dead_letters`].
     ///
     /// # Errors
     /// If there is no such queue, or the cluster does not answer. Some messages may be dropped then.
@@ -279,21 +271,12 @@ impl Queues {
     }
 
     /// Gives dead messages another chance, and says how many: those of the queue at its tail, those
-    /// that came from another queue at the tail of that one.
+    /// that came from another queue at the tail of the queue that has its name. They stay if there is none.
     ///
     /// # Errors
     /// If there is no such queue, or the cluster does not answer. Some messages may have moved then.
     pub async fn redrive(&self, name: &str) -> Result<u64, RequestError> {
-        let request = RedriveRequest {
-            queue: name.to_owned(),
-        };
-        let redriven = self
-            .call_for(BULK_LIMIT, |mut service| {
-                let request = request.clone();
-                async move { service.redrive(request).await }
-            })
-            .await?;
-        Ok(redriven.messages)
+        Ok(self.redrive_all(name).await?.messages)
     }
 
     /// Sends messages to a queue; see [`Producer`]. Must be called within a tokio runtime.

@@ -76,7 +76,9 @@ function Messages({ name, at }) {
           <p>
             <strong>${one.sequence}</strong> ${constant(one.state, 'MESSAGE_STATE_')}, ${span(one.ageMs)} old, ${bytes(one.bytes)}${
               one.attempts > 0 && `, tried ${several(one.attempts, 'time')}`
-            }${one.message.key && `, key ${one.message.key}`}${one.origin && `, from ${one.origin.queue}: ${constant(one.origin.reason, '')}`}
+            }${one.message.key && `, key ${one.message.key}`}${one.origin && `, from ${one.origin.queue}: ${constant(one.origin.reason, '')}`}${
+              one.lastError && `, last error: ${one.lastError}`
+            }
           </p>
           <pre>${beginning(text(one.message.data), MAX_SHOWN)}</pre>
         </li>`,
@@ -127,7 +129,13 @@ function Changes({ queue }) {
         title: `Give dead messages of ${name} another chance`,
         words: 'They go to the tail of the queue in which they died.',
         line: ctl('redrive'),
-        run: async () => messages((await queues('Redrive', { queue: name })).messages, 'will be tried again'),
+        run: async () => {
+          const done = await queues('Redrive', { queue: name });
+          const words = [messages(done.messages, 'will be tried again')];
+          if (Number(done.moving) > 0) words.push(`Waiting for room in their queue: ${count(done.moving)}.`);
+          if (Number(done.skipped) > 0) words.push(`Left here, because their queue does not exist: ${count(done.skipped)}.`);
+          return words.join(' ');
+        },
       }}
     />
     <${Act}
@@ -140,6 +148,16 @@ function Changes({ queue }) {
         run: async () => messages((await queues('Purge', { queue: name })).messages, 'dropped'),
       }}
     />
+    <${Act}
+      act=${{
+        label: 'Drop dead',
+        title: `Drop the dead messages of ${name}`,
+        words: 'They are lost, also those that another queue has given up.',
+        name,
+        line: ctl('purge --dead'),
+        run: async () => messages((await queues('PurgeDeadLetters', { queue: name })).messages, 'dropped'),
+      }}
+    />
   <//>`;
 }
 
@@ -147,6 +165,7 @@ function Changes({ queue }) {
 function Queue({ name, at }) {
   const seen = useLive((signal) => queues('GetQueue', { name }, signal));
   const settings = seen.data?.queue?.settings;
+  const dead = (partition) => Number(partition.dead) + Number(partition.moving);
   const bound = (value, shown = count) => (Number(value) > 0 ? shown(value) : 'none');
   return html`<${Details} title=${name} close=${to('queues', { ...at, queue: '', partition: '', after: '' })}>
     <${Problem} seen=${seen} />
@@ -166,7 +185,7 @@ function Queue({ name, at }) {
             <td class="number">${one.shard}</td>
             <td class="number">${count(one.ready)}</td>
             <td class="number">${count(one.inFlight)}</td>
-            <td class=${one.dead === '0' ? 'number' : 'number bad'}>${count(one.dead)}</td>
+            <td class=${dead(one) > 0 ? 'number bad' : 'number'}>${count(dead(one))}</td>
             <td class="number">${one.oldestAgeMs === '0' ? '–' : span(one.oldestAgeMs)}</td>
             <td class="number">${bytes(one.bytes)}</td>
           </tr>`,

@@ -84,6 +84,7 @@ test('changes to a queue take effect, and are audited', { skip }, () =>
     await act(page, 'Pause', /Done/);
     await act(page, 'Resume', /Done/);
     await act(page, 'Redrive', /0 messages/);
+    await act(page, 'Drop dead', /0 messages dropped/, 'mails');
     await act(page, 'Purge', /1 message dropped/, 'mails');
     for (const method of ['UpdateQueue', 'Redrive', 'Purge']) await audited('administered', 'ops', method);
   }));

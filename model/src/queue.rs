@@ -31,6 +31,7 @@ mod define;
 pub mod definition;
 pub mod effect;
 mod expire;
+mod failure;
 pub mod id;
 mod index;
 mod lease;
@@ -47,6 +48,7 @@ mod row;
 mod settle;
 mod snapshot;
 mod succeed;
+mod suspect;
 mod view;
 mod window;
 
@@ -55,13 +57,15 @@ mod window;
 pub(crate) mod seed;
 
 pub use attach::AttachedConsumer;
-pub use command::QueueCommand;
+pub use command::{Head, QueueCommand};
 pub use definition::{Definition, Overflow};
 pub use effect::{Delivery, MoveOrder, Origin, QueueEffect};
+pub use failure::{ErrorText, MAX_ERROR_BYTES};
 pub use lease::{CONSUMER_LIFE, MAX_CONSUMERS};
 pub use partition::{Counts, Totals};
 pub use query::{QueueAnswer, QueueQuery};
 pub use reply::{Offered, Published, QueueRefusal, QueueReply};
+pub use suspect::{FIRST_ISOLATION, Oldest};
 pub use window::{MAX_IDS, MAX_PRODUCERS, MAX_WINDOW, PRODUCER_LIFE, PRODUCER_SILENCE};
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -71,6 +75,7 @@ use crate::{
     id::{LogIndex, ShardTime},
     sequence_set::SequenceSet,
 };
+use failure::Failures;
 use id::{ConsumerEpoch, MessageId, PartitionId, QueueId};
 use index::Index;
 use lease::{Consumer, Lease};
@@ -105,6 +110,7 @@ pub struct Queues {
     consumers: CowMap<(PartitionId, ConsumerEpoch), Consumer>,
     windows: CowMap<(PartitionId, Numberer), Window>,
     ids: CowMap<(PartitionId, MessageId), RememberedId>,
+    failures: Failures,
     index: Index,
     /// The entry in hand; no part of the state.
     entry: Entry,
@@ -177,7 +183,34 @@ impl Queues {
                 partition,
                 consumer,
             } => self.detach(partition, consumer),
-            QueueCommand::Offer { partition, offers } => self.offer(partition, &offers),
+            QueueCommand::Offer { partition, offers } => {
+                self.offer(partition, Head::Plain, &offers)
+            }
+            QueueCommand::OfferFor {
+                partition,
+                head,
+                offers,
+            } => self.offer(partition, head, &offers),
+            QueueCommand::MarkOldest {
+                partition,
+                consumer,
+                number,
+                oldest,
+            } => self.mark_oldest(partition, consumer, number, oldest),
+            QueueCommand::SettleWithErrors {
+                partition,
+                consumer,
+                verdicts,
+                errors,
+            } => self.settle_with_errors(partition, consumer, &verdicts, errors),
+            QueueCommand::RedriveEach {
+                partition,
+                sequences,
+            } => self.redrive_each(partition, &sequences),
+            QueueCommand::DropEach {
+                partition,
+                sequences,
+            } => self.drop_each(partition, &sequences),
             QueueCommand::Settle {
                 partition,
                 consumer,
@@ -204,8 +237,14 @@ impl Queues {
     /// The entry is done: what the leader does now, in order.
     pub fn finish(&mut self) -> Vec<QueueEffect> {
         for partition in std::mem::take(&mut self.touched) {
-            if self.is_available(partition) {
-                self.effects.push(QueueEffect::Available { partition });
+            match self.head(partition, self.entry.at) {
+                None => {}
+                Some(head) if head == Head::Plain || !self.is_advanced => {
+                    self.effects.push(QueueEffect::Available { partition });
+                }
+                Some(head) => self
+                    .effects
+                    .push(QueueEffect::AvailableFor { partition, head }),
             }
         }
         let due = self.next_due();

@@ -232,6 +232,7 @@ impl Shard {
         queues.encode_into(out);
         cache.encode_into(out);
         sections::encode(CLOCK_SECTION, clock, out);
+        queues.encode_failures(out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -247,7 +248,8 @@ impl Shard {
         let queues = Queues::decode_from(input)?;
         let cache = Decode::decode_from(input)?;
         let clock: Clock = sections::decode(CLOCK_SECTION, input)?;
-        let queues = queues.resume_at(kernel.now().max(clock.time))?;
+        let mut queues = queues.resume_at(kernel.now().max(clock.time))?;
+        queues.decode_failures(input)?;
         Ok(Self {
             kernel,
             locks,

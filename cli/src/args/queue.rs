@@ -12,7 +12,7 @@ use crate::{exit, span};
 /// What to do with queues.
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueueAction {
-    /// Create a queue; if it exists with the same settings, that is fine
+    /// Create a queue; if it exists with the same settings, paused or not, that is fine
     Create {
         /// Its name, 1 to 255 bytes
         name: String,
@@ -65,6 +65,9 @@ pub(crate) enum QueueAction {
         /// Maximum number of messages of a partition, 1 to 1000
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
         limit: u32,
+        /// Only dead letters: messages that were given up, here or in another queue
+        #[arg(long)]
+        dead: bool,
     },
     /// Stop deliveries; producers can go on
     Pause {
@@ -76,18 +79,26 @@ pub(crate) enum QueueAction {
         /// The queue's name
         name: String,
     },
-    /// Drop all messages that wait; those with consumers and dead ones stay
+    /// Drop all messages that wait, or with --dead dead letters; those with consumers stay
+    #[command(mut_arg("sequence", |arg| arg.requires("dead")))]
     Purge {
         /// The queue's name
         name: String,
+        /// Drop the dead letters instead: messages that were given up, here or in another queue
+        #[arg(long)]
+        dead: bool,
+        #[command(flatten)]
+        one: MessageAt,
     },
     /// Give dead messages another chance
     ///
     /// Those of the queue go to its tail; in a dead-letter queue, each goes back to the queue that it came
-    /// from.
+    /// from, or to the one that has its name now. If there is none, the message stays and the exit code is 1.
     Redrive {
         /// The queue's name
         name: String,
+        #[command(flatten)]
+        one: MessageAt,
     },
     /// Delete a queue with all its messages
     Rm {
@@ -97,6 +108,24 @@ pub(crate) enum QueueAction {
         #[arg(long)]
         if_empty: bool,
     },
+}
+
+/// One dead letter instead of all.
+#[derive(Debug, clap::Args)]
+pub(crate) struct MessageAt {
+    /// Only one dead letter: its partition, as `queue peek` shows it [default: all dead letters]
+    #[arg(long, value_name = "N", requires = "sequence")]
+    partition: Option<u32>,
+    /// Only one dead letter: its sequence [default: all dead letters]
+    #[arg(long, value_name = "SEQUENCE", requires = "partition")]
+    sequence: Option<u64>,
+}
+
+impl MessageAt {
+    /// Its partition and sequence.
+    pub(crate) fn get(&self) -> Option<(u32, u64)> {
+        self.partition.zip(self.sequence)
+    }
 }
 
 /// Settings of a queue that can be changed.
@@ -118,10 +147,10 @@ pub(crate) struct SettingOptions {
     /// Refuse unless every node encrypts its disk [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) require_encryption: Option<bool>,
-    /// Most messages of a partition; 0 for no limit [default: 0]
+    /// Most messages of each partition, dead ones among them; 0 for no limit [default: 0]
     #[arg(long, value_name = "N")]
     pub(crate) max_length: Option<u64>,
-    /// Most bytes of a partition's messages; 0 for no limit [default: 0]
+    /// Most bytes of each partition's messages; 0 for no limit [default: 0]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_bytes: Option<u64>,
     /// What happens to a message for which there is no room [default: reject]
@@ -143,7 +172,7 @@ pub(crate) struct SettingOptions {
 pub(crate) enum OverflowOption {
     /// Its publisher is refused
     Reject,
-    /// The oldest message makes room
+    /// The oldest message of the partition makes room, even a dead one
     DropOldest,
 }
 
@@ -167,10 +196,11 @@ pub(crate) struct PublishOptions {
     /// Deliver so much later (10s, 5m, 48h) [default: at once]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) delay: Option<Duration>,
-    /// Drop what was not delivered after so long (10s, 5m, 48h) [default: never]
+    /// Drop what was not delivered after so long (10s, 5m, 48h); counts from now, so it must be longer than
+    /// --delay [default: never]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) ttl: Option<Duration>,
-    /// Give message N the id ID-N: if the command is repeated with the same input within the queue's id
+    /// Give message N the id ID-N: if the command is repeated with the same input and --key within the queue's id
     /// window, nothing is stored twice [default: none]
     #[arg(long)]
     pub(crate) id: Option<String>,

@@ -3,6 +3,7 @@
 //! Invariant: a change names only what was asked for; other settings stay as they are.
 
 mod consume;
+mod dead_letters;
 mod exec;
 mod publish;
 mod show;
@@ -13,8 +14,7 @@ use crate::{
     args::{Format, OverflowOption, QueueAction, SettingOptions},
     exit::{self, Failure},
     output::Output,
-    progress::timed,
-    row::{self, QueueMessages, QueueRemoved},
+    row::{self, QueueRemoved},
     table::printable,
 };
 
@@ -56,14 +56,13 @@ pub(crate) async fn act(
             partition,
             after,
             limit,
-        } => show::peek(client, &name, partition, after, limit, output).await?,
-        QueueAction::Purge { name } => {
-            let messages = timed("purging", queues.purge(&name)).await?;
-            counted(&name, messages, "messages were dropped from", output)?;
+            dead,
+        } => show::peek(client, &name, partition, (after, limit), dead, output).await?,
+        QueueAction::Purge { name, dead, one } => {
+            dead_letters::purge(&queues, &name, (dead, one.get()), output).await?;
         }
-        QueueAction::Redrive { name } => {
-            let messages = timed("redriving", queues.redrive(&name)).await?;
-            counted(&name, messages, "dead messages get another chance:", output)?;
+        QueueAction::Redrive { name, one } => {
+            dead_letters::redrive(&queues, &name, &one, output).await?;
         }
         QueueAction::Rm { name, if_empty } => {
             if if_empty {
@@ -132,15 +131,5 @@ fn changed(queue: &Queue, how: &str, output: &Output) -> Result<(), Failure> {
     match output.format() {
         Format::Json => output.json(&row::Queue::from(queue)),
         Format::Table => output.write(&format!("{} {how}\n", printable(&queue.name))),
-    }
-}
-
-fn counted(name: &str, messages: u64, what: &str, output: &Output) -> Result<(), Failure> {
-    match output.format() {
-        Format::Json => output.json(&QueueMessages {
-            queue: name.to_owned(),
-            messages,
-        }),
-        Format::Table => output.write(&format!("{messages} {what} {}\n", printable(name))),
     }
 }

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use lockstep_client::{
-    Depth, Message, Origin, Overflow, PartitionInfo, PeekedMessage, PeekedState, QueueInfo,
-    QueueSettings, Received,
+    Delivery, Depth, Message, Origin, Overflow, PartitionInfo, PeekedDetails, PeekedState,
+    QueueInfo, QueueSettings,
 };
 use serde::Serialize;
 
@@ -92,7 +92,18 @@ pub(crate) struct QueuePublished {
     pub(crate) duplicates: u64,
 }
 
-/// `queue purge` and `redrive`.
+/// `queue redrive`.
+#[derive(Debug, Serialize)]
+pub(crate) struct QueueRedriven {
+    pub(crate) queue: String,
+    pub(crate) messages: u64,
+    /// Others that stay, because their queue does not exist.
+    pub(crate) skipped: u64,
+    /// Those of `messages` that have not arrived yet.
+    pub(crate) moving: u64,
+}
+
+/// `queue purge`.
 #[derive(Debug, Serialize)]
 pub(crate) struct QueueMessages {
     pub(crate) queue: String,
@@ -136,6 +147,9 @@ pub(crate) struct QueueMessage {
     /// Where it was given up, if that was in another queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<MessageOrigin>,
+    /// The last error text that a consumer gave; of `consume` only in a dead-letter queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) last_error: Option<String>,
 }
 
 /// Where a message was given up.
@@ -260,6 +274,7 @@ impl QueueMessage {
             attempts: 0,
             age_ms: 0,
             state: None,
+            last_error: None,
             key: message.key.clone(),
             priority: message.priority,
             id: message.id.clone(),
@@ -278,21 +293,24 @@ impl QueueMessage {
     }
 }
 
-impl From<&Received> for QueueMessage {
-    fn from(received: &Received) -> Self {
+impl From<&Delivery> for QueueMessage {
+    fn from(received: &Delivery) -> Self {
         Self {
             partition: received.partition,
             sequence: received.sequence,
             attempts: received.attempts,
             age_ms: millis(received.age),
+            last_error: received.origin_error().map(str::to_owned),
             ..Self::new(&received.message, received.origin.as_ref())
         }
     }
 }
 
-impl From<&PeekedMessage> for QueueMessage {
-    fn from(seen: &PeekedMessage) -> Self {
+impl From<&PeekedDetails> for QueueMessage {
+    fn from(details: &PeekedDetails) -> Self {
+        let seen = &details.peeked;
         Self {
+            last_error: details.last_error.clone(),
             partition: seen.partition,
             sequence: seen.sequence,
             attempts: seen.attempts,

@@ -136,6 +136,8 @@ reasons! {
     DeadLetterCycle = "DEAD_LETTER_CYCLE" => Final,
     /// Messages that another queue gives up go to this one.
     IsDeadLetterQueue = "IS_DEAD_LETTER_QUEUE" => Final,
+    /// The queue has no such dead letter.
+    DeadLetterNotFound = "DEAD_LETTER_NOT_FOUND" => Final,
     /// The message is too large for its queue.
     MessageTooLarge = "MESSAGE_TOO_LARGE" => Final,
     /// The shard has no room for more messages with a key, a priority or a time.
@@ -148,6 +150,8 @@ reasons! {
     TooManyConsumers = "TOO_MANY_CONSUMERS" => Final,
     /// Another stream of the same consumer is served.
     ConsumerReplaced = "CONSUMER_REPLACED" => Retry,
+    /// A lease ran out while the consumer said nothing.
+    ConsumerSilent = "CONSUMER_SILENT" => Retry,
     /// What became of the message is forgotten, for its producer has acknowledged the answer.
     DedupForgotten = "DEDUP_FORGOTTEN" => Final,
     /// The partition does not know the producer any more.

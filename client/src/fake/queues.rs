@@ -345,6 +345,7 @@ impl FakeQueue {
             attempts: message.attempts,
             age_ms: 1_000,
             origin: None,
+            last_error: String::new(),
             bytes: u32::try_from(message.message.data.len()).unwrap_or(u32::MAX),
         });
         messages.collect()

@@ -19,7 +19,10 @@ use tracing::Instrument as _;
 
 pub(super) use self::held::{Lease, Verdict};
 use self::leases::Leases;
-use super::{delivery::Delivery, error::SettleError};
+use super::{
+    delivery::{Delivery, error_text},
+    error::SettleError,
+};
 use crate::{client::Client, error::RequestError, lease_time::LeaseTime};
 
 /// Most messages of a consumer at a time: more than one is never leased by a partition.
@@ -137,7 +140,8 @@ impl Consumer {
 
     /// Handles messages until `stop` resolves, each in a task of its own, as many at a time as the
     /// consumer was created for. A message is acknowledged if `handle` returns `Ok`. If it fails or
-    /// panics, the message is tried again after [`retry_delay`](super::Received::retry_delay), or at once after a panic.
+    /// panics, the message is tried again after [`retry_delay`](super::Received::retry_delay), or at once after a panic;
+    /// it keeps the text of the error.
     ///
     /// When `stop` resolves, what was not begun is given back, and what was is finished. If this future is
     /// dropped instead, all of it is given back at once. `std::future::pending()` never stops.
@@ -207,7 +211,7 @@ async fn conclude<E: fmt::Display>(
                 %error,
                 "a message was not handled: it is tried again"
             );
-            Verdict::Nack(delay)
+            Verdict::Nack(delay, error_text(&error))
         }
     };
     if let Err(error) = delivery.settle(verdict).await {

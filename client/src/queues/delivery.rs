@@ -5,6 +5,7 @@
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use lockstep_model::queue::ErrorText;
 use tokio::sync::{oneshot, watch};
 
 use super::{
@@ -26,6 +27,7 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 /// happens in a panic, the try counts as failed.
 pub struct Delivery {
     received: Received,
+    origin_error: Option<String>,
     receipt: Bytes,
     lease: watch::Receiver<Lease>,
     shared: Arc<Shared>,
@@ -78,6 +80,7 @@ impl Deref for Delivery {
 impl Delivery {
     pub(super) fn new(
         received: Received,
+        origin_error: Option<String>,
         receipt: Bytes,
         lease: watch::Receiver<Lease>,
         shared: Arc<Shared>,
@@ -88,6 +91,7 @@ impl Delivery {
                 received.message.headers.get(trace::TRACEPARENT),
             ),
             received,
+            origin_error,
             receipt,
             lease,
             shared,
@@ -98,6 +102,12 @@ impl Delivery {
     #[must_use]
     pub const fn span(&self) -> &tracing::Span {
         &self.span
+    }
+
+    /// In a dead-letter queue: the last error text that a consumer gave in the queue that the message came from.
+    #[must_use]
+    pub fn origin_error(&self) -> Option<&str> {
+        self.origin_error.as_deref().filter(|text| !text.is_empty())
     }
 
     /// The message is done. This is told to the cluster whether or not the future is awaited; it
@@ -118,7 +128,19 @@ impl Delivery {
         self,
         delay: Duration,
     ) -> impl Future<Output = Result<(), SettleError>> + Send + 'static {
-        self.settle(Verdict::Nack(delay))
+        self.settle(Verdict::Nack(delay, String::new()))
+    }
+
+    /// As [`Self::nack`], and the message keeps the first 1,024 bytes of the error's text, also as a dead letter.
+    ///
+    /// # Errors
+    /// As [`Self::ack`].
+    pub fn nack_with_error<E: fmt::Display>(
+        self,
+        delay: Duration,
+        error: E,
+    ) -> impl Future<Output = Result<(), SettleError>> + Send + 'static {
+        self.settle(Verdict::Nack(delay, error_text(&error)))
     }
 
     /// No try can succeed: the message is given up at once. Otherwise as [`Self::ack`].
@@ -126,7 +148,18 @@ impl Delivery {
     /// # Errors
     /// As [`Self::ack`].
     pub fn reject(self) -> impl Future<Output = Result<(), SettleError>> + Send + 'static {
-        self.settle(Verdict::Reject)
+        self.settle(Verdict::Reject(String::new()))
+    }
+
+    /// As [`Self::reject`], and the dead letter keeps the first 1,024 bytes of the error's text.
+    ///
+    /// # Errors
+    /// As [`Self::ack`].
+    pub fn reject_with_error<E: fmt::Display>(
+        self,
+        error: E,
+    ) -> impl Future<Output = Result<(), SettleError>> + Send + 'static {
+        self.settle(Verdict::Reject(error_text(&error)))
     }
 
     /// False if another consumer may have the message by now. By this process's clock, and as far as it
@@ -158,11 +191,18 @@ impl Delivery {
     }
 }
 
+/// As much of an error's text as a message keeps: a longer one could make a request too large.
+pub(super) fn error_text(error: &impl fmt::Display) -> String {
+    let text = ErrorText::truncated(&error.to_string());
+    text.map(|text| text.as_str().to_owned())
+        .unwrap_or_default()
+}
+
 impl Drop for Delivery {
     fn drop(&mut self) {
         // One that would be given back after each panic would come for ever.
         let verdict = if std::thread::panicking() {
-            Verdict::Nack(Duration::ZERO)
+            Verdict::Nack(Duration::ZERO, "the handler panicked".to_owned())
         } else {
             Verdict::GiveBack
         };

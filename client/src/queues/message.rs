@@ -29,10 +29,12 @@ pub struct Message {
     pub priority: u8,
     /// Deliver it so much later, at the earliest: up to a year.
     pub delay: Duration,
-    /// Drop it after so long, unless it is with a consumer: up to a year. Default: never.
+    /// Drop it after so long, unless it is with a consumer: up to a year, and longer than the delay, because
+    /// both count from the publish. Default: never.
     pub ttl: Option<Duration>,
     /// A message of this id is stored once within the queue's id window, whoever publishes it: at most
-    /// 256 bytes. Empty: none.
+    /// 256 bytes. Empty: none. Repeat it with the same key: another key may lead to another partition, which
+    /// does not know the id.
     pub id: String,
     /// Free text beside the data.
     pub headers: BTreeMap<String, String>,
@@ -43,7 +45,7 @@ pub struct Message {
 /// Where a message was given up before it came to this queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The queue.
+    /// The name of the queue.
     pub queue: String,
     /// The partition.
     pub partition: u32,
@@ -146,6 +148,14 @@ impl Message {
                 "a delay or time to live of {longest:?}: at most a year is allowed"
             )));
         }
+        if let Some(ttl) = self.ttl
+            && (1..=to_millis(self.delay)).contains(&to_millis(ttl))
+        {
+            return Err(invalid(format!(
+                "a time to live of {ttl:?} is over before the delay of {:?}: both count from the publish, so make it longer",
+                self.delay
+            )));
+        }
         Ok(())
     }
 }
@@ -192,6 +202,10 @@ mod tests {
             (Message::new("").with_id("i".repeat(257)), "message id"),
             (Message::new("").with_priority(10), "priority 10"),
             (Message::new("").with_delay(Duration::MAX), "a year"),
+            (
+                Message::new("").with_delay(millis(3)).with_ttl(millis(3)),
+                "before the delay",
+            ),
         ] {
             let error = message.into_wire().unwrap_err();
             assert!(error.to_string().contains(words), "{error}");

@@ -168,3 +168,38 @@ async def test_no_message_is_lost_or_stored_twice_when_nodes_die(
             tasks.create_task(part())
     assert seen == {str(at).encode() for at in range(count)}
     assert await published(client, name) == count
+
+
+async def test_dead_letters_say_why_and_are_redriven_or_dropped_singly(client: aio.Client, name: str) -> None:
+    failed, queue = client.queue(f"{name}-failed"), client.queue(name)
+    await failed.create(partitions=1)
+    await queue.create(partitions=1, max_deliveries=1, dead_letter_queue=failed.name)
+    async with queue.producer() as producer, queue.consumer(1) as consumer:
+        with pytest.raises(InvalidArgumentError, match="longer than its delay"):
+            await producer.publish(Message("never", delay=3, ttl=3))
+        for data in "abc":
+            await producer.publish(data)
+        with pytest.raises(KeyError):
+            async with await anext(consumer):
+                raise KeyError("customer")
+        await (await anext(consumer)).reject(error="caf\udce9" + "€" * 1_000)
+        await (await anext(consumer)).reject()
+        async with asyncio.timeout(30):
+            while len(letters := await failed.dead_letters()) < 3:
+                await asyncio.sleep(0.05)
+        assert [letter.origin for letter in letters] == [
+            aio.Origin(name, "MAX_DELIVERIES", 1, "KeyError: 'customer'"),
+            aio.Origin(name, "REJECTED", 1, "caf\\udce9" + "€" * 338),
+            aio.Origin(name, "REJECTED", 1, ""),
+        ]
+        await failed.delete_dead_letter(0, letters[0].sequence)
+        with pytest.raises(RefusedError, match="DEAD_LETTER_NOT_FOUND"):
+            await failed.redrive_dead_letter(0, letters[0].sequence)
+        assert (await failed.redrive_dead_letter(0, letters[1].sequence)).messages == 1
+        async with await anext(consumer) as again:
+            assert (again.data, again.attempts, again.origin) == (b"b", 0, None)
+    async with asyncio.timeout(30):
+        while (await failed.depth()).moving:
+            await asyncio.sleep(0.05)
+    assert await failed.purge_dead_letters() == 1
+    assert await failed.redrive() == aio.Redriven(0, 0, 0)

@@ -141,6 +141,7 @@ impl Consumer {
         }
         let verdict = match self.rng.random_range(0..100) {
             0..4 => Verdict::Nack(pb::Nack {
+                error: "the drill says so".to_owned(),
                 delay_ms: self.rng.random_range(0..100),
             }),
             4..7 => Verdict::GiveBack(pb::GiveBack {}),

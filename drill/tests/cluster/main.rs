@@ -7,6 +7,7 @@ mod cache_limits;
 mod cache_sdk;
 mod console;
 mod consumers;
+mod dead_letters;
 mod documents;
 mod expiry;
 mod faults;

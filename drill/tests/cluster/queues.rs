@@ -307,7 +307,7 @@ async fn reject(client: &mut Client, queue: &str, count: usize) -> anyhow::Resul
         left -= received.len();
         let settlements = received.into_iter().map(|delivery| pb::Settlement {
             receipt: delivery.receipt,
-            verdict: Some(Verdict::Reject(pb::Reject {})),
+            verdict: Some(Verdict::Reject(pb::Reject::default())),
         });
         let request = pb::SettleRequest {
             queue: queue.to_owned(),

@@ -7,11 +7,13 @@ mod codec;
 
 use super::{
     definition::Definition,
+    failure::ErrorText,
     id::{
         ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MessagePriority, MoveNumber,
         OfferNumber, OrderingKey, PartitionId, ProducerEpoch, ProducerId, ProducerSequence,
         QueueId, Sequence,
     },
+    suspect::Oldest,
 };
 use crate::{body::Body, cluster_version::ClusterVersion, id::Millis};
 
@@ -103,6 +105,52 @@ pub enum QueueCommand {
         /// 1..=[`MAX_VERDICTS`].
         verdicts: Vec<Verdict>,
     },
+    /// As [`Self::Offer`], but only for one kind of message.
+    OfferFor {
+        /// The partition.
+        partition: PartitionId,
+        /// The kind. Of suspects, each offer gets at most one, and vouches that its consumer has nothing else.
+        head: Head,
+        /// 1..=[`MAX_OFFERS`].
+        offers: Vec<Offer>,
+    },
+    /// A delivery is the oldest that its consumer has, in all partitions. That decides whether it counts as a try if its
+    /// lease runs out.
+    MarkOldest {
+        /// The partition.
+        partition: PartitionId,
+        /// The consumer.
+        consumer: ConsumerEpoch,
+        /// The delivery.
+        number: DeliveryNumber,
+        /// Whether the consumer has others.
+        oldest: Oldest,
+    },
+    /// As [`Self::Settle`], and the messages keep the reasons why their tries failed.
+    SettleWithErrors {
+        /// The partition.
+        partition: PartitionId,
+        /// The consumer.
+        consumer: ConsumerEpoch,
+        /// 1..=[`MAX_VERDICTS`].
+        verdicts: Vec<Verdict>,
+        /// 1..=[`MAX_VERDICTS`].
+        errors: Vec<DeliveryError>,
+    },
+    /// As [`Self::Redrive`], for these dead letters; also for those that wait for their dead-letter queue.
+    RedriveEach {
+        /// The partition.
+        partition: PartitionId,
+        /// 1..=[`MAX_MESSAGES`]. Those of other messages are ignored.
+        sequences: Vec<Sequence>,
+    },
+    /// Drops these dead letters.
+    DropEach {
+        /// The partition.
+        partition: PartitionId,
+        /// 1..=[`MAX_MESSAGES`]. Those of other messages are ignored.
+        sequences: Vec<Sequence>,
+    },
     /// What is due is done: leases run out, delays are over, old messages and what is remembered too
     /// long are dropped, and what is left of removed queues. At most [`MAX_EXPIRED`] of them.
     ///
@@ -156,7 +204,6 @@ impl QueueCommand {
     #[must_use]
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
-            Self::CloseProducer { .. } | Self::InOrder(_) => ClusterVersion::V3,
             Self::Publish { .. }
             | Self::ReceiveMoved { .. }
             | Self::Set { .. }
@@ -171,6 +218,13 @@ impl QueueCommand {
             | Self::Redrive { .. }
             | Self::Purge { .. }
             | Self::ExpireDue => ClusterVersion::V2,
+            Self::OfferFor { .. }
+            | Self::MarkOldest { .. }
+            | Self::SettleWithErrors { .. }
+            | Self::RedriveEach { .. }
+            | Self::DropEach { .. }
+            | Self::CloseProducer { .. }
+            | Self::InOrder(_) => ClusterVersion::V3,
         }
     }
 
@@ -188,6 +242,11 @@ impl QueueCommand {
             | Self::Detach { .. }
             | Self::Offer { .. }
             | Self::Settle { .. }
+            | Self::OfferFor { .. }
+            | Self::MarkOldest { .. }
+            | Self::SettleWithErrors { .. }
+            | Self::RedriveEach { .. }
+            | Self::DropEach { .. }
             | Self::ExpireDue
             | Self::ConfirmMoves { .. }
             | Self::AbandonMoves { .. }
@@ -213,6 +272,11 @@ impl QueueCommand {
             | Self::Detach { .. }
             | Self::Offer { .. }
             | Self::Settle { .. }
+            | Self::OfferFor { .. }
+            | Self::MarkOldest { .. }
+            | Self::SettleWithErrors { .. }
+            | Self::RedriveEach { .. }
+            | Self::DropEach { .. }
             | Self::ExpireDue
             | Self::ReceiveMoved { .. }
             | Self::ConfirmMoves { .. }
@@ -245,7 +309,17 @@ impl QueueCommand {
                 weights.sum()
             }
             Self::Set { definition, .. } => EACH + definition.hosted.len() * 2,
-            Self::Offer { offers, .. } => offers.len() * EACH,
+            Self::Offer { offers, .. } | Self::OfferFor { offers, .. } => offers.len() * EACH,
+            Self::MarkOldest { .. } => EACH,
+            Self::SettleWithErrors {
+                verdicts, errors, ..
+            } => {
+                let texts = errors.iter().map(|error| EACH + error.text.as_str().len());
+                verdicts.len() * EACH + texts.sum::<usize>()
+            }
+            Self::RedriveEach { sequences, .. } | Self::DropEach { sequences, .. } => {
+                sequences.len() * 8
+            }
             Self::Settle { verdicts, .. } => verdicts.len() * EACH,
             Self::ConfirmMoves { moves, .. } | Self::AbandonMoves { moves, .. } => moves.len() * 8,
             Self::Remove { .. }
@@ -291,6 +365,11 @@ impl QueueCommand {
             | Self::Detach { .. }
             | Self::Offer { .. }
             | Self::Settle { .. }
+            | Self::OfferFor { .. }
+            | Self::MarkOldest { .. }
+            | Self::SettleWithErrors { .. }
+            | Self::RedriveEach { .. }
+            | Self::DropEach { .. }
             | Self::ExpireDue
             | Self::ConfirmMoves { .. }
             | Self::AbandonMoves { .. }
@@ -388,6 +467,27 @@ pub struct Offer {
     pub number: OfferNumber,
     /// For so many messages.
     pub credit: u32,
+}
+
+/// What the next message of a partition is, as far as that decides where a consumer's credit goes. Greater ones go first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Head {
+    /// Any credit will do.
+    #[default]
+    Plain,
+    /// It has this priority, above 0, and goes before the less urgent messages of the queue's other partitions.
+    Urgent(MessagePriority),
+    /// Its lease has run out, and it is delivered alone. What is behind it waits.
+    Suspect,
+}
+
+/// Why the try of a delivery failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeliveryError {
+    /// The delivery.
+    pub number: DeliveryNumber,
+    /// The reason.
+    pub text: ErrorText,
 }
 
 /// What a consumer says of some of its deliveries.

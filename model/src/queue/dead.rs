@@ -123,8 +123,65 @@ impl Queues {
         Ok(QueueReply::Handled { count, more })
     }
 
+    pub(super) fn redrive_each(
+        &mut self,
+        id: PartitionId,
+        sequences: &[Sequence],
+    ) -> Result<QueueReply, QueueRefusal> {
+        self.definition(id)?;
+        let mut count = 0;
+        for at in sequences.iter().map(|sequence| (id, *sequence)) {
+            if !self.index.dead_letters.contains(&at) {
+                continue;
+            }
+            // One that is on its way back already keeps the number of its move, or it might be stored twice.
+            let order = self.rows.get(&at).and_then(|row| row.order(at));
+            if order.is_none_or(|order| order.cause != MoveCause::Redrive)
+                && let Some(lifted) = self.lift(at)
+            {
+                self.try_anew(lifted);
+            }
+            count += 1;
+        }
+        Ok(QueueReply::Handled { count, more: false })
+    }
+
+    pub(super) fn drop_each(
+        &mut self,
+        id: PartitionId,
+        sequences: &[Sequence],
+    ) -> Result<QueueReply, QueueRefusal> {
+        self.definition(id)?;
+        let mut count = 0;
+        for at in sequences.iter().map(|sequence| (id, *sequence)) {
+            if self.index.dead_letters.contains(&at) {
+                count += u32::from(self.drop_message(at, End::Purged));
+            }
+        }
+        Ok(QueueReply::Handled { count, more: false })
+    }
+
+    /// The message that makes room in a full partition: the oldest that waits or is dead.
+    ///
+    /// One that is moving is usually the oldest, and about to arrive. It is only dropped while such messages outnumber
+    /// the waiting ones, which means that their target is full.
+    pub(super) fn oldest_to_drop(&self, id: PartitionId) -> Option<Sequence> {
+        let waiting = self.oldest_waiting(id);
+        if !self.is_advanced {
+            return waiting;
+        }
+        let dead = self.index.redrivable.range((id, Sequence(0))..).next();
+        let dead = dead.filter(|at| at.0 == id).map(|at| at.1);
+        let counts = self.partitions.get(&id)?.counts;
+        let is_stuck = counts.moving > counts.ready + counts.delayed;
+        let moving = self.index.moving.range((id, MoveNumber(0))..).next();
+        let moving = moving.filter(|_| is_stuck).map(|(_, sequence)| *sequence);
+        [waiting, dead, moving].into_iter().flatten().min()
+    }
+
     fn try_anew(&mut self, lifted: Lifted) {
         let Lifted { at, mut row } = lifted;
+        self.forget_failures(at);
         if let Some(origin) = row.origin {
             let standing = Standing::Moving {
                 number: self.next_move(at.0),

@@ -5,7 +5,7 @@
 //! for the moves that are not confirmed.
 
 use super::{
-    command::MoveCause,
+    command::{Head, MoveCause},
     id::{
         ConsumerEpoch, DeliveryNumber, MessagePriority, MoveNumber, OrderingKey, PartitionId,
         QueueId, Sequence,
@@ -53,6 +53,13 @@ pub enum QueueEffect {
     Available {
         /// The partition.
         partition: PartitionId,
+    },
+    /// Instead of [`Self::Available`], if the next message is not a plain one. Not before cluster version 3.
+    AvailableFor {
+        /// The partition.
+        partition: PartitionId,
+        /// What the next message is.
+        head: Head,
     },
     /// The queue is gone: end its streams.
     Removed {

@@ -98,7 +98,8 @@ impl Queues {
             return;
         };
         match self.definition(at.0) {
-            Ok(definition) => self.fail(&definition, at, Millis(0)),
+            Ok(definition) if self.is_advanced => self.suspect(&definition, at),
+            Ok(definition) => self.fail(&definition, at, Millis(0), 1),
             // It is being swept.
             Err(_) => {
                 self.drop_message(at, End::Purged);

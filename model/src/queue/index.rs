@@ -55,6 +55,10 @@ pub(crate) struct Index {
     pub(crate) waiting: BTreeSet<MessageAt>,
     /// Rows that are dead, and ready ones that were given up elsewhere.
     pub(crate) redrivable: BTreeSet<MessageAt>,
+    /// Rows that are dead or moving, and those that were given up elsewhere and are not leased.
+    pub(crate) dead_letters: BTreeSet<MessageAt>,
+    /// Memory that error texts take.
+    pub(crate) error_bytes: usize,
     pub(crate) moving: BTreeMap<(PartitionId, MoveNumber), Sequence>,
     /// Rows without a key that are ready.
     unkeyed: BTreeSet<(PartitionId, Rank, Sequence)>,
@@ -118,6 +122,11 @@ impl Index {
         }
         if state == State::Dead || (state == State::Ready && row.origin.is_some()) {
             is_sound &= change(&mut self.redrivable, at, is_in);
+        }
+        if matches!(state, State::Dead | State::Moving)
+            || (state != State::Leased && row.origin.is_some())
+        {
+            is_sound &= change(&mut self.dead_letters, at, is_in);
         }
         let rank = row.priority.rank();
         match (&row.standing, &row.key) {

@@ -85,6 +85,7 @@ impl Queues {
 
     /// A lifted message is gone for good.
     pub(super) fn drop_lifted(&mut self, lifted: &Lifted, end: End) {
+        self.forget_failures(lifted.at);
         let partition = self.partition(lifted.at.0);
         let length = u64::from(lifted.row.body.length);
         partition.counts.bytes = partition.counts.bytes.saturating_sub(length);
@@ -164,6 +165,9 @@ impl Queues {
             number,
             deadline,
         } = lease;
+        if self.failures.oldest.len() > 0 {
+            self.failures.oldest.remove(&at);
+        }
         self.index.deliveries.remove(&(at.0, consumer, number));
         self.index.set_due(deadline, Due::Lease(at), false);
         if let Some(consumer) = self.consumers.get_mut(&(at.0, consumer)) {

@@ -3,14 +3,15 @@
 //! Invariants: an offer is counted once; nobody gets more than was offered for it in this command, or
 //! than the queue lets one consumer have; what is not used is said to be unused.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use super::{
-    Definition, Delivery, Offered, QueueEffect, QueueRefusal, QueueReply, Queues,
-    command::{MAX_MESSAGES, Offer},
+    Definition, Delivery, Offered, Oldest, QueueEffect, QueueRefusal, QueueReply, Queues,
+    command::{Head, MAX_MESSAGES, Offer},
     id::{ConsumerEpoch, OrderingKey, PartitionId, Rank, Sequence},
     partition::Round,
 };
+use crate::id::ShardTime;
 
 /// The message that is next.
 struct Pick {
@@ -24,6 +25,7 @@ impl Queues {
     pub(super) fn offer(
         &mut self,
         id: PartitionId,
+        head: Head,
         offers: &[Offer],
     ) -> Result<QueueReply, QueueRefusal> {
         let definition = self.definition(id)?;
@@ -33,7 +35,7 @@ impl Queues {
             .iter()
             .map(|offer| self.count_offer(id, &definition, offer, &mut room))
             .collect();
-        let given = self.assign(id, &definition, room);
+        let given = self.assign(id, &definition, head, room);
         let answers = offers.iter().zip(counted).map(|(offer, counted)| {
             let given = given.get(&offer.consumer).map_or(0, Vec::len);
             // At most MAX_MESSAGES.
@@ -90,6 +92,7 @@ impl Queues {
         &mut self,
         id: PartitionId,
         definition: &Definition,
+        head: Head,
         room: BTreeMap<ConsumerEpoch, u32>,
     ) -> BTreeMap<ConsumerEpoch, Vec<Delivery>> {
         let mut given: BTreeMap<ConsumerEpoch, Vec<Delivery>> = BTreeMap::new();
@@ -115,11 +118,19 @@ impl Queues {
             }
             let consumer = *consumer;
             *left -= 1;
-            let is_full = *left == 0;
+            let is_full = *left == 0 || head == Head::Suspect;
+            if !self.fits(id, &pick, head) {
+                break;
+            }
             self.take_turn(id, &pick);
             let Some(delivery) = self.lease((id, pick.sequence), consumer, deadline) else {
                 break;
             };
+            if head == Head::Suspect {
+                self.failures
+                    .oldest
+                    .insert((id, pick.sequence), Oldest::Alone);
+            }
             given.entry(consumer).or_default().push(delivery);
             if is_full {
                 turns.remove(0);
@@ -130,11 +141,29 @@ impl Queues {
         given
     }
 
-    /// True if there is a message that could be delivered, and the queue is not paused.
-    pub(super) fn is_available(&self, id: PartitionId) -> bool {
-        let definition = self.definition(id);
-        let is_open = |definition: Arc<Definition>| !definition.paused;
-        definition.is_ok_and(is_open) && self.pick(id).is_some()
+    /// True if credit for this kind of message may take the next one.
+    fn fits(&self, id: PartitionId, pick: &Pick, head: Head) -> bool {
+        let is_isolated = self.is_isolated((id, pick.sequence), self.entry.at);
+        match head {
+            Head::Plain => !is_isolated,
+            Head::Urgent(least) => !is_isolated && pick.rank <= least.rank(),
+            Head::Suspect => is_isolated,
+        }
+    }
+
+    /// What the message is that could be delivered next; none if there is none, or the queue is paused.
+    #[must_use]
+    pub fn head(&self, id: PartitionId, now: ShardTime) -> Option<Head> {
+        let definition = self.definition(id).ok().filter(|it| !it.paused)?;
+        let pick = self.pick(id)?;
+        let at = (id, pick.sequence);
+        Some(if self.is_isolated(at, now) {
+            Head::Suspect
+        } else if pick.rank == Rank::LAST || definition.partitions == 1 {
+            Head::Plain
+        } else {
+            Head::Urgent(self.rows.get(&at)?.priority)
+        })
     }
 
     fn pick(&self, id: PartitionId) -> Option<Pick> {

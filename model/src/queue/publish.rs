@@ -220,7 +220,7 @@ impl Queues {
             };
             // What came just now is dropped too, if it is the oldest.
             self.settle_in(storing);
-            match (overflow, self.oldest_waiting(storing.id)) {
+            match (overflow, self.oldest_to_drop(storing.id)) {
                 (Overflow::DropOldest, Some(oldest)) => {
                     self.drop_message((storing.id, oldest), End::Dropped);
                 }

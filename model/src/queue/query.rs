@@ -5,6 +5,7 @@ mod codec;
 use super::{
     definition::Definition,
     effect::Origin,
+    failure::ErrorText,
     id::{
         ConsumerEpoch, ConsumerId, DeliveryNumber, MessagePriority, OrderingKey, PartitionId,
         QueueId, Sequence,
@@ -37,6 +38,17 @@ pub enum QueueQuery {
         /// At most this many, 1..=[`crate::page::MAX_PAGE`].
         limit: u32,
     },
+    /// As [`Self::Peek`], with error texts. Nodes know it from cluster version 3 on.
+    Inspect {
+        /// The partition.
+        partition: PartitionId,
+        /// Only greater sequences.
+        after: Sequence,
+        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        limit: u32,
+        /// Only dead letters: messages that are dead or moving, or were given up elsewhere and are not leased.
+        dead_only: bool,
+    },
     /// Is this lease still there? Asked before a body that is missing is taken for damage.
     Holds {
         /// The partition.
@@ -66,6 +78,8 @@ pub enum QueueAnswer {
     Queues(Vec<QueueView>),
     /// A page of messages.
     Messages(Vec<MessageView>),
+    /// A page of messages, each with its last error text.
+    Inspected(Vec<(MessageView, Option<ErrorText>)>),
     /// Whether the lease is there.
     Holds(bool),
     /// A page of consumers.

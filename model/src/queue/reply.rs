@@ -111,14 +111,16 @@ pub enum QueueRefusal {
         limit: u32,
     },
     /// The partition has as many messages as it may.
-    #[error("the partition has {limit} messages, the maximum: consume, purge, or raise the limit")]
+    #[error(
+        "the partition has {limit} messages, the maximum: consume or purge some, or raise the limit; dead ones count too, and go with `queue purge --dead`"
+    )]
     TooManyMessages {
         /// The bound.
         limit: u64,
     },
     /// The partition has as many bytes as it may.
     #[error(
-        "the partition's messages would take more than {limit} bytes: consume, purge, or raise the limit"
+        "the partition's messages would take more than {limit} bytes: consume or purge some, or raise the limit; dead ones count too, and go with `queue purge --dead`"
     )]
     TooManyBytes {
         /// The bound.

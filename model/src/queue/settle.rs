@@ -45,9 +45,9 @@ impl Queues {
             Settlement::Ack => {
                 self.drop_message(at, End::Acked);
             }
-            Settlement::Nack { delay } => self.fail(definition, at, delay),
+            Settlement::Nack { delay } => self.fail(definition, at, delay, 1),
             Settlement::Reject => {
-                if let Some(lifted) = self.lift_failed(at) {
+                if let Some(lifted) = self.lift_failed(at, 1) {
                     self.die(definition, lifted, DeathReason::Rejected);
                 }
             }
@@ -56,9 +56,15 @@ impl Queues {
         }
     }
 
-    /// A try of a leased message failed.
-    pub(super) fn fail(&mut self, definition: &Definition, at: MessageAt, delay: Millis) {
-        let Some(lifted) = self.lift_failed(at) else {
+    /// A try of a leased message failed, and it is charged so many.
+    pub(super) fn fail(
+        &mut self,
+        definition: &Definition,
+        at: MessageAt,
+        delay: Millis,
+        tries: u32,
+    ) {
+        let Some(lifted) = self.lift_failed(at, tries) else {
             return;
         };
         if lifted.row.attempts >= definition.max_deliveries {
@@ -74,14 +80,15 @@ impl Queues {
     }
 
     /// Takes a message out whose try has failed; none if it is ready again, for want of a row.
-    fn lift_failed(&mut self, at: MessageAt) -> Option<Lifted> {
+    fn lift_failed(&mut self, at: MessageAt, tries: u32) -> Option<Lifted> {
         self.partition(at.0).totals.failed += 1;
+        self.failures.suspects.remove(&at);
         if self.rows.len() >= MAX_ROWS && !self.rows.contains_key(&at) {
             self.give_back(at);
             return None;
         }
         let mut lifted = self.lift(at)?;
-        lifted.row.attempts = lifted.row.attempts.saturating_add(1);
+        lifted.row.attempts = lifted.row.attempts.saturating_add(tries);
         Some(lifted)
     }
 }

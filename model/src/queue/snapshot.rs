@@ -90,6 +90,7 @@ impl Queues {
             consumers: self.consumers.freeze(),
             windows: self.windows.freeze(),
             ids: self.ids.freeze(),
+            failures: self.failures.freeze(),
             ..Self::default()
         }
     }

@@ -40,6 +40,22 @@ impl Queues {
                 let views = messages.filter_map(|at| self.view_message(at));
                 QueueAnswer::Messages(views.take(page(*limit)).collect())
             }
+            QueueQuery::Inspect {
+                partition,
+                after,
+                limit,
+                dead_only,
+            } => {
+                let inspect = |at| Some((self.view_message(at)?, self.last_error(at).cloned()));
+                let limit = page(*limit);
+                QueueAnswer::Inspected(if *dead_only {
+                    let all = self.dead_letters_after(*partition, *after);
+                    all.filter_map(inspect).take(limit).collect()
+                } else {
+                    let all = self.messages_after(*partition, *after);
+                    all.filter_map(inspect).take(limit).collect()
+                })
+            }
             QueueQuery::Holds {
                 partition,
                 consumer,
@@ -106,6 +122,16 @@ impl Queues {
             after = all.into_iter().flatten().min()?;
             Some((id, after))
         })
+    }
+
+    fn dead_letters_after(
+        &self,
+        id: PartitionId,
+        after: Sequence,
+    ) -> impl Iterator<Item = MessageAt> + '_ {
+        let range = (Bound::Excluded((id, after)), Bound::Unbounded);
+        let all = self.index.dead_letters.range(range).copied();
+        all.take_while(move |at| at.0 == id)
     }
 
     fn view_message(&self, at: MessageAt) -> Option<MessageView> {

@@ -15,7 +15,8 @@ use crate::{
     locks::change::Change,
     query::{Answer, Query},
     queue::{
-        MoveOrder,
+        ErrorText, Head, MoveOrder,
+        id::Sequence,
         id::{ConsumerEpoch, DeliveryNumber, MoveNumber, PartitionId},
     },
     reply::Refusal,
@@ -215,6 +216,20 @@ impl Shard {
         after: Option<(PartitionId, MoveNumber)>,
     ) -> impl Iterator<Item = MoveOrder> + '_ {
         self.queues.pending_moves(after)
+    }
+
+    /// What the next message of a partition is at a time; plain if there is none, and before cluster version 3.
+    #[must_use]
+    pub fn head_of(&self, partition: PartitionId, now: ShardTime) -> Head {
+        let is_known = self.clock.time != ShardTime(0);
+        let head = self.queues.head(partition, now).filter(|_| is_known);
+        head.unwrap_or_default()
+    }
+
+    /// The last error text that a consumer gave for a message.
+    #[must_use]
+    pub fn last_error(&self, partition: PartitionId, sequence: Sequence) -> Option<&ErrorText> {
+        self.queues.last_error((partition, sequence))
     }
 
     /// The lowest of a partition's moves that is not confirmed; the next one, if all are.

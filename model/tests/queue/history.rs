@@ -77,7 +77,9 @@ fn event(effect: QueueEffect) -> Option<Event> {
         } => Some(Event::ConsumerGone(partition, consumer)),
         QueueEffect::Move(order) => Some(Event::Move(order)),
         QueueEffect::Removed { queue } => Some(Event::Removed(queue)),
-        QueueEffect::Available { .. } | QueueEffect::NextDue(_) => None,
+        QueueEffect::Available { .. }
+        | QueueEffect::AvailableFor { .. }
+        | QueueEffect::NextDue(_) => None,
     }
 }
 

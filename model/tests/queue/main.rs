@@ -11,6 +11,8 @@ mod commands;
 #[cfg(test)]
 mod damage;
 #[cfg(test)]
+mod failures;
+#[cfg(test)]
 mod history;
 #[cfg(test)]
 mod naive;

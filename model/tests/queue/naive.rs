@@ -318,6 +318,11 @@ impl Naive {
                     .map(|verdict| self.verdict(partition, &definition, consumer, verdict));
                 Ok(QueueReply::Settled(counts.collect()))
             }),
+            QueueCommand::OfferFor { .. }
+            | QueueCommand::MarkOldest { .. }
+            | QueueCommand::SettleWithErrors { .. }
+            | QueueCommand::RedriveEach { .. }
+            | QueueCommand::DropEach { .. } => panic!("histories are of cluster version 2"),
             QueueCommand::ExpireDue => Ok(self.expire()),
             QueueCommand::ReceiveMoved {
                 partition,

@@ -13,7 +13,6 @@ const META: u8 = 3;
 
 /// The tags of each service's commands, by the cluster version that brought them. Rows are added, never changed.
 const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
-const TAGS: [(ClusterVersion, u8, RangeInclusive<u8>); 8] = [
     (ClusterVersion::V2, 1, 1..=10),
     (ClusterVersion::V2, 2, 1..=10),
     (ClusterVersion::V2, META, 1..=15),
@@ -21,6 +20,7 @@ const TAGS: [(ClusterVersion, u8, RangeInclusive<u8>); 8] = [
     (ClusterVersion::V2, 6, 1..=10),
     (ClusterVersion::V3, 6, 18..=18),
     (ClusterVersion::V3, META, 16..=17),
+    (ClusterVersion::V3, 5, 18..=22),
     (ClusterVersion::V3, 7, 1..=2),
     (ClusterVersion::V3, 5, 25..=26),
 ];

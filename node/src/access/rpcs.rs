@@ -82,6 +82,9 @@ const QUEUE: Methods = &[
     ("Peek", Read, In(&["queue"])),
     ("Purge", Admin, In(&["queue"])),
     ("Redrive", Admin, In(&["queue"])),
+    ("RedriveDeadLetter", Admin, In(&["queue"])),
+    ("DeleteDeadLetter", Admin, In(&["queue"])),
+    ("PurgeDeadLetters", Admin, In(&["queue"])),
 ];
 const CACHE: Methods = &[
     ("CreateNamespace", Admin, In(&["name"])),

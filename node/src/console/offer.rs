@@ -37,7 +37,14 @@ const FOR_KNOWN: Methods = &[
     (SESSION, &["CloseSession"]),
     (
         QUEUE,
-        &["Peek", "Publish", "Purge", "Redrive", "UpdateQueue"],
+        &[
+            "Peek",
+            "Publish",
+            "Purge",
+            "PurgeDeadLetters",
+            "Redrive",
+            "UpdateQueue",
+        ],
     ),
 ];
 /// What a call is to the console.

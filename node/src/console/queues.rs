@@ -207,7 +207,8 @@ impl Holding {
             ready: counts.ready,
             in_flight: counts.leased,
             delayed: counts.delayed,
-            dead: counts.dead,
+            // Those that wait for room in another queue are dead letters too.
+            dead: counts.dead + counts.moving,
             moving: counts.moving,
             bytes: counts.bytes,
             consumers: counts.consumers,

@@ -12,7 +12,7 @@ use lockstep_model::{Machine, QueueCommand, ShardTime};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::{absent::Absent, moves::Moves};
+use super::{absent::Absent, moves::Moves, partition::head_of};
 use crate::{replica::Replica, router::Router};
 
 /// How often is looked for what is due.
@@ -46,6 +46,9 @@ async fn look_after(replica: &Replica) {
         let term = replica.term();
         leads_since = leads_since.filter(|(of, _)| *of == term);
         let (_, since) = *leads_since.get_or_insert_with(|| (term, Instant::now()));
+        replica
+            .consumers
+            .review(|partition| head_of(replica, partition));
         if retried.elapsed() >= RETRY {
             retried = Instant::now();
             replica.consumers.retry();

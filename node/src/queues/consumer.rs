@@ -8,12 +8,16 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use futures::future::join_all;
 use lockstep_model::{
     Answer, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply,
-    queue::id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionId, PartitionNumber},
+    queue::{
+        Head,
+        id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionId, PartitionNumber},
+    },
 };
 use lockstep_proto::{
     queue::v1 as pb,
@@ -21,13 +25,15 @@ use lockstep_proto::{
         self as wire, consume_partition_request::Request, consume_partition_response::Response,
     },
 };
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     content,
     credit::{Credit, Loan},
     definitions::Queue,
+    oldest::Arrivals,
+    partition::{head_from_wire, head_to_wire},
     receipt::Receipt,
     telling,
 };
@@ -39,6 +45,8 @@ use link::{Link, LinkEvent, Order};
 
 /// Messages from partitions that wait for the consumer; a partition beyond that waits itself.
 const EVENTS_AHEAD: usize = 64;
+/// How long a new consumer waits for all partitions before it takes from some: the last may have the urgent messages.
+const GATHERING: Duration = Duration::from_millis(300);
 
 /// The last delivery that a consumer has of each partition, and in which of its times there.
 pub type Received = BTreeMap<PartitionNumber, (ConsumerEpoch, DeliveryNumber)>;
@@ -74,6 +82,11 @@ pub struct Consumer {
     events: mpsc::Receiver<(usize, LinkEvent)>,
     /// Delivered, and not settled.
     in_hand: BTreeSet<Receipt>,
+    arrivals: Arrivals,
+    /// Not every partition has answered yet, and they still have time.
+    is_gathering: bool,
+    /// No credit is lent before all that the partitions have said is heard.
+    is_behind: bool,
     /// True if its client has consumed before, and may have messages of that time.
     came_back: bool,
     stop: DropGuard,
@@ -123,9 +136,17 @@ impl Consumer {
                 epoch: None,
             }
         });
+        let places = places.collect();
+        tokio::spawn(async move {
+            sleep(GATHERING).await;
+            let _ = told.send((0, LinkEvent::Overdue)).await;
+        });
         Self {
             id,
-            places: places.collect(),
+            places,
+            arrivals: Arrivals::start(router, &queue, &held),
+            is_gathering: true,
+            is_behind: false,
             credit,
             events,
             in_hand: held,
@@ -150,11 +171,11 @@ impl Consumer {
 
     /// Takes so many deliveries at a time from now on.
     pub fn resize(&mut self, window: u32) {
+        // Without credit it may have been idle, and not know where the urgent messages are by now.
+        self.is_behind |= self.credit.window() == 0;
         self.credit.resize(window);
         if self.credit.is_exceeded() {
-            for place in 0..self.places.len() {
-                self.order(place, Request::Recall(wire::RecallCredit {}));
-            }
+            self.recall();
         }
         self.lend();
     }
@@ -173,6 +194,16 @@ impl Consumer {
     #[must_use]
     pub const fn in_hand(&self) -> &BTreeSet<Receipt> {
         &self.in_hand
+    }
+
+    /// Tells the partition of its oldest delivery that it is the oldest, if it already was at the last call.
+    pub fn check_oldest(&mut self) {
+        self.arrivals.check(&self.in_hand);
+    }
+
+    /// The same, at once: its client keeps what it has, and this node hears no more of it.
+    pub fn report_oldest(&mut self) {
+        self.arrivals.report(&self.in_hand);
     }
 
     /// True if a partition may still deliver something.
@@ -262,6 +293,9 @@ impl Consumer {
 
     /// Waits for the next news. Nothing is lost if the wait is given up.
     pub async fn next(&mut self) -> News {
+        if self.is_behind {
+            self.lend();
+        }
         loop {
             if let Some(news) = self.step().await {
                 return news;
@@ -289,6 +323,7 @@ impl Consumer {
                     place.connection = Some(connection);
                     place.epoch = Some(epoch);
                 }
+                self.is_gathering &= self.places.iter().any(|place| place.epoch.is_none());
                 self.forget_others(place, epoch, &leased)
             }
             LinkEvent::Detached => {
@@ -298,10 +333,20 @@ impl Consumer {
                 }
                 None
             }
+            LinkEvent::Overdue => {
+                self.is_gathering = false;
+                None
+            }
             LinkEvent::Refused(fault) => Some(News::Over(fault)),
             LinkEvent::Answer { epoch, response } => self.answer(place, epoch, response),
         };
-        self.lend();
+        if matches!(news, Some(News::Lost(_))) {
+            // Its client may hang, and is then to get nothing more.
+            self.arrivals.forget();
+            self.is_behind = true;
+        } else {
+            self.lend();
+        }
         news
     }
 
@@ -324,6 +369,14 @@ impl Consumer {
             }
             Response::Ready(wire::MessagesReady {}) => {
                 self.credit.ready(place);
+                None
+            }
+            Response::Head(head) => {
+                let before = self.credit.head();
+                self.credit.set_head(place, head_from_wire(head));
+                if before != Head::Suspect && self.credit.head() == Head::Suspect {
+                    self.recall();
+                }
                 None
             }
             Response::Lapsed(number) => {
@@ -361,6 +414,9 @@ impl Consumer {
             consumer: epoch,
             number: DeliveryNumber(delivery.number),
         };
+        let origin = delivery
+            .origin
+            .map(|from| content::origin(from, delivery.body.clone()));
         let message = match content::unpack(delivery.body) {
             Ok(message) => message,
             Err(unreadable) => {
@@ -371,6 +427,7 @@ impl Consumer {
         if !self.in_hand.insert(receipt) {
             return None;
         }
+        self.arrivals.push(receipt, &self.in_hand);
         Some(pb::Delivery {
             receipt: receipt.encode(),
             message: Some(pb::Message {
@@ -383,14 +440,7 @@ impl Consumer {
             attempts: delivery.attempts,
             age_ms: delivery.age_ms,
             lease_ms: delivery.lease_ms,
-            origin: delivery.origin.map(|origin| pb::Origin {
-                // By its id: its name may be another queue's by now.
-                queue: origin.queue_id.to_string(),
-                partition: origin.partition,
-                sequence: origin.sequence,
-                reason: origin.reason,
-                attempts: origin.attempts,
-            }),
+            origin,
         })
     }
 
@@ -414,7 +464,18 @@ impl Consumer {
         (!over.is_empty()).then_some(News::Lost(over))
     }
 
+    fn recall(&self) {
+        for place in 0..self.places.len() {
+            self.order(place, Request::Recall(wire::RecallCredit {}));
+        }
+    }
+
     fn lend(&mut self) {
+        self.is_behind = self.is_behind && !self.events.is_empty();
+        if self.is_gathering || self.is_behind {
+            return;
+        }
+        let head = self.credit.head();
         let places = &self.places;
         let is_attached = |place: usize| {
             places
@@ -422,7 +483,14 @@ impl Consumer {
                 .is_some_and(|place| place.connection.is_some())
         };
         for Loan { partition, credit } in self.credit.lend(is_attached) {
-            self.order(partition, Request::Credit(credit));
+            let request = match head {
+                Head::Plain => Request::Credit(credit),
+                Head::Urgent(_) | Head::Suspect => Request::Reserved(wire::ReservedCredit {
+                    head: Some(head_to_wire(head)),
+                    credit,
+                }),
+            };
+            self.order(partition, request);
         }
     }
 
@@ -443,6 +511,12 @@ impl Consumer {
             // A queue has few.
             number: PartitionNumber(u32::try_from(place).unwrap_or(u32::MAX)),
         }
+    }
+}
+
+impl Drop for Consumer {
+    fn drop(&mut self) {
+        self.report_oldest();
     }
 }
 
@@ -474,6 +548,9 @@ mod tests {
             places: Vec::new(),
             events,
             in_hand: BTreeSet::new(),
+            arrivals: Arrivals::default(),
+            is_gathering: false,
+            is_behind: false,
             came_back: false,
             stop: CancellationToken::new().drop_guard(),
         }

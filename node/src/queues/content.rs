@@ -7,8 +7,11 @@
 //! Invariant: the data is handed on as it came; only the envelope is ever decoded.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use lockstep_model::body::Body;
-use lockstep_proto::{queue::v1 as pb, raft::v1::MessageEnvelope};
+use lockstep_model::{body::Body, queue::id::QueueName};
+use lockstep_proto::{
+    queue::v1 as pb,
+    raft::v1::{MessageEnvelope, MovedFrom},
+};
 use prost::Message as _;
 
 /// Bytes of the envelope's length.
@@ -27,13 +30,17 @@ pub fn pack(message: &mut pb::Message) -> (Body, Bytes) {
         content_type: std::mem::take(&mut message.content_type),
         checksum: message.checksum,
         id: message.id.clone(),
+        ..MessageEnvelope::default()
     };
-    let data = std::mem::take(&mut message.data);
+    join(&envelope, &std::mem::take(&mut message.data))
+}
+
+fn join(envelope: &MessageEnvelope, data: &[u8]) -> (Body, Bytes) {
     let mut out = BytesMut::with_capacity(LENGTH + envelope.encoded_len() + data.len());
     // A message is far below what 32 bits count.
     out.put_u32_le(u32::try_from(envelope.encoded_len()).unwrap_or(u32::MAX));
     out.put_slice(&envelope.encode_to_vec());
-    out.put_slice(&data);
+    out.put_slice(data);
     let bytes = out.freeze();
     let body = Body {
         length: u32::try_from(bytes.len()).unwrap_or(u32::MAX),
@@ -46,7 +53,19 @@ pub fn pack(message: &mut pb::Message) -> (Body, Bytes) {
 ///
 /// # Errors
 /// If it is not what [`pack`] makes.
-pub fn unpack(mut bytes: Bytes) -> Result<pb::Message, Unreadable> {
+pub fn unpack(bytes: Bytes) -> Result<pb::Message, Unreadable> {
+    let (envelope, data) = split(bytes)?;
+    Ok(pb::Message {
+        data,
+        headers: envelope.headers,
+        content_type: envelope.content_type,
+        checksum: envelope.checksum,
+        id: envelope.id,
+        ..pb::Message::default()
+    })
+}
+
+fn split(mut bytes: Bytes) -> Result<(MessageEnvelope, Bytes), Unreadable> {
     if bytes.len() < LENGTH {
         return Err(Unreadable);
     }
@@ -55,14 +74,40 @@ pub fn unpack(mut bytes: Bytes) -> Result<pb::Message, Unreadable> {
         return Err(Unreadable);
     }
     let envelope = MessageEnvelope::decode(bytes.split_to(length)).map_err(|_| Unreadable)?;
-    Ok(pb::Message {
-        data: bytes,
-        headers: envelope.headers,
-        content_type: envelope.content_type,
-        checksum: envelope.checksum,
-        id: envelope.id,
-        ..pb::Message::default()
-    })
+    Ok((envelope, bytes))
+}
+
+/// The body of a message that moves to another queue. A dead letter takes the name of its queue and its last error text
+/// along, so that both outlive that queue; they are empty for one that goes back.
+///
+/// # Errors
+/// As [`unpack`].
+pub fn repack(bytes: Bytes, source: &str, error: &str) -> Result<(Body, Bytes), Unreadable> {
+    let (mut envelope, data) = split(bytes)?;
+    source.clone_into(&mut envelope.source);
+    error.clone_into(&mut envelope.error);
+    Ok(join(&envelope, &data))
+}
+
+/// The name of the queue that gave a dead letter up; none if that was before release 0.2.0.
+#[must_use]
+pub fn source(body: Bytes) -> Option<QueueName> {
+    QueueName::new(&split(body).ok()?.0.source).ok()
+}
+
+/// Where a dead letter came from, as clients are told it. The queue's id stands in if the body does not name it.
+#[must_use]
+pub fn origin(from: MovedFrom, body: Bytes) -> pb::Origin {
+    let (envelope, _) = split(body).unwrap_or_default();
+    let name = Some(envelope.source).filter(|name| !name.is_empty());
+    pb::Origin {
+        queue: name.unwrap_or_else(|| from.queue_id.to_string()),
+        partition: from.partition,
+        sequence: from.sequence,
+        reason: from.reason,
+        attempts: from.attempts,
+        error: envelope.error,
+    }
 }
 
 #[cfg(test)]

@@ -8,13 +8,16 @@ use lockstep_model::{
     meta::QueueRecord,
     page::MAX_PAGE,
     queue::{
-        Definition, Overflow,
+        Definition, ErrorText, Overflow,
         command::{MAX_SPAN, NewMessage, Settlement},
         definition::{
             DEFAULT_ID_WINDOW, DEFAULT_MESSAGE_BYTES, MAX_BYTES, MAX_ID_WINDOW, MAX_IN_FLIGHT,
             MAX_LENGTH, MAX_MAX_DELIVERIES, MAX_PARTITIONS, MAX_VISIBILITY, MIN_VISIBILITY,
         },
-        id::{MessageId, MessagePriority, OrderingKey, ProducerSequence, QueueId, QueueName},
+        id::{
+            MessageId, MessagePriority, OrderingKey, PartitionNumber, ProducerSequence, QueueId,
+            QueueName,
+        },
         query::{MessageState, MessageView, PartitionView},
     },
 };
@@ -237,7 +240,7 @@ pub fn message(at: usize, message: &pb::Message, body: Body) -> Result<NewMessag
     })
 }
 
-/// What becomes of a delivery; `visibility` is the queue's.
+/// What becomes of a delivery, and why it failed; `visibility` is the queue's.
 ///
 /// # Errors
 /// If nothing is said, or it is outside its bounds.
@@ -245,15 +248,21 @@ pub fn settlement(
     at: usize,
     verdict: Option<pb::settlement::Verdict>,
     visibility: Millis,
-) -> Result<Settlement, Fault> {
+) -> Result<(Settlement, Option<ErrorText>), Fault> {
     use pb::settlement::Verdict;
     let field = |name: &str| format!("settlements[{at}].{name}");
-    Ok(match verdict {
+    let error = match &verdict {
+        Some(Verdict::Nack(pb::Nack { error, .. }) | Verdict::Reject(pb::Reject { error })) => {
+            ErrorText::truncated(error)
+        }
+        Some(Verdict::Ack(_) | Verdict::GiveBack(_) | Verdict::Extend(_)) | None => None,
+    };
+    let settlement = match verdict {
         Some(Verdict::Ack(pb::Ack {})) => Settlement::Ack,
-        Some(Verdict::Nack(pb::Nack { delay_ms })) => Settlement::Nack {
+        Some(Verdict::Nack(pb::Nack { delay_ms, .. })) => Settlement::Nack {
             delay: span(&field("nack.delay_ms"), delay_ms)?,
         },
-        Some(Verdict::Reject(pb::Reject {})) => Settlement::Reject,
+        Some(Verdict::Reject(_)) => Settlement::Reject,
         Some(Verdict::GiveBack(pb::GiveBack {})) => Settlement::GiveBack,
         Some(Verdict::Extend(pb::Extend { by_ms })) => {
             let (min, max) = (MIN_VISIBILITY.0, MAX_VISIBILITY.0);
@@ -264,7 +273,21 @@ pub fn settlement(
             let words = "must be one of ack, nack, reject, give_back, extend";
             return Err(Fault::invalid(field("verdict"), words));
         }
-    })
+    };
+    Ok((settlement, error))
+}
+
+/// A partition of a queue.
+///
+/// # Errors
+/// If the queue has none of this number.
+pub fn partition_number(number: u32, definition: &Definition) -> Result<PartitionNumber, Fault> {
+    let partitions = definition.partitions;
+    if number >= partitions {
+        let words = format!("must be below {partitions}, the number of partitions");
+        return Err(Fault::invalid("partition", words));
+    }
+    Ok(PartitionNumber(number))
 }
 
 /// How many rows are asked for; 0 stands for `default`.

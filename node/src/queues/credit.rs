@@ -4,8 +4,13 @@
 //! a round trip. The rest goes to partitions that say they have messages, so that a consumer which takes one at a
 //! time is served by whichever has any, and one busy partition can use most of the credit.
 //!
+//! While partitions have urgent messages, credit goes only to those with the highest priority, and is reserved for it.
+//! While one has a suspect, nothing is lent until the consumer has nothing left; then it gets the suspect alone.
+//!
 //! Invariant: deliveries in hand and credit that is lent are never more than the consumer's window, except where a
 //! partition sends again what a lost connection has swallowed.
+
+use lockstep_model::queue::Head;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -18,6 +23,8 @@ pub struct Credit {
     partitions: Vec<Lent>,
     /// Who is asked first for the next credit that is free.
     turn: usize,
+    /// The last loan was for a suspect.
+    is_exclusive: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,6 +32,7 @@ struct Lent {
     credit: u32,
     /// It has messages, and no credit.
     ready: bool,
+    head: Head,
 }
 
 /// Credit for a partition, by its place among the queue's.
@@ -46,6 +54,7 @@ impl Credit {
             in_hand: 0,
             partitions: vec![Lent::default(); partitions],
             turn: 0,
+            is_exclusive: false,
         }
     }
 
@@ -110,6 +119,20 @@ impl Credit {
         }
     }
 
+    /// The next message of a partition is of this kind.
+    pub fn set_head(&mut self, partition: usize, head: Head) {
+        if let Some(lent) = self.partitions.get_mut(partition) {
+            lent.head = head;
+        }
+    }
+
+    /// What the next loans are for.
+    #[must_use]
+    pub fn head(&self) -> Head {
+        let heads = self.partitions.iter().map(|lent| lent.head);
+        heads.max().unwrap_or_default()
+    }
+
     /// The connection to a partition is lost, and with it the credit that it had.
     pub fn lost(&mut self, partition: usize) {
         if let Some(lent) = self.partitions.get_mut(partition) {
@@ -122,7 +145,18 @@ impl Credit {
         let lent: u32 = self.partitions.iter().map(|lent| lent.credit).sum();
         let used = lent.saturating_add(self.in_hand);
         let mut free = self.window.saturating_sub(used);
-        let standing = self.standing();
+        let head = self.head();
+        if self.is_exclusive || head == Head::Suspect {
+            if used > 0 {
+                return Vec::new();
+            }
+            self.is_exclusive = head == Head::Suspect;
+            if self.is_exclusive {
+                free = free.min(1);
+            }
+        }
+        let is_plain = head == Head::Plain;
+        let standing = if is_plain { self.standing() } else { 0 };
         let count = self.partitions.len();
         let mut loans = vec![0; count];
         for (partition, lent) in self.partitions.iter().enumerate() {
@@ -137,7 +171,8 @@ impl Credit {
         let turns = (0..count).map(|nth| (self.turn + nth) % count.max(1));
         let ready = |partition: &usize| {
             let lent = self.partitions.get(*partition);
-            lent.is_some_and(|lent| lent.ready) && attached(*partition)
+            lent.is_some_and(|lent| lent.head == head && (lent.ready || !is_plain))
+                && attached(*partition)
         };
         let mut waiting: Vec<_> = turns.filter(ready).collect();
         while free > 0 && !waiting.is_empty() {
@@ -157,7 +192,7 @@ impl Credit {
         for Loan { partition, credit } in &loans {
             if let Some(lent) = self.partitions.get_mut(*partition) {
                 lent.credit += credit;
-                lent.ready = false;
+                lent.ready &= !is_plain;
             }
         }
         loans
@@ -222,6 +257,22 @@ mod tests {
         assert_eq!(credit.lend(|_| true), []);
         credit.ready(1);
         assert_eq!(credit.lend(|_| true), [loan(1, 64)]);
+    }
+
+    #[test]
+    fn a_suspect_waits_until_nothing_is_in_hand_and_then_stays_alone() {
+        let mut credit = Credit::new(2, 8);
+        credit.brought(1);
+        credit.ready(0);
+        credit.set_head(1, Head::Suspect);
+        assert_eq!(credit.lend(|_| true), []);
+        credit.settled(1);
+        assert_eq!(credit.lend(|_| true), [loan(1, 1)]);
+        credit.delivered(1, 1);
+        credit.set_head(1, Head::Plain);
+        assert_eq!(credit.lend(|_| true), []);
+        credit.settled(1);
+        assert_eq!(credit.lend(|_| true), [loan(0, 6), loan(1, 2)]);
     }
 
     #[test]

@@ -129,10 +129,20 @@ pub fn is_gone(fault: &Fault) -> bool {
 /// # Errors
 /// If there is no such queue, or it does not answer.
 pub async fn look_up(router: &Router, name: &QueueName) -> Result<QueueRecord, Fault> {
+    of_name(router, name)
+        .await?
+        .ok_or_else(|| Fault::no_queue(name))
+}
+
+/// What the meta shard has of the queue of a name; none if there is none.
+///
+/// # Errors
+/// If the meta shard does not answer.
+pub async fn of_name(router: &Router, name: &QueueName) -> Result<Option<QueueRecord>, Fault> {
     let query = Query::Meta(MetaQuery::Queue { name: name.clone() });
     let answer = router.query(ShardId::META, query).await?;
-    let Answer::Meta(MetaAnswer::Queue(Some(record))) = answer else {
-        return Err(Fault::no_queue(name));
+    let Answer::Meta(MetaAnswer::Queue(record)) = answer else {
+        return Ok(None);
     };
     Ok(record)
 }

@@ -13,15 +13,16 @@ use bytes::Bytes;
 use lockstep_model::{
     Machine, QueueCommand, QueueRefusal, QueueReply, Refusal, Reply,
     body::{Body, BodyRef},
+    meta::QueueRecord,
     queue::{
         MoveOrder, Published,
-        command::MovedMessage,
+        command::{MoveCause, MovedMessage},
         id::{MoveNumber, PartitionId, PartitionNumber, QueueId},
         route::{PartitionRing, partition_of_move, shard_of_partition},
     },
 };
 
-use super::{definitions, telling};
+use super::{content, definitions, telling};
 use crate::{fault::Fault, replica::Replica, router::Router};
 
 /// Messages that are looked at in one round. Those of queues that are not tried are only passed over.
@@ -170,11 +171,14 @@ async fn deliver(
     router: &Router,
     source: PartitionId,
     to: QueueId,
-    orders: Vec<MoveOrder>,
+    mut orders: Vec<MoveOrder>,
 ) -> Result<Outcome, Fault> {
-    let Some(record) = definitions::of_id(router, to).await? else {
+    let Some(record) = target(replica, router, to, &mut orders).await? else {
         return Ok(Outcome::NoQueue);
     };
+    let to = record.queue;
+    let from = definitions::of_id(router, source.queue).await?;
+    let from = from.as_ref().map_or("", |record| record.name.as_str());
     let shards = router.directory().settings.shards;
     let ring = PartitionRing::new(record.definition.partitions);
     let mut groups: BTreeMap<PartitionNumber, Vec<MoveOrder>> = BTreeMap::new();
@@ -194,7 +198,7 @@ async fn deliver(
             bodies,
             moves,
             is_short,
-        } = load(replica, source, partition, orders).await;
+        } = load(replica, (source, from), partition, orders).await;
         // Those that were left out are tried less and less often, as if they had been refused.
         is_refusing |= is_short;
         // A command without messages could not be read back from the log.
@@ -231,10 +235,50 @@ async fn deliver(
     })
 }
 
+/// The queue that messages go to. If it was deleted, those that go back to it go to the one that has its name now; the
+/// others are left for the next round.
+async fn target(
+    replica: &Replica,
+    router: &Router,
+    to: QueueId,
+    orders: &mut Vec<MoveOrder>,
+) -> Result<Option<QueueRecord>, Fault> {
+    if let Some(record) = definitions::of_id(router, to).await? {
+        return Ok(Some(record));
+    }
+    orders.retain(|order| order.cause == MoveCause::Redrive);
+    for order in orders.iter() {
+        let body = read(replica, &order.body).await.ok().flatten();
+        if let Some(name) = body.and_then(content::source) {
+            return definitions::of_name(router, &name).await;
+        }
+    }
+    Ok(None)
+}
+
+/// The body that a message has in the other queue; `from` is the name of this one.
+fn repack(replica: &Replica, order: &MoveOrder, from: &str, bytes: Bytes) -> (Body, Bytes) {
+    let (from, error) = match (order.cause, &*replica.machine.read()) {
+        (MoveCause::Dead { .. }, Machine::Data(shard)) => (
+            from,
+            shard.last_error(order.source, order.sequence).cloned(),
+        ),
+        (MoveCause::Redrive, _) | (_, Machine::Meta(_)) => ("", None),
+    };
+    let error = error.as_ref().map_or("", |text| text.as_str());
+    content::repack(bytes.clone(), from, error).unwrap_or_else(|_unreadable| {
+        let body = Body {
+            length: order.body.length,
+            checksum: crc32fast::hash(&bytes),
+        };
+        (body, bytes)
+    })
+}
+
 /// The command that stores messages in another queue, as many as fit, with their bodies.
 async fn load(
     replica: &Replica,
-    source: PartitionId,
+    (source, from): (PartitionId, &str),
     partition: PartitionId,
     orders: Vec<MoveOrder>,
 ) -> Load {
@@ -258,15 +302,13 @@ async fn load(
                 continue;
             }
         };
+        let (described, body) = repack(replica, &order, from, body);
         size += body.len();
         messages.push(MovedMessage {
             number: order.number,
             sequence: order.sequence,
             cause: order.cause,
-            body: Body {
-                length: order.body.length,
-                checksum: crc32fast::hash(&body),
-            },
+            body: described,
             key: order.key,
             priority: order.priority,
         });

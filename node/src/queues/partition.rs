@@ -12,9 +12,12 @@ use lockstep_model::{
     Answer, Machine, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply, Reply,
     body::BodyRef,
     queue::{
-        Delivery, Origin,
+        Delivery, Head, Origin,
         command::{DeathReason, MoveCause, Received},
-        id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionId, PartitionNumber, QueueId},
+        id::{
+            ConsumerEpoch, ConsumerId, DeliveryNumber, MessagePriority, PartitionId,
+            PartitionNumber, QueueId,
+        },
     },
 };
 use lockstep_proto::raft::v1::{
@@ -100,6 +103,12 @@ impl Session<'_> {
                 }
             }
         }
+        // Before the consumer decides where its credit goes.
+        let head = head_of(self.replica, self.partition);
+        if head != Head::Plain {
+            consumers.announce(self.partition, head);
+            self.tell(epoch, &place, ConsumerEvent::Head).await?;
+        }
         let attached = pb::ConsumerAttached {
             epoch: epoch.0,
             is_new,
@@ -109,7 +118,7 @@ impl Session<'_> {
         let (missed, others) = sort(&mut events);
         self.deliver(epoch, missed).await?;
         for event in others {
-            self.tell(epoch, event).await?;
+            self.tell(epoch, &place, event).await?;
         }
         // A new leader does not know where messages wait.
         consumers.available(self.partition);
@@ -117,7 +126,7 @@ impl Session<'_> {
         loop {
             tokio::select! {
                 event = events.recv() => match event {
-                    Some(event) => self.tell(epoch, event).await?,
+                    Some(event) => self.tell(epoch, &place, event).await?,
                     None => return Err(moved()),
                 },
                 request = requests.next() => match request {
@@ -167,11 +176,20 @@ impl Session<'_> {
         }
     }
 
-    async fn tell(&self, epoch: ConsumerEpoch, event: ConsumerEvent) -> Result<(), Status> {
+    async fn tell(
+        &self,
+        epoch: ConsumerEpoch,
+        place: &Registration<'_>,
+        event: ConsumerEvent,
+    ) -> Result<(), Status> {
         match event {
             ConsumerEvent::Deliver(deliveries) => self.deliver(epoch, deliveries).await,
             ConsumerEvent::Returned(credit) => self.answer(Response::Returned(credit)).await,
             ConsumerEvent::Ready => self.answer(Response::Ready(pb::MessagesReady {})).await,
+            ConsumerEvent::Head => {
+                self.answer(Response::Head(head_to_wire(place.head())))
+                    .await
+            }
             ConsumerEvent::Lapsed(number) => self.answer(Response::Lapsed(number.0)).await,
             ConsumerEvent::Gone => Err(Status::unavailable("the consumer has to attach again")),
             ConsumerEvent::Replaced => {
@@ -303,6 +321,7 @@ fn sort(
             }
             event @ (ConsumerEvent::Returned(_)
             | ConsumerEvent::Ready
+            | ConsumerEvent::Head
             | ConsumerEvent::Lapsed(_)
             | ConsumerEvent::Gone
             | ConsumerEvent::Deleted
@@ -315,12 +334,45 @@ fn sort(
 fn carry_out(place: &Registration<'_>, request: pb::ConsumePartitionRequest) -> Result<(), Status> {
     match request.request {
         Some(Request::Credit(credit)) => place.add_credit(credit),
+        Some(Request::Reserved(reserved)) => {
+            place.reserve(
+                head_from_wire(reserved.head.unwrap_or_default()),
+                reserved.credit,
+            );
+        }
         Some(Request::Recall(pb::RecallCredit {})) => place.recall(),
         Some(Request::Attach(_)) | None => {
             return Err(Status::invalid_argument("a consumer attaches once"));
         }
     }
     Ok(())
+}
+
+/// What the next message of a partition is now.
+pub(super) fn head_of(replica: &Replica, partition: PartitionId) -> Head {
+    let now = replica.time.now();
+    match &*replica.machine.read() {
+        Machine::Data(shard) => shard.head_of(partition, now),
+        Machine::Meta(_) => Head::Plain,
+    }
+}
+
+pub(super) fn head_to_wire(head: Head) -> pb::PartitionHead {
+    pb::PartitionHead {
+        is_suspect: head == Head::Suspect,
+        priority: match head {
+            Head::Urgent(priority) => priority.get().into(),
+            Head::Plain | Head::Suspect => 0,
+        },
+    }
+}
+
+pub(super) fn head_from_wire(head: pb::PartitionHead) -> Head {
+    match u8::try_from(head.priority).map(MessagePriority::new) {
+        _ if head.is_suspect => Head::Suspect,
+        Ok(Ok(priority)) if priority.get() > 0 => Head::Urgent(priority),
+        Ok(_) | Err(_) => Head::Plain,
+    }
 }
 
 /// Where a message was given up, as clients are told it.
@@ -347,10 +399,7 @@ pub fn moved_from(origin: &Origin) -> pb::MovedFrom {
 
 #[cfg(test)]
 mod tests {
-    use lockstep_model::{
-        LogIndex, ShardTime,
-        queue::id::{MessagePriority, Sequence},
-    };
+    use lockstep_model::{LogIndex, ShardTime, queue::id::Sequence};
 
     use super::*;
 

@@ -73,6 +73,20 @@ impl Incoming {
         );
         (length > limit).then_some(QueueRefusal::TooLarge { length, limit })
     }
+
+    /// Refuses a message that would expire before it is due. That fails only it, not those that share its request.
+    fn undeliverable(&self) -> Option<Fault> {
+        let delay = self.message.delay;
+        self.message.ttl.filter(|ttl| *ttl <= delay)?;
+        let words = format!(
+            "must be longer than the delay of {} ms: both count from the publish",
+            delay.0
+        );
+        Some(Fault::invalid(
+            format!("messages[{}].ttl_ms", self.place),
+            words,
+        ))
+    }
 }
 
 /// Who numbers messages.
@@ -162,6 +176,13 @@ impl Publisher {
         results: &mut Results,
     ) -> Option<(Vec<Incoming>, Fault)> {
         messages.retain(|one| {
+            if let Some(fault) = one.undeliverable() {
+                metrics::get()
+                    .queues
+                    .refused(queue.record.queue, fault.reason);
+                results.tell(one, pb::publish_result::Result::Failure(failure(fault)));
+                return false;
+            }
             let Some(refusal) = one.too_large(queue) else {
                 return true;
             };

@@ -14,7 +14,6 @@ use std::{
 use lockstep_model::{
     Millis,
     queue::{
-        command::Settlement,
         definition::MAX_IN_FLIGHT,
         id::{ConsumerId, QueueId},
     },
@@ -30,7 +29,7 @@ use tokio::{
 use super::{
     consumer::{Consumer, Luggage, News},
     definitions::Queue,
-    settle::settle,
+    settle::{Said, settle},
 };
 use crate::{fault::Fault, router::Router};
 
@@ -182,6 +181,7 @@ impl Receivers {
 impl Receiver {
     /// What it has in hand is the caller's.
     fn hand_over(&mut self) {
+        self.consumer.report_oldest();
         let had: Vec<_> = self.consumer.in_hand().iter().copied().collect();
         self.consumer.settled(had.iter());
         let count = u32::try_from(had.len()).unwrap_or(u32::MAX);
@@ -193,7 +193,7 @@ impl Receiver {
         let consumer = &mut self.consumer;
         loop {
             let late: Vec<_> = consumer.in_hand().iter().copied().collect();
-            let all = late.iter().map(|receipt| (*receipt, Settlement::GiveBack));
+            let all = late.iter().map(|receipt| Said::give_back(*receipt));
             let all: Vec<_> = all.collect();
             settle(router, &consumer.queue, &all).await;
             consumer.settled(late.iter());

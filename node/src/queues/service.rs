@@ -11,7 +11,7 @@ use lockstep_model::{
     meta::{MAX_MANAGER_BYTES, QueueRecord},
     queue::{
         command::MAX_MESSAGES,
-        id::{PartitionId, PartitionNumber, QueueId, Sequence},
+        id::{PartitionId, QueueId, Sequence},
         query::PartitionView,
     },
 };
@@ -23,6 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     convert,
+    dead_letters::{self, Action, Tally},
     definitions::{self, Definitions, Queue, is_gone, view},
     deletion,
     peek::Peek,
@@ -101,7 +102,7 @@ impl QueueServer {
             return Err(Fault::invalid("manager", words));
         }
         let router = self.entry.router()?;
-        let settings = settings.unwrap_or_default();
+        let mut settings = settings.unwrap_or_default();
         let dead_letter = match settings.dead_letter_queue.as_str() {
             "" => None,
             other => {
@@ -119,6 +120,8 @@ impl QueueServer {
         {
             // Programs declare their queues at every start, also after the cluster's defaults have changed.
             defaults = convert::defaults_of_repetition(&present.definition, &settings);
+            // And while somebody has paused them.
+            settings.paused = present.definition.paused;
         }
         let definition = convert::definition(&settings, defaults, dead_letter_id)?;
         if definition.require_encryption {
@@ -417,17 +420,13 @@ impl QueueService for QueueServer {
         let request = request.into_inner();
         let limit = convert::limit("limit", request.limit, 10)?;
         let (router, queue) = self.look_up(&request.queue).await?;
-        let number = PartitionNumber(request.partition);
-        let partitions = queue.record.definition.partitions;
-        if number.0 >= partitions {
-            let words = format!("must be below {partitions}, the number of partitions");
-            return Err(Fault::invalid("partition", words).into());
-        }
+        let number = convert::partition_number(request.partition, &queue.record.definition)?;
         let peeked = Peek {
             router: &router,
             queue: &queue,
             number,
             with_data: !request.headers_only,
+            dead_only: request.dead_only,
         };
         let messages = peeked.messages(Sequence(request.after_sequence), limit);
         let messages = messages.await?;
@@ -449,9 +448,50 @@ impl QueueService for QueueServer {
         request: Request<pb::RedriveRequest>,
     ) -> Result<Response<pb::RedriveResponse>, Status> {
         let (router, queue) = self.look_up(&request.into_inner().queue).await?;
-        let redrive = |partition, below| QueueCommand::Redrive { partition, below };
-        let messages = to_all(&router, &queue, redrive).await?;
-        Ok(Response::new(pb::RedriveResponse { messages }))
+        let tally = if dead_letters::check_version(&router).is_ok() {
+            dead_letters::all(&router, &queue, Action::Redrive).await?
+        } else {
+            let redrive = |partition, below| QueueCommand::Redrive { partition, below };
+            Tally {
+                done: to_all(&router, &queue, redrive).await?,
+                ..Tally::default()
+            }
+        };
+        Ok(Response::new(tally.into()))
+    }
+
+    async fn redrive_dead_letter(
+        &self,
+        request: Request<pb::RedriveDeadLetterRequest>,
+    ) -> Result<Response<pb::RedriveDeadLetterResponse>, Status> {
+        let request = request.into_inner();
+        let (router, queue) = self.look_up(&request.queue).await?;
+        let at = (request.partition, request.sequence);
+        let moving = dead_letters::one(&router, &queue, at, Action::Redrive)
+            .await?
+            .moving
+            > 0;
+        Ok(Response::new(pb::RedriveDeadLetterResponse { moving }))
+    }
+
+    async fn delete_dead_letter(
+        &self,
+        request: Request<pb::DeleteDeadLetterRequest>,
+    ) -> Result<Response<pb::DeleteDeadLetterResponse>, Status> {
+        let request = request.into_inner();
+        let (router, queue) = self.look_up(&request.queue).await?;
+        let at = (request.partition, request.sequence);
+        dead_letters::one(&router, &queue, at, Action::Drop).await?;
+        Ok(Response::new(pb::DeleteDeadLetterResponse {}))
+    }
+
+    async fn purge_dead_letters(
+        &self,
+        request: Request<pb::PurgeDeadLettersRequest>,
+    ) -> Result<Response<pb::PurgeDeadLettersResponse>, Status> {
+        let (router, queue) = self.look_up(&request.into_inner().queue).await?;
+        let messages = dead_letters::all(&router, &queue, Action::Drop).await?.done;
+        Ok(Response::new(pb::PurgeDeadLettersResponse { messages }))
     }
 }
 

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use lockstep_model::{
-    QueueCommand, QueueReply,
+    ClusterVersion, QueueCommand, QueueReply,
     queue::{
-        command::{MAX_VERDICTS, Settlement, Verdict},
+        ErrorText,
+        command::{DeliveryError, MAX_VERDICTS, Settlement, Verdict},
         id::{ConsumerEpoch, PartitionId},
     },
 };
@@ -24,16 +25,39 @@ use crate::{fault::Fault, router::Router};
 pub type Settled = Vec<Result<(), Fault>>;
 
 /// Settlements of one consumer in one partition, with their places among all.
-type Part = Vec<(usize, Receipt, Settlement)>;
+type Part<'a> = Vec<(usize, &'a Said)>;
+
+/// What a consumer says of a delivery.
+#[derive(Clone, Debug)]
+pub struct Said {
+    /// The delivery.
+    pub receipt: Receipt,
+    /// What becomes of it.
+    pub settlement: Settlement,
+    /// Why it failed.
+    pub error: Option<ErrorText>,
+}
+
+impl Said {
+    /// The consumer has not begun with it.
+    #[must_use]
+    pub const fn give_back(receipt: Receipt) -> Self {
+        Self {
+            receipt,
+            settlement: Settlement::GiveBack,
+            error: None,
+        }
+    }
+}
 
 /// Settles deliveries of a queue.
-pub async fn settle(router: &Router, queue: &Queue, all: &[(Receipt, Settlement)]) -> Settled {
-    let mut parts: BTreeMap<(PartitionId, ConsumerEpoch), Part> = BTreeMap::new();
-    for (place, (receipt, settlement)) in all.iter().enumerate() {
+pub async fn settle(router: &Router, queue: &Queue, all: &[Said]) -> Settled {
+    let mut parts: BTreeMap<(PartitionId, ConsumerEpoch), Part<'_>> = BTreeMap::new();
+    for (place, said) in all.iter().enumerate() {
         let part = parts
-            .entry((receipt.partition, receipt.consumer))
+            .entry((said.receipt.partition, said.receipt.consumer))
             .or_default();
-        part.push((place, *receipt, *settlement));
+        part.push((place, said));
     }
     let pieces = parts.values().flat_map(|part| part.chunks(MAX_VERDICTS));
     let settling =
@@ -57,24 +81,40 @@ pub async fn settle(router: &Router, queue: &Queue, all: &[(Receipt, Settlement)
 async fn settle_part(
     router: &Router,
     queue: &Queue,
-    part: &[(usize, Receipt, Settlement)],
+    part: &[(usize, &Said)],
 ) -> Result<Vec<u32>, Fault> {
-    let Some((_, first, _)) = part.first() else {
+    let Some(first) = part.first().map(|(_, said)| said.receipt) else {
         return Ok(Vec::new());
     };
     if first.partition.queue != queue.record.queue {
         let words = "the receipt is of another queue, or of one of this name that was deleted";
         return Err(Fault::invalid("receipt", words));
     }
-    let verdicts = part.iter().map(|(_, receipt, settlement)| Verdict {
-        from: receipt.number,
-        to: receipt.number,
-        settlement: *settlement,
+    let verdicts = part.iter().map(|(_, said)| Verdict {
+        from: said.receipt.number,
+        to: said.receipt.number,
+        settlement: said.settlement,
     });
-    let command = QueueCommand::Settle {
-        partition: first.partition,
-        consumer: first.consumer,
-        verdicts: verdicts.collect(),
+    let errors = part.iter().filter_map(|(_, said)| {
+        let (number, text) = (said.receipt.number, said.error.clone()?);
+        Some(DeliveryError { number, text })
+    });
+    let (verdicts, errors): (Vec<_>, Vec<_>) = (verdicts.collect(), errors.collect());
+    let (partition, consumer) = (first.partition, first.consumer);
+    // During an upgrade the try still has to fail, though without its text.
+    let command = if errors.is_empty() || router.directory().version() < ClusterVersion::V3 {
+        QueueCommand::Settle {
+            partition,
+            consumer,
+            verdicts,
+        }
+    } else {
+        QueueCommand::SettleWithErrors {
+            partition,
+            consumer,
+            verdicts,
+            errors,
+        }
     };
     let reply = telling::command(router, queue, first.partition.number, command).await?;
     let QueueReply::Settled(counts) = queue_reply(reply)? else {

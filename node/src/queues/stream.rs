@@ -1,14 +1,18 @@
 //! A client's stream of deliveries.
 //!
 //! Invariants: the first request opens the stream; a client that closes it in order gives back what it has not
-//! settled, and one that is cut off keeps its leases, so that it may come back by another node.
+//! settled, and one that is cut off keeps its leases, so that it may come back by another node; one that hangs is cut
+//! off, or it would get one message after another, and let all their leases run out.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::queue::{command::Settlement, id::ConsumerId};
 use lockstep_proto::queue::v1::{self as pb, consume_request::Request, consume_response::Response};
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, MissedTickBehavior, interval, timeout},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
@@ -19,7 +23,7 @@ use super::{
     definitions::{Definitions, Queue, is_gone},
     publish::failure,
     receipt::{Receipt, is_any_later},
-    settle::{Settled, settle},
+    settle::{Said, Settled, settle},
 };
 use crate::{
     access::{Access, Verb},
@@ -34,6 +38,8 @@ const MAX_SETTLING: usize = 256;
 /// How long after the end of a client's requests it may show that it was cut off: both ends of a stream that is
 /// cancelled come together.
 const PARTING: Duration = Duration::from_millis(500);
+/// How often in a lease the oldest delivery is checked: it is reported at the second time, well before the lease ends.
+const CHECKS_PER_LEASE: u32 = 4;
 /// Most deliveries that a client may take at a time.
 pub const MAX_CREDIT: u32 = 65_536;
 
@@ -46,7 +52,7 @@ type Settling = Pin<Box<dyn Future<Output = Done> + Send>>;
 /// Settlements that were carried out.
 struct Done {
     request: u64,
-    all: Vec<(Receipt, Settlement)>,
+    all: Vec<Said>,
     results: Settled,
 }
 
@@ -62,12 +68,15 @@ pub fn serve(
     let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
     tokio::spawn(async move {
         let served = async {
-            let consumer = open(&router, &access, &queues, &mut requests).await?;
+            let (consumer, can_return) = open(&router, &access, &queues, &mut requests).await?;
             let session = Session {
                 router: &router,
                 queues: &queues,
                 access: &access,
                 answers: &answers,
+                can_return,
+                heard: Instant::now(),
+                lease: Duration::from_millis(consumer.queue.record.definition.visibility.0),
                 consumer,
                 settling: FuturesUnordered::new(),
             };
@@ -80,12 +89,13 @@ pub fn serve(
     ReceiverStream::new(outgoing)
 }
 
+/// The consumer, and whether its client has named it, so as to come back on another stream.
 async fn open(
     router: &Arc<Router>,
     access: &Access,
     queues: &Definitions,
     requests: &mut Streaming<pb::ConsumeRequest>,
-) -> Result<Consumer, Fault> {
+) -> Result<(Consumer, bool), Fault> {
     let first = requests.message().await.ok().flatten();
     let Some(Request::Open(open)) = first.and_then(|first| first.request) else {
         return Err(Fault::invalid(
@@ -111,13 +121,8 @@ async fn open(
         0 => rand::random::<u64>().max(1),
         id => id,
     };
-    Ok(Consumer::open(
-        router,
-        queue,
-        ConsumerId(id),
-        credit,
-        luggage,
-    ))
+    let consumer = Consumer::open(router, queue, ConsumerId(id), credit, luggage);
+    Ok((consumer, open.consumer_id != 0))
 }
 
 /// What a consumer says it has of a queue.
@@ -163,6 +168,11 @@ struct Session<'a> {
     access: &'a Access,
     answers: &'a Answer,
     consumer: Consumer,
+    can_return: bool,
+    /// When the client last said something.
+    heard: Instant,
+    /// How long its last delivery was leased for.
+    lease: Duration,
     settling: FuturesUnordered<Settling>,
 }
 
@@ -174,6 +184,8 @@ impl Session<'_> {
     ) -> Result<(), Fault> {
         answer(self.answers, self.opened()).await;
         let mut open = true;
+        let mut checks = interval(self.lease / CHECKS_PER_LEASE);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 request = requests.message(), if open && self.settling.len() < MAX_SETTLING => match request {
@@ -190,14 +202,19 @@ impl Session<'_> {
                     News::Deliveries(deliveries) => {
                         // Rules may have changed. What he does not get is delivered to others when its lease is over.
                         self.access.may(Verb::Use, [self.consumer.queue.record.name.as_str()])?;
+                        if let Some(last) = deliveries.last() {
+                            self.lease = Duration::from_millis(last.lease_ms);
+                        }
                         answer(self.answers, Response::Deliveries(pb::Deliveries { deliveries })).await;
                     }
                     News::Lost(lost) => {
                         let receipts = lost.iter().map(Receipt::encode).collect();
                         answer(self.answers, Response::Lost(pb::LeasesLost { receipts })).await;
+                        self.check_alive()?;
                     }
                     News::Over(fault) => self.turn(fault).await?,
                 },
+                _ = checks.tick(), if !self.consumer.in_hand().is_empty() => self.consumer.check_oldest(),
                 () = stop.cancelled() => {
                     return Err(Fault::unavailable("SHUTTING_DOWN", "this node is stopping: go on at another"));
                 }
@@ -213,6 +230,15 @@ impl Session<'_> {
                 return Ok(());
             }
         }
+    }
+
+    /// A client that runs extends its leases after a third of their time, or settles them.
+    fn check_alive(&self) -> Result<(), Fault> {
+        if self.can_return && self.heard.elapsed() > self.lease / 2 {
+            let words = "a lease ran out while the consumer said nothing: open another stream, and extend or settle deliveries in time";
+            return Err(Fault::unavailable("CONSUMER_SILENT", words));
+        }
+        Ok(())
     }
 
     /// What the client hears first.
@@ -237,6 +263,7 @@ impl Session<'_> {
     }
 
     fn carry_out(&mut self, request: pb::ConsumeRequest) -> Result<(), Fault> {
+        self.heard = Instant::now();
         match request.request {
             Some(Request::Credit(to)) => self.consumer.resize(credit("credit", to.credit)?),
             Some(Request::Settle(request)) => {
@@ -247,8 +274,8 @@ impl Session<'_> {
                 let all = settlements(request.settlements, visibility)?;
                 // The client has room from now on: the credit for it reaches the partition with the settlement,
                 // and brings the next messages by the same log entry.
-                let finished = all.iter().filter(|(_, settlement)| finishes(*settlement));
-                self.consumer.settled(finished.map(|(receipt, _)| receipt));
+                let finished = all.iter().filter(|said| finishes(said.settlement));
+                self.consumer.settled(finished.map(|said| &said.receipt));
                 let (router, queue) = (Arc::clone(self.router), Arc::clone(&self.consumer.queue));
                 self.settling.push(Box::pin(async move {
                     let results = settle(&router, &queue, &all).await;
@@ -275,7 +302,7 @@ impl Session<'_> {
             let fault = result.as_ref().err();
             fault.is_some_and(|fault| fault.reason == "LEASE_LOST")
         });
-        self.consumer.settled(lost.map(|((receipt, _), _)| receipt));
+        self.consumer.settled(lost.map(|(said, _)| &said.receipt));
         if done.request != 0 {
             let settled = pb::DeliveriesSettled {
                 request_id: done.request,
@@ -311,10 +338,15 @@ async fn answer(answers: &Answer, response: Response) {
 pub fn settlements(
     all: Vec<pb::Settlement>,
     visibility: lockstep_model::Millis,
-) -> Result<Vec<(Receipt, Settlement)>, Fault> {
+) -> Result<Vec<Said>, Fault> {
     let all = all.into_iter().enumerate().map(|(at, one)| {
         let receipt = Receipt::decode(&format!("settlements[{at}].receipt"), &one.receipt)?;
-        Ok((receipt, convert::settlement(at, one.verdict, visibility)?))
+        let (settlement, error) = convert::settlement(at, one.verdict, visibility)?;
+        Ok(Said {
+            receipt,
+            settlement,
+            error,
+        })
     });
     all.collect()
 }

@@ -7,6 +7,8 @@
 //! its offer although there are messages (another one is the active consumer, or it has too many in flight) causes
 //! no further entry by itself until something has changed for it.
 
+mod heads;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
@@ -15,13 +17,15 @@ use std::{
 use lockstep_model::{
     Command, QueueCommand, QueueEffect, QueueReply, Reply,
     queue::{
-        Delivery, Offered,
+        Delivery, Head, Offered,
         command::{MAX_OFFERS, Offer},
         id::{ConsumerEpoch, DeliveryNumber, OfferNumber, PartitionId, QueueId},
     },
 };
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
+
+use heads::Reservation;
 
 /// Most partitions that one batch has offers for. Each takes a command, for which batches leave room; the others
 /// have their turn in the next one.
@@ -38,6 +42,8 @@ pub enum ConsumerEvent {
     Returned(u32),
     /// There are messages, and the consumer has no credit here.
     Ready,
+    /// The next message is of another kind now: see [`Registration::head`].
+    Head,
     /// A lease has run out.
     Lapsed(DeliveryNumber),
     /// The partition has forgotten the consumer: it has to attach again.
@@ -67,6 +73,8 @@ struct State {
     served: BTreeMap<Key, Served>,
     /// Where something could be delivered.
     available: BTreeSet<PartitionId>,
+    /// The next messages that are not plain, of partitions with consumers.
+    heads: BTreeMap<PartitionId, Head>,
     /// Where the last turn ended, when there were too many partitions for one batch.
     turn: PartitionId,
     /// Of the last offer. Begins with the leader's term, so that it is above those of earlier leaders.
@@ -83,6 +91,9 @@ struct Served {
     stalled: bool,
     /// It was told that there are messages.
     told: bool,
+    /// It wants all its credit back, also what is in an offer now.
+    recalled: bool,
+    reservation: Reservation,
     events: mpsc::UnboundedSender<ConsumerEvent>,
     registration: u64,
 }
@@ -97,6 +108,8 @@ pub struct Registration<'a> {
 /// Offers that are in a batch.
 pub struct Offers {
     partition: PartitionId,
+    /// What they are reserved for, unless it is plain.
+    head: Head,
     offers: Vec<Offer>,
 }
 
@@ -113,6 +126,7 @@ impl Consumers {
         let mut state = self.state.lock();
         state.served.clear();
         state.available.clear();
+        state.heads.clear();
     }
 
     /// Serves a consumer. Another stream of the same consumer ends.
@@ -131,6 +145,8 @@ impl Consumers {
             standing,
             stalled: false,
             told: false,
+            recalled: false,
+            reservation: Reservation::default(),
             events,
             registration,
         };
@@ -158,11 +174,16 @@ impl Consumers {
     pub fn retry(&self) {
         let mut state = self.state.lock();
         let State {
-            served, available, ..
+            served,
+            available,
+            heads,
+            ..
         } = &mut *state;
         let mut any = false;
         for ((partition, _), served) in served {
             served.stalled = false;
+            served.reservation.is_passed_over = false;
+            served.tell_head(heads.get(partition).copied().unwrap_or_default());
             if available.contains(partition) {
                 any |= served.wake();
             }
@@ -186,10 +207,10 @@ impl Consumers {
         let mut all = Vec::new();
         for partition in partitions {
             let offers = state.take(partition, published.contains(&partition));
-            if offers.is_empty() {
+            if offers.offers.is_empty() {
                 continue;
             }
-            all.push(Offers { partition, offers });
+            all.push(offers);
             if all.len() == MAX_OFFERED {
                 state.turn = partition;
                 self.wanted.notify_one();
@@ -215,6 +236,9 @@ impl Consumers {
             state.last_offer = state.last_offer.saturating_add(NUMBERS_OF_TERM);
         }
         let is_available = state.available.contains(&offers.partition);
+        if offers.head != Head::Plain {
+            return state.answer_reserved(offers, answers);
+        }
         for (nth, offer) in offers.offers.iter().enumerate() {
             let key = (offers.partition, offer.consumer);
             let Some(served) = state.served.get_mut(&key) else {
@@ -253,7 +277,8 @@ impl Consumers {
                 partition,
                 consumer,
             } => self.tell((partition, consumer), ConsumerEvent::Gone),
-            QueueEffect::Available { partition } => self.available(partition),
+            QueueEffect::Available { partition } => self.announce(partition, Head::Plain),
+            QueueEffect::AvailableFor { partition, head } => self.announce(partition, head),
             QueueEffect::Removed { queue } => self.removed(queue),
             QueueEffect::Move(_) => self.due.notify_one(),
             // It is looked for often enough.
@@ -269,13 +294,7 @@ impl Consumers {
 
     /// There may be messages in a partition: consumers with room are offered for, and the others are told.
     pub fn available(&self, partition: PartitionId) {
-        let mut state = self.state.lock();
-        state.available.insert(partition);
-        let mut wanted = false;
-        for (_, served) in state.served.range_mut(all_of(partition)) {
-            wanted |= served.wake();
-        }
-        drop(state);
+        let wanted = self.state.lock().wake(partition);
         if wanted {
             self.wanted.notify_one();
         }
@@ -284,6 +303,7 @@ impl Consumers {
     fn removed(&self, queue: QueueId) {
         let mut state = self.state.lock();
         state.available.retain(|partition| partition.queue != queue);
+        state.heads.retain(|partition, _| partition.queue != queue);
         state.served.retain(|(partition, _), served| {
             let stays = partition.queue != queue;
             if !stays {
@@ -295,25 +315,79 @@ impl Consumers {
 }
 
 impl State {
-    /// Takes the credit of a partition's consumers; of those that got nothing only if something new comes.
-    fn take(&mut self, partition: PartitionId, is_new: bool) -> Vec<Offer> {
+    /// There may be messages in a partition. True if an offer is worth a batch.
+    fn wake(&mut self, partition: PartitionId) -> bool {
+        self.available.insert(partition);
+        let mut wanted = false;
+        for (_, served) in self.served.range_mut(all_of(partition)) {
+            wanted |= served.wake();
+        }
+        wanted
+    }
+
+    /// Takes the credit of a partition's consumers: what is reserved, if there is any; else the rest, but of those that
+    /// got nothing only if something new comes.
+    fn take(&mut self, partition: PartitionId, is_new: bool) -> Offers {
+        let mut head = self.head(partition);
+        let has_none = |(_, served): (&Key, &Served)| served.reservation.credit == 0;
+        if head != Head::Plain && self.served.range(all_of(partition)).all(has_none) {
+            head = Head::Plain;
+        }
         let mut offers = Vec::new();
         for ((_, consumer), served) in self.served.range_mut(all_of(partition)) {
-            if served.credit == 0 || (served.stalled && !is_new) || offers.len() == MAX_OFFERS {
+            let credit = match head {
+                Head::Plain if served.stalled && !is_new => continue,
+                Head::Plain => &mut served.credit,
+                Head::Urgent(_) | Head::Suspect => &mut served.reservation.credit,
+            };
+            if *credit == 0 || offers.len() == MAX_OFFERS {
                 continue;
             }
             self.last_offer += 1;
             offers.push(Offer {
                 consumer: *consumer,
                 number: OfferNumber(self.last_offer),
-                credit: std::mem::take(&mut served.credit),
+                credit: std::mem::take(credit),
             });
         }
         if !offers.is_empty() {
             // Applying them says whether there is more.
             self.available.remove(&partition);
         }
-        offers
+        Offers {
+            partition,
+            head,
+            offers,
+        }
+    }
+
+    /// Gives back what offers of reserved credit have not used.
+    fn answer_reserved(&mut self, offers: &Offers, answers: &[Offered]) {
+        let partition = offers.partition;
+        let is_available = self.available.contains(&partition);
+        for (nth, offer) in offers.offers.iter().enumerate() {
+            let unused = match answers.get(nth) {
+                Some(Offered::Counted { unused: 0 }) => continue,
+                Some(Offered::Counted { unused }) => *unused,
+                Some(Offered::Stale | Offered::NoConsumer) | None => offer.credit,
+            };
+            if !is_available {
+                self.set_head(partition, Head::Plain);
+            }
+            let head = self.head(partition);
+            let Some(served) = self.served.get_mut(&(partition, offer.consumer)) else {
+                continue;
+            };
+            if answers.get(nth) == Some(&Offered::NoConsumer) {
+                let _ = served.events.send(ConsumerEvent::Gone);
+            }
+            served.reservation.is_passed_over = head == offers.head;
+            served.tell_head(head);
+            served.return_reserved(unused);
+            if is_available && !served.reservation.is_passed_over {
+                served.wake();
+            }
+        }
     }
 }
 
@@ -323,13 +397,14 @@ impl Served {
         if self.credit == 0 && !std::mem::replace(&mut self.told, true) {
             let _ = self.events.send(ConsumerEvent::Ready);
         }
-        self.credit > 0 && !self.stalled
+        (self.credit > 0 && !self.stalled) || self.reservation.credit > 0
     }
 
     /// What was not used waits here, or goes back to the consumer.
     fn take_back(&mut self, unused: u32) {
         self.credit += unused;
-        let surplus = self.credit.saturating_sub(self.standing);
+        let standing = if self.recalled { 0 } else { self.standing };
+        let surplus = self.credit.saturating_sub(standing);
         if surplus > 0 {
             self.credit -= surplus;
             let _ = self.events.send(ConsumerEvent::Returned(surplus));
@@ -349,6 +424,7 @@ impl Registration<'_> {
         served.credit = served.credit.saturating_add(credit);
         served.stalled = false;
         served.told = false;
+        served.recalled = false;
         if available {
             drop(state);
             self.consumers.wanted.notify_one();
@@ -363,7 +439,9 @@ impl Registration<'_> {
         let mut state = self.consumers.state.lock();
         let available = state.available.contains(&self.key.0);
         if let Some(served) = self.mine(&mut state) {
-            let unused = std::mem::take(&mut served.credit);
+            served.recalled = true;
+            let reserved = std::mem::take(&mut served.reservation.credit);
+            let unused = std::mem::take(&mut served.credit).saturating_add(reserved);
             let _ = served.events.send(ConsumerEvent::Returned(unused));
             // Credit that comes back says that there is nothing, which may be wrong here.
             served.told = available;
@@ -392,9 +470,14 @@ impl Offers {
     /// As a command.
     #[must_use]
     pub fn command(&self) -> Command {
-        Command::Queue(QueueCommand::Offer {
-            partition: self.partition,
-            offers: self.offers.clone(),
+        let (partition, head, offers) = (self.partition, self.head, self.offers.clone());
+        Command::Queue(match head {
+            Head::Plain => QueueCommand::Offer { partition, offers },
+            Head::Urgent(_) | Head::Suspect => QueueCommand::OfferFor {
+                partition,
+                head,
+                offers,
+            },
         })
     }
 }
@@ -405,7 +488,9 @@ const fn publishes_to(command: &Command) -> Option<PartitionId> {
         && let QueueCommand::Publish { partition, .. }
         | QueueCommand::ReceiveMoved { partition, .. }
         | QueueCommand::Redrive { partition, .. }
+        | QueueCommand::RedriveEach { partition, .. }
         | QueueCommand::Settle { partition, .. }
+        | QueueCommand::SettleWithErrors { partition, .. }
         | QueueCommand::Detach { partition, .. } = command.unwrapped()
     {
         return Some(*partition);

@@ -9,7 +9,8 @@ pub struct QueueSettings {
     /// How long a delivery is leased to its consumer, in milliseconds: 1,000 to 43,200,000, default 30,000.
     #[prost(uint64, tag = "2")]
     pub visibility_ms: u64,
-    /// How often a message is tried before it is given up: 1 to 1,000, default 16.
+    /// How often a message is tried before it is given up: 1 to 1,000, default 16. A lease that runs out counts only if
+    /// its consumer, or its call of `Receive`, had no other message; either way the message is next delivered alone.
     #[prost(uint32, tag = "3")]
     pub max_deliveries: u32,
     /// The queue that gets messages which are given up. Empty: they stay, as dead messages.
@@ -21,10 +22,10 @@ pub struct QueueSettings {
     /// Nothing is delivered.
     #[prost(bool, tag = "6")]
     pub paused: bool,
-    /// Most messages of a partition; 0: no bound of its own.
+    /// Most messages of each partition, dead ones among them; 0: no bound of its own.
     #[prost(uint64, tag = "7")]
     pub max_length: u64,
-    /// Most bytes of a partition's messages; 0: no bound of its own.
+    /// Most bytes of each partition's messages; 0: no bound of its own.
     #[prost(uint64, tag = "8")]
     pub max_bytes: u64,
     /// What happens to a message for which there is no room.
@@ -197,17 +198,18 @@ pub struct Message {
     /// Messages of one key are delivered in order, one at a time: at most 256 bytes. Empty: none.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
-    /// 0 to 9, the highest first. The order of a key comes before it.
+    /// 0 to 9, the highest first, in all partitions. The order of a key comes before it.
     #[prost(uint32, tag = "3")]
     pub priority: u32,
     /// It is delivered so much later, at the earliest: up to a year, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub delay_ms: u64,
     /// It is dropped after so long, unless it is with a consumer: up to a year, in milliseconds. 0: never.
+    /// It counts from the publish, so it must be longer than the delay.
     #[prost(uint64, tag = "5")]
     pub ttl_ms: u64,
     /// A message of this id is stored once within the queue's id window, whoever publishes it: at most 256
-    /// bytes. Empty: none.
+    /// bytes. Empty: none. Repeat it with the same key: another key may lead to another partition, which does not know it.
     #[prost(string, tag = "6")]
     pub id: ::prost::alloc::string::String,
     #[prost(map = "string, string", tag = "7")]
@@ -391,7 +393,7 @@ pub struct Settlement {
 }
 /// Nested message and enum types in `Settlement`.
 pub mod settlement {
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Verdict {
         /// The message is done.
         #[prost(message, tag = "2")]
@@ -412,14 +414,21 @@ pub mod settlement {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Ack {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Nack {
     /// Not before so many milliseconds: up to a year.
     #[prost(uint64, tag = "1")]
     pub delay_ms: u64,
+    /// Why the try failed. The message keeps the first 1,024 bytes, from cluster version 3 on.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Reject {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reject {
+    /// As `Nack.error`.
+    #[prost(string, tag = "1")]
+    pub error: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GiveBack {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -488,6 +497,7 @@ pub struct Delivery {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Origin {
+    /// Its name. Messages that were given up before release 0.2.0 may have its number instead.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
@@ -499,6 +509,9 @@ pub struct Origin {
     pub reason: ::prost::alloc::string::String,
     #[prost(uint32, tag = "5")]
     pub attempts: u32,
+    /// The last error text that a consumer gave there; empty if none did.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeliveriesSettled {
@@ -566,6 +579,9 @@ pub struct PeekRequest {
     /// Leave the data out.
     #[prost(bool, tag = "5")]
     pub headers_only: bool,
+    /// Only dead letters: see `RedriveDeadLetter`.
+    #[prost(bool, tag = "6")]
+    pub dead_only: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeekResponse {
@@ -591,6 +607,9 @@ pub struct PeekedMessage {
     /// Bytes that the message takes, with its headers.
     #[prost(uint32, tag = "8")]
     pub bytes: u32,
+    /// The last error text that a consumer gave, here or where the message came from; empty if none did.
+    #[prost(string, tag = "9")]
+    pub last_error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeRequest {
@@ -610,6 +629,52 @@ pub struct RedriveRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RedriveResponse {
+    /// How many messages get another chance.
+    #[prost(uint64, tag = "1")]
+    pub messages: u64,
+    /// Others that stay, because the queue that they came from does not exist.
+    #[prost(uint64, tag = "2")]
+    pub skipped: u64,
+    /// Those of `messages` that have not arrived yet. They follow as soon as their queue has room.
+    #[prost(uint64, tag = "3")]
+    pub moving: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveDeadLetterRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Where the message is, as `Peek` shows it.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub sequence: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveDeadLetterResponse {
+    /// It has not arrived yet, and follows as soon as its queue has room.
+    #[prost(bool, tag = "1")]
+    pub moving: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteDeadLetterRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Where the message is, as `Peek` shows it.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub sequence: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteDeadLetterResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeDeadLettersRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeDeadLettersResponse {
+    /// How many messages were dropped.
     #[prost(uint64, tag = "1")]
     pub messages: u64,
 }
@@ -620,7 +685,7 @@ pub enum Overflow {
     Unspecified = 0,
     /// The publisher is refused: QUEUE_FULL.
     Reject = 1,
-    /// The oldest message that nobody has leased is dropped.
+    /// The oldest message that nobody has leased is dropped, even a dead one.
     DropOldest = 2,
 }
 impl Overflow {
@@ -775,7 +840,7 @@ pub mod queue_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Creates a queue. Repeating it with the same settings gives the same queue.
+        /// Creates a queue. Repeating it with the same settings gives the same queue, paused or not.
         pub async fn create_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateQueueRequest>,
@@ -1084,7 +1149,8 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("lockstep.queue.v1.QueueService", "Peek"));
             self.inner.unary(req, path, codec).await
         }
-        /// Drops all messages that wait. Leased ones are finished by their consumers; dead ones stay.
+        /// Drops all messages that wait. Leased ones are finished by their consumers; dead ones stay, see
+        /// `PurgeDeadLetters`.
         pub async fn purge(
             &mut self,
             request: impl tonic::IntoRequest<super::PurgeRequest>,
@@ -1107,7 +1173,7 @@ pub mod queue_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Gives dead messages another chance: those of the queue at its tail, those that came here from another
-        /// queue at the tail of that.
+        /// queue at the tail of the queue that has its name.
         pub async fn redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::RedriveRequest>,
@@ -1132,6 +1198,91 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("lockstep.queue.v1.QueueService", "Redrive"));
             self.inner.unary(req, path, codec).await
         }
+        /// The same for one dead letter. Dead letters are the messages that are dead or moving, and those that came from
+        /// another queue and are not in flight. Another message answers DEAD_LETTER_NOT_FOUND.
+        pub async fn redrive_dead_letter(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RedriveDeadLetterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveDeadLetterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.queue.v1.QueueService/RedriveDeadLetter",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "lockstep.queue.v1.QueueService",
+                        "RedriveDeadLetter",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Drops one dead letter.
+        pub async fn delete_dead_letter(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteDeadLetterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteDeadLetterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.queue.v1.QueueService/DeleteDeadLetter",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.queue.v1.QueueService", "DeleteDeadLetter"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Drops all dead letters.
+        pub async fn purge_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeDeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.queue.v1.QueueService/PurgeDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.queue.v1.QueueService", "PurgeDeadLetters"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1147,7 +1298,7 @@ pub mod queue_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with QueueServiceServer.
     #[async_trait]
     pub trait QueueService: std::marker::Send + std::marker::Sync + 'static {
-        /// Creates a queue. Repeating it with the same settings gives the same queue.
+        /// Creates a queue. Repeating it with the same settings gives the same queue, paused or not.
         async fn create_queue(
             &self,
             request: tonic::Request<super::CreateQueueRequest>,
@@ -1243,17 +1394,43 @@ pub mod queue_service_server {
             &self,
             request: tonic::Request<super::PeekRequest>,
         ) -> std::result::Result<tonic::Response<super::PeekResponse>, tonic::Status>;
-        /// Drops all messages that wait. Leased ones are finished by their consumers; dead ones stay.
+        /// Drops all messages that wait. Leased ones are finished by their consumers; dead ones stay, see
+        /// `PurgeDeadLetters`.
         async fn purge(
             &self,
             request: tonic::Request<super::PurgeRequest>,
         ) -> std::result::Result<tonic::Response<super::PurgeResponse>, tonic::Status>;
         /// Gives dead messages another chance: those of the queue at its tail, those that came here from another
-        /// queue at the tail of that.
+        /// queue at the tail of the queue that has its name.
         async fn redrive(
             &self,
             request: tonic::Request<super::RedriveRequest>,
         ) -> std::result::Result<tonic::Response<super::RedriveResponse>, tonic::Status>;
+        /// The same for one dead letter. Dead letters are the messages that are dead or moving, and those that came from
+        /// another queue and are not in flight. Another message answers DEAD_LETTER_NOT_FOUND.
+        async fn redrive_dead_letter(
+            &self,
+            request: tonic::Request<super::RedriveDeadLetterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveDeadLetterResponse>,
+            tonic::Status,
+        >;
+        /// Drops one dead letter.
+        async fn delete_dead_letter(
+            &self,
+            request: tonic::Request<super::DeleteDeadLetterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteDeadLetterResponse>,
+            tonic::Status,
+        >;
+        /// Drops all dead letters.
+        async fn purge_dead_letters(
+            &self,
+            request: tonic::Request<super::PurgeDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeDeadLettersResponse>,
+            tonic::Status,
+        >;
     }
     /// QueueService keeps messages until a consumer has acknowledged them. Every call may be sent to any node.
     #[derive(Debug)]
@@ -1950,6 +2127,144 @@ pub mod queue_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RedriveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.queue.v1.QueueService/RedriveDeadLetter" => {
+                    #[allow(non_camel_case_types)]
+                    struct RedriveDeadLetterSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::RedriveDeadLetterRequest>
+                    for RedriveDeadLetterSvc<T> {
+                        type Response = super::RedriveDeadLetterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RedriveDeadLetterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::redrive_dead_letter(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RedriveDeadLetterSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.queue.v1.QueueService/DeleteDeadLetter" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteDeadLetterSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::DeleteDeadLetterRequest>
+                    for DeleteDeadLetterSvc<T> {
+                        type Response = super::DeleteDeadLetterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteDeadLetterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::delete_dead_letter(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteDeadLetterSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.queue.v1.QueueService/PurgeDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeDeadLettersSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::PurgeDeadLettersRequest>
+                    for PurgeDeadLettersSvc<T> {
+                        type Response = super::PurgeDeadLettersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PurgeDeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::purge_dead_letters(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeDeadLettersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -282,7 +282,7 @@ pub struct KeepEntriesRequest {
 pub struct KeepEntriesResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConsumePartitionRequest {
-    #[prost(oneof = "consume_partition_request::Request", tags = "1, 2, 3")]
+    #[prost(oneof = "consume_partition_request::Request", tags = "1, 2, 3, 45")]
     pub request: ::core::option::Option<consume_partition_request::Request>,
 }
 /// Nested message and enum types in `ConsumePartitionRequest`.
@@ -298,6 +298,8 @@ pub mod consume_partition_request {
         /// Credit that is not used is to be given back: answered by `returned`.
         #[prost(message, tag = "3")]
         Recall(super::RecallCredit),
+        #[prost(message, tag = "45")]
+        Reserved(super::ReservedCredit),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -321,9 +323,28 @@ pub struct AttachConsumer {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecallCredit {}
+/// PartitionHead says what a partition's next message is: `lockstep_model::queue::Head`. From cluster version 3 on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionHead {
+    #[prost(bool, tag = "1")]
+    pub is_suspect: bool,
+    #[prost(uint32, tag = "2")]
+    pub priority: u32,
+}
+/// ReservedCredit is for one kind of message only, and comes back if there is none.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReservedCredit {
+    #[prost(message, optional, tag = "1")]
+    pub head: ::core::option::Option<PartitionHead>,
+    #[prost(uint32, tag = "2")]
+    pub credit: u32,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumePartitionResponse {
-    #[prost(oneof = "consume_partition_response::Response", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(
+        oneof = "consume_partition_response::Response",
+        tags = "1, 2, 3, 4, 5, 6, 45"
+    )]
     pub response: ::core::option::Option<consume_partition_response::Response>,
 }
 /// Nested message and enum types in `ConsumePartitionResponse`.
@@ -346,6 +367,8 @@ pub mod consume_partition_response {
         /// The queue was deleted.
         #[prost(message, tag = "6")]
         Deleted(super::QueueDeleted),
+        #[prost(message, tag = "45")]
+        Head(super::PartitionHead),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -419,6 +442,11 @@ pub struct MessageEnvelope {
     pub checksum: ::core::option::Option<u32>,
     #[prost(string, tag = "4")]
     pub id: ::prost::alloc::string::String,
+    /// In a dead-letter queue: the name of the queue that gave the message up, and its last error text there.
+    #[prost(string, tag = "45")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(string, tag = "46")]
+    pub error: ::prost::alloc::string::String,
 }
 /// CacheAgent is the cache controller of one server process.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -132,7 +132,7 @@ impl Consuming<'_> {
             return Ok(());
         }
         match self.output.format() {
-            Format::Json => self.output.json_line(&QueueMessage::from(&*delivery))?,
+            Format::Json => self.output.json_line(&QueueMessage::from(&delivery))?,
             Format::Table => {
                 let end = if self.options.null { b'\0' } else { b'\n' };
                 let mut data = delivery.message.data.to_vec();

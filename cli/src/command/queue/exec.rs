@@ -37,13 +37,14 @@ pub(super) async fn run(command: String, queue: String, delivery: Delivery) -> H
             return Handled::Failed(format!("{what}: the lease was lost, and the command was ended"));
         }
     };
-    let words = match ended {
+    let error = match ended {
         Ok(status) if status.success() => return Handled::Done(delivery.ack().await),
-        Ok(status) => format!("{what}: the command failed ({status})"),
-        Err(error) => format!("{what}: the command failed ({error})"),
+        Ok(status) => format!("the command failed ({status})"),
+        Err(error) => format!("the command failed ({error})"),
     };
+    let words = format!("{what}: {error}");
     let delay = delivery.retry_delay();
-    match delivery.nack(delay).await {
+    match delivery.nack_with_error(delay, error).await {
         Ok(()) => Handled::Failed(words),
         Err(error) => Handled::Failed(format!("{words}; {error}")),
     }

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use lockstep_client::{
-    Client, PartitionInfo, PeekedMessage, PeekedState, Queue, QueueInfo, Reason, RequestError,
+    Client, Depth, PartitionInfo, PeekedDetails, PeekedState, Queue, QueueInfo, Reason,
+    RequestError,
 };
 
 use crate::{
@@ -101,7 +102,7 @@ fn cells(info: &QueueInfo) -> [Cell; 8] {
         depth.ready.into(),
         depth.in_flight.into(),
         depth.delayed.into(),
-        dead(depth.dead),
+        dead(depth),
         oldest(depth.oldest).into(),
         depth.consumers.into(),
         state(&info.queue).into(),
@@ -116,7 +117,9 @@ fn oldest(age: Duration) -> String {
     }
 }
 
-fn dead(count: u64) -> Cell {
+/// Those that wait for room in another queue count too.
+fn dead(depth: Depth) -> Cell {
+    let count = depth.dead + depth.moving;
     match count {
         0 => count.into(),
         _ => Cell::bad(count.to_string()),
@@ -197,7 +200,7 @@ fn partitions(all: &[PartitionInfo]) -> Table {
             depth.ready.into(),
             depth.in_flight.into(),
             depth.delayed.into(),
-            dead(depth.dead),
+            dead(depth),
             oldest(depth.oldest).into(),
             depth.consumers.into(),
             depth.bytes.into(),
@@ -213,8 +216,8 @@ pub(super) async fn peek(
     client: &Client,
     name: &str,
     partition: Option<u32>,
-    after: u64,
-    limit: u32,
+    (after, limit): (u64, u32),
+    dead_only: bool,
     output: &Output,
 ) -> Result<(), Failure> {
     let queues = client.queues();
@@ -234,10 +237,14 @@ pub(super) async fn peek(
     for partition in partitions {
         let (mut after, mut left) = (after, limit);
         while left > 0 {
-            let page = queues.peek(name, partition, after, left).await?;
+            let page = if dead_only {
+                queues.dead_letters(name, partition, after, left).await?
+            } else {
+                queues.peek_details(name, partition, after, left).await?
+            };
             // Large messages come a few at a time.
             let Some(last) = page.last() else { break };
-            after = last.sequence;
+            after = last.peeked.sequence;
             left = left.saturating_sub(u32::try_from(page.len()).unwrap_or(u32::MAX));
             messages.extend(page);
         }
@@ -246,31 +253,50 @@ pub(super) async fn peek(
         Format::Json => output.json(&MessageList {
             messages: messages.iter().map(Into::into).collect(),
         }),
-        Format::Table => {
-            let mut table = Table::new([
-                "PARTITION",
-                "SEQUENCE",
-                "STATE",
-                "AGE",
-                "TRIES",
-                "KEY",
-                "DATA",
-            ]);
-            for message in &messages {
-                table.row(peeked(message));
-            }
-            output.write(&table.render(output.has_colour()))
-        }
+        Format::Table => output.write(&peeked(&messages).render(output.has_colour())),
     }
 }
 
-fn peeked(seen: &PeekedMessage) -> [Cell; 7] {
-    let data = String::from_utf8_lossy(&seen.message.data);
-    let mut shown: String = data.chars().take(MAX_SHOWN).collect();
-    if shown.len() < data.len() {
-        shown.push('…');
+/// Origins and errors get columns only if there are any.
+fn peeked(messages: &[PeekedDetails]) -> Table {
+    let has_failed = |one: &PeekedDetails| one.peeked.origin.is_some() || one.last_error.is_some();
+    if !messages.iter().any(has_failed) {
+        let mut table = Table::new([
+            "PARTITION",
+            "SEQUENCE",
+            "STATE",
+            "AGE",
+            "TRIES",
+            "KEY",
+            "DATA",
+        ]);
+        for message in messages {
+            let [cells @ .., _origin, _error] = message_cells(message);
+            table.row(cells);
+        }
+        return table;
     }
+    let mut table = Table::new([
+        "PARTITION",
+        "SEQUENCE",
+        "STATE",
+        "AGE",
+        "TRIES",
+        "KEY",
+        "DATA",
+        "FROM",
+        "ERROR",
+    ]);
+    for message in messages {
+        table.row(message_cells(message));
+    }
+    table
+}
+
+fn message_cells(details: &PeekedDetails) -> [Cell; 9] {
+    let seen = &details.peeked;
     let state = seen.state.map_or("unknown", row::peeked_state);
+    let origin = seen.origin.as_ref().map(|origin| origin.queue.as_str());
     [
         seen.partition.into(),
         seen.sequence.into(),
@@ -281,6 +307,16 @@ fn peeked(seen: &PeekedMessage) -> [Cell; 7] {
         show(seen.age).into(),
         seen.attempts.into(),
         seen.message.key.as_str().into(),
-        shown.into(),
+        beginning(&String::from_utf8_lossy(&seen.message.data)).into(),
+        origin.unwrap_or("-").into(),
+        beginning(details.last_error.as_deref().unwrap_or("-")).into(),
     ]
+}
+
+fn beginning(text: &str) -> String {
+    let mut shown: String = text.chars().take(MAX_SHOWN).collect();
+    if shown.len() < text.len() {
+        shown.push('…');
+    }
+    shown
 }

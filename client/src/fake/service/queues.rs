@@ -384,7 +384,31 @@ impl QueueService for Node {
                 messages += 1;
             }
             found.deliver();
-            Ok(queue::RedriveResponse { messages })
+            Ok(queue::RedriveResponse {
+                messages,
+                ..queue::RedriveResponse::default()
+            })
         })
+    }
+
+    async fn redrive_dead_letter(
+        &self,
+        _: tonic::Request<queue::RedriveDeadLetterRequest>,
+    ) -> Answered<queue::RedriveDeadLetterResponse> {
+        not_faked()
+    }
+
+    async fn delete_dead_letter(
+        &self,
+        _: tonic::Request<queue::DeleteDeadLetterRequest>,
+    ) -> Answered<queue::DeleteDeadLetterResponse> {
+        not_faked()
+    }
+
+    async fn purge_dead_letters(
+        &self,
+        _: tonic::Request<queue::PurgeDeadLettersRequest>,
+    ) -> Answered<queue::PurgeDeadLettersResponse> {
+        not_faked()
     }
 }

@@ -14,11 +14,12 @@ use crate::{
 };
 
 /// What becomes of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::queues) enum Verdict {
     Ack,
-    Nack(Duration),
-    Reject,
+    /// With the error text, as the next; empty for none.
+    Nack(Duration, String),
+    Reject(String),
     GiveBack,
 }
 
@@ -74,13 +75,16 @@ impl Held {
 }
 
 impl Verdict {
-    pub(super) fn to_wire(self) -> settlement::Verdict {
+    pub(super) fn to_wire(&self) -> settlement::Verdict {
         match self {
             Self::Ack => settlement::Verdict::Ack(wire::Ack {}),
-            Self::Nack(delay) => settlement::Verdict::Nack(wire::Nack {
-                delay_ms: to_millis(delay),
+            Self::Nack(delay, error) => settlement::Verdict::Nack(wire::Nack {
+                delay_ms: to_millis(*delay),
+                error: error.clone(),
             }),
-            Self::Reject => settlement::Verdict::Reject(wire::Reject {}),
+            Self::Reject(error) => settlement::Verdict::Reject(wire::Reject {
+                error: error.clone(),
+            }),
             Self::GiveBack => settlement::Verdict::GiveBack(wire::GiveBack {}),
         }
     }

@@ -290,7 +290,8 @@ impl Leases {
                 sequence = delivery.sequence,
                 "a message came damaged: it is delivered again"
             );
-            self.settle(&receipt, Verdict::Nack(Duration::ZERO), None, now);
+            let verdict = Verdict::Nack(Duration::ZERO, "the message came damaged".to_owned());
+            self.settle(&receipt, verdict, None, now);
             return None;
         }
         Some(Arrival {

@@ -196,6 +196,7 @@ impl Task {
             leases.receive(message, LeaseTime::now())
         };
         for Arrival { delivery, lease } in arrivals {
+            let error = delivery.origin.as_ref().map(|origin| origin.error.clone());
             let received = Received {
                 message: delivery.message.unwrap_or_default().into(),
                 partition: delivery.partition,
@@ -205,7 +206,7 @@ impl Task {
                 origin: delivery.origin.map(origin),
             };
             let shared = Arc::clone(&self.shared);
-            let delivery = Delivery::new(received, delivery.receipt, lease, shared);
+            let delivery = Delivery::new(received, error, delivery.receipt, lease, shared);
             // Where nobody takes it, it is dropped, and so given back.
             let _given_back = self.deliveries.try_send(Ok(delivery));
         }

@@ -9,6 +9,7 @@ from lockstep.locks.lock import Lock
 from lockstep.locks.view import Deadlock, Holder, LockInfo, Page, SessionInfo, Waiter
 from lockstep.locks.watch import Watch
 from lockstep.queues.consumer import Consumer
+from lockstep.queues.dead_letter import DeadLetter, Origin, Redriven
 from lockstep.queues.delivery import Delivery
 from lockstep.queues.message import Message
 from lockstep.queues.outbox import Published
@@ -20,6 +21,7 @@ __all__ = [
     "Candidate",
     "Client",
     "Consumer",
+    "DeadLetter",
     "Deadlock",
     "Delivery",
     "Depth",
@@ -32,10 +34,12 @@ __all__ = [
     "LockInfo",
     "Message",
     "Observer",
+    "Origin",
     "Page",
     "Producer",
     "Published",
     "Queue",
+    "Redriven",
     "Session",
     "SessionInfo",
     "Version",

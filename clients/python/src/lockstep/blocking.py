@@ -239,6 +239,11 @@ class Delivery(Face[aio.Delivery]):
         return self.inner.attempts
 
     @property
+    def origin(self) -> aio.Origin | None:
+        """In a dead-letter queue: where it was given up, and why."""
+        return self.inner.origin
+
+    @property
     def is_leased(self) -> bool:
         """False if another consumer may have the message by now."""
         return self.inner.is_leased
@@ -274,6 +279,11 @@ class Queue(Face[aio.Queue]):
     create = blocking(aio.Queue.create)
     delete = blocking(aio.Queue.delete)
     depth = blocking(aio.Queue.depth)
+    dead_letters = blocking(aio.Queue.dead_letters)
+    redrive = blocking(aio.Queue.redrive)
+    redrive_dead_letter = blocking(aio.Queue.redrive_dead_letter)
+    delete_dead_letter = blocking(aio.Queue.delete_dead_letter)
+    purge_dead_letters = blocking(aio.Queue.purge_dead_letters)
 
     def producer(self) -> Producer:
         """Send messages to it."""

@@ -137,6 +137,9 @@ async fn names(endpoint: &str, client: &mut Client, findings: &mut Findings) -> 
         "/Peek",
         "/Purge",
         "/Redrive",
+        "/RedriveDeadLetter",
+        "/DeleteDeadLetter",
+        "/PurgeDeadLetters",
     ];
     let long = "n".repeat(256);
     for (name, expected) in [
@@ -287,7 +290,10 @@ async fn receipts(client: &mut Client, findings: &mut Findings) -> anyhow::Resul
     };
     // The message comes again once its first lease is over.
     let (expired, receipt) = (receive().await?, receive().await?);
-    let nack = Some(Verdict::Nack(pb::Nack { delay_ms: u64::MAX }));
+    let nack = Some(Verdict::Nack(pb::Nack {
+        delay_ms: u64::MAX,
+        ..pb::Nack::default()
+    }));
     let extend = Some(Verdict::Extend(pb::Extend { by_ms: 999 }));
     for (what, queue, receipt, verdict, expected) in [
         ("an expired receipt", "leases", &expired, ACK, LEASE_LOST),

@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 64] = [
+pub(crate) const CLIENT_METHODS: [&str; 67] = [
     "/lockstep.lock.v1.LockService/Sessions",
     "/lockstep.auth.v1.AuthService/PutUser",
     "/lockstep.auth.v1.AuthService/DeleteUser",
@@ -59,6 +59,9 @@ pub(crate) const CLIENT_METHODS: [&str; 64] = [
     "/lockstep.queue.v1.QueueService/Peek",
     "/lockstep.queue.v1.QueueService/Purge",
     "/lockstep.queue.v1.QueueService/Redrive",
+    "/lockstep.queue.v1.QueueService/RedriveDeadLetter",
+    "/lockstep.queue.v1.QueueService/DeleteDeadLetter",
+    "/lockstep.queue.v1.QueueService/PurgeDeadLetters",
     "/lockstep.cache.v1.CacheService/CreateNamespace",
     "/lockstep.cache.v1.CacheService/UpdateNamespace",
     "/lockstep.cache.v1.CacheService/DeleteNamespace",

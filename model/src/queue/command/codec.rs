@@ -3,8 +3,8 @@
 //! Invariant: a tag keeps its meaning for ever.
 
 use super::{
-    DeathReason, MAX_MESSAGES, MAX_OFFERS, MAX_SPAN, MAX_VERDICTS, MoveCause, MovedMessage,
-    NewMessage, Numbering, Offer, QueueCommand, Received, Settlement, Verdict,
+    DeathReason, DeliveryError, Head, MAX_MESSAGES, MAX_OFFERS, MAX_SPAN, MAX_VERDICTS, MoveCause,
+    MovedMessage, NewMessage, Numbering, Offer, QueueCommand, Received, Settlement, Verdict,
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields, put, tagged},
@@ -29,6 +29,11 @@ mod tag {
     pub(super) const PURGE: u8 = 14;
     pub(super) const IN_ORDER: u8 = 25;
     pub(super) const CLOSE_PRODUCER: u8 = 26;
+    pub(super) const OFFER_FOR: u8 = 18;
+    pub(super) const MARK_OLDEST: u8 = 19;
+    pub(super) const SETTLE_WITH_ERRORS: u8 = 20;
+    pub(super) const REDRIVE_EACH: u8 = 21;
+    pub(super) const DROP_EACH: u8 = 22;
 }
 
 impl Encode for QueueCommand {
@@ -68,6 +73,39 @@ impl Encode for QueueCommand {
                 consumer,
                 verdicts,
             } => put(out, tag::SETTLE, &[partition, consumer, verdicts]),
+            Self::OfferFor {
+                partition,
+                head,
+                offers,
+            } => put(out, tag::OFFER_FOR, &[partition, head, offers]),
+            Self::MarkOldest {
+                partition,
+                consumer,
+                number,
+                oldest,
+            } => put(
+                out,
+                tag::MARK_OLDEST,
+                &[partition, consumer, number, oldest],
+            ),
+            Self::SettleWithErrors {
+                partition,
+                consumer,
+                verdicts,
+                errors,
+            } => put(
+                out,
+                tag::SETTLE_WITH_ERRORS,
+                &[partition, consumer, verdicts, errors],
+            ),
+            Self::RedriveEach {
+                partition,
+                sequences,
+            } => put(out, tag::REDRIVE_EACH, &[partition, sequences]),
+            Self::DropEach {
+                partition,
+                sequences,
+            } => put(out, tag::DROP_EACH, &[partition, sequences]),
             Self::ExpireDue => out.push(tag::EXPIRE_DUE),
             Self::ReceiveMoved {
                 partition,
@@ -146,6 +184,31 @@ impl QueueCommand {
                 consumer: Decode::decode_from(input)?,
                 verdicts: bounded_list(input, "number of verdicts", 1, MAX_VERDICTS)?,
             },
+            tag::OFFER_FOR => Self::OfferFor {
+                partition: Decode::decode_from(input)?,
+                head: Decode::decode_from(input)?,
+                offers: bounded_list(input, "number of offers", 1, MAX_OFFERS)?,
+            },
+            tag::MARK_OLDEST => Self::MarkOldest {
+                partition: Decode::decode_from(input)?,
+                consumer: Decode::decode_from(input)?,
+                number: Decode::decode_from(input)?,
+                oldest: Decode::decode_from(input)?,
+            },
+            tag::SETTLE_WITH_ERRORS => Self::SettleWithErrors {
+                partition: Decode::decode_from(input)?,
+                consumer: Decode::decode_from(input)?,
+                verdicts: bounded_list(input, "number of verdicts", 1, MAX_VERDICTS)?,
+                errors: bounded_list(input, "number of errors", 1, MAX_VERDICTS)?,
+            },
+            tag::REDRIVE_EACH => Self::RedriveEach {
+                partition: Decode::decode_from(input)?,
+                sequences: bounded_list(input, "number of messages", 1, MAX_MESSAGES)?,
+            },
+            tag::DROP_EACH => Self::DropEach {
+                partition: Decode::decode_from(input)?,
+                sequences: bounded_list(input, "number of messages", 1, MAX_MESSAGES)?,
+            },
             tag::EXPIRE_DUE => Self::ExpireDue,
             tag::RECEIVE_MOVED => Self::ReceiveMoved {
                 partition: Decode::decode_from(input)?,
@@ -182,6 +245,7 @@ fields!(Numbering {
     answered_below
 });
 fields!(Received { consumer, last });
+fields!(DeliveryError { number, text });
 fields!(Offer {
     consumer,
     number,
@@ -307,4 +371,10 @@ tagged!(DeathReason, "reason of a death", {
 tagged!(MoveCause, "cause of a move", {
     1 => Dead { reason, attempts },
     2 => Redrive,
+});
+
+tagged!(Head, "head of a partition", {
+    1 => Plain,
+    2 => Urgent(priority),
+    3 => Suspect,
 });

@@ -28,6 +28,12 @@ impl Encode for QueueQuery {
                 after,
                 limit,
             } => put(out, 5, &[partition, after, limit]),
+            Self::Inspect {
+                partition,
+                after,
+                limit,
+                dead_only,
+            } => put(out, 45, &[partition, after, limit, dead_only]),
         }
     }
 }
@@ -57,6 +63,12 @@ impl Decode for QueueQuery {
                 after: Decode::decode_from(input)?,
                 limit: decode_limit(input)?,
             },
+            45 => Self::Inspect {
+                partition: Decode::decode_from(input)?,
+                after: Decode::decode_from(input)?,
+                limit: decode_limit(input)?,
+                dead_only: Decode::decode_from(input)?,
+            },
             tag => {
                 let what = "queue query";
                 return Err(DecodeError::UnknownTag { what, tag });
@@ -71,6 +83,7 @@ tagged!(QueueAnswer, "queue answer", {
     3 => Messages(messages),
     4 => Holds(is_held),
     5 => Consumers(consumers),
+    45 => Inspected(messages),
 });
 
 fields!(QueueView {

@@ -48,6 +48,8 @@ pub(super) enum LinkEvent {
     },
     /// The connection is lost; the next one is looked for.
     Detached,
+    /// Partitions that have not answered yet are not waited for any more.
+    Overdue,
     /// The partition will not serve it.
     Refused(Fault),
     /// The partition says so.

@@ -44,11 +44,19 @@ pub(super) struct Ack {
 pub(super) fn acks_in(commands: &[Command]) -> Vec<Ack> {
     let mut acks = Vec::new();
     for (command, said) in commands.iter().enumerate() {
-        let Command::Queue(QueueCommand::Settle {
-            partition,
-            consumer,
-            verdicts,
-        }) = said
+        let Command::Queue(
+            QueueCommand::Settle {
+                partition,
+                consumer,
+                verdicts,
+            }
+            | QueueCommand::SettleWithErrors {
+                partition,
+                consumer,
+                verdicts,
+                ..
+            },
+        ) = said
         else {
             continue;
         };

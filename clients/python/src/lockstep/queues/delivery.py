@@ -6,12 +6,14 @@ Invariant: it is settled once: by its consumer, or, if that drops it, by giving 
 import asyncio
 import contextlib
 import logging
+import traceback
 from types import TracebackType
 from typing import Any, Self
 
 from lockstep.arguments import millis
 from lockstep.connection.wire import queue
 from lockstep.errors import LeaseLostError, UnknownOutcomeError
+from lockstep.queues.dead_letter import Origin
 from lockstep.queues.leases import Lease, Leases
 from lockstep.queues.message import MAX_SPAN, Message
 
@@ -22,6 +24,8 @@ _log = logging.getLogger("lockstep")
 # The delay after the first failed try, in seconds; it doubles with each. With the longest one, 16 tries, the default of
 # a queue, take about ten minutes.
 _FIRST_DELAY, _LONGEST_DELAY = 1.0, 60.0
+# How much of an error text a message keeps.
+_MAX_ERROR_BYTES = 1_024
 
 
 class Delivery:
@@ -44,6 +48,8 @@ class Delivery:
         """How often it was tried before."""
         self.age: float = delivery.age_ms / 1000
         """How long ago it was published, in seconds, as of its delivery."""
+        self.origin = Origin.of(delivery)
+        """In a dead-letter queue: where it was given up, and why."""
 
     @property
     def data(self) -> bytes:
@@ -59,18 +65,20 @@ class Delivery:
         """The message is done. Return once a majority has that on disk."""
         await self._leases.settle(self._lease, ack=queue.Ack())
 
-    async def nack(self, delay: float | None = None) -> None:
+    async def nack(self, delay: float | None = None, *, error: str | BaseException = "") -> None:
         """The try failed: the message is delivered again after `delay` seconds, or given up if it was tried too often.
 
-        The default delay grows with each try: 1 s, 2 s, 4 s and so on, at most a minute.
+        The default delay grows with each try: 1 s, 2 s, 4 s and so on, at most a minute. The message keeps the first
+        1,024 bytes of `error`, also as a dead letter.
         """
         if delay is None:
             delay = min(_FIRST_DELAY * 2 ** min(self.attempts, 10), _LONGEST_DELAY)
-        await self._leases.settle(self._lease, nack=queue.Nack(delay_ms=millis("delay", delay, MAX_SPAN)))
+        nack = queue.Nack(delay_ms=millis("delay", delay, MAX_SPAN), error=_text(error))
+        await self._leases.settle(self._lease, nack=nack)
 
-    async def reject(self) -> None:
-        """No try can succeed: the message is given up at once."""
-        await self._leases.settle(self._lease, reject=queue.Reject())
+    async def reject(self, *, error: str | BaseException = "") -> None:
+        """No try can succeed: the message is given up at once, and keeps `error` as with `nack`."""
+        await self._leases.settle(self._lease, reject=queue.Reject(error=_text(error)))
 
     async def __aenter__(self) -> Self:
         """Handle it in a block."""
@@ -101,7 +109,7 @@ class Delivery:
                 _log.warning("message %d/%d was handled, but may come again: %s", self.partition, self.sequence, doubt)
         elif isinstance(error, Exception):
             with contextlib.suppress(LeaseLostError, UnknownOutcomeError):
-                await self.nack()
+                await self.nack(error=error)
         else:
             self._leases.give_back(self._lease)
 
@@ -111,3 +119,9 @@ class Delivery:
             return
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(self._leases.give_back, self._lease)
+
+
+def _text(error: str | BaseException) -> str:
+    """As much of an error as a message keeps. File names that are not UTF-8 must not make the settlement fail."""
+    text = "".join(traceback.format_exception_only(error)).strip() if isinstance(error, BaseException) else str(error)
+    return text.encode(errors="backslashreplace")[:_MAX_ERROR_BYTES].decode(errors="ignore")

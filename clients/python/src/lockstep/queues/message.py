@@ -35,9 +35,12 @@ class Message:
     delay: float = 0
     """Deliver it so much later, at the earliest."""
     ttl: float = 0
-    """Drop it after so long, unless it is with a consumer; 0: never."""
+    """Drop it after so long, unless it is with a consumer; 0: never. It counts from the publish, as `delay`."""
     id: str = ""
-    """A message of this id is stored once within the queue's id window, whoever publishes it."""
+    """A message of this id is stored once within the queue's id window, whoever publishes it.
+
+    Repeat it with the same key: another key may lead to another partition, which does not know the id.
+    """
     headers: Mapping[str, str] = field(default_factory=dict)
     content_type: str = ""
 
@@ -50,7 +53,7 @@ class Message:
         for what, name in (("the message's key", self.key), ("the message's id", self.id)):
             if len(text(what, name).encode()) > _MAX_NAME_BYTES:
                 raise InvalidArgumentError(f"{what} is longer than {_MAX_NAME_BYTES} bytes")
-        return queue.Message(
+        wire = queue.Message(
             data=data,
             key=self.key,
             priority=integer("priority", self.priority, 0, _MAX_PRIORITY),
@@ -61,6 +64,9 @@ class Message:
             content_type=self.content_type,
             checksum=zlib.crc32(data),
         )
+        if 0 < wire.ttl_ms <= wire.delay_ms:
+            raise InvalidArgumentError("the message's ttl must be longer than its delay: both count from the publish")
+        return wire
 
     @classmethod
     def from_wire(cls, message: Any) -> Self:

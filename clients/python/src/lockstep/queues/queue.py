@@ -13,12 +13,17 @@ from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, queue
 from lockstep.opening import Opening
 from lockstep.queues.consumer import Consumer, Subscription
+from lockstep.queues.dead_letter import DeadLetter, Redriven
 from lockstep.queues.producer import Producer
 
 __all__ = ["Depth", "Queue"]
 
 # The most credit that a node takes.
 _MAX_CONCURRENCY = 65_536
+# How long a purge or a redrive may take in all, in seconds.
+_BULK_LIMIT = 600.0
+# Most messages that a node shows at a time.
+_MAX_PAGE = 1_000
 
 
 @dataclass(frozen=True)
@@ -32,6 +37,8 @@ class Depth:
     """With consumers."""
     dead: int
     """Given up, and kept."""
+    moving: int = 0
+    """Dead letters on their way to another queue. They wait here while that is full."""
 
 
 class Queue:
@@ -57,6 +64,7 @@ class Queue:
         """Create the queue. It is no error if it exists with the same settings. 0 stands for a default.
 
         `visibility` is how long a delivery is leased to a consumer that does not extend the lease, in seconds.
+        `max_length` holds for each partition.
         docs/queues.md explains the others, and `lockstepctl queue update` has more.
         """
         settings = queue.QueueSettings(
@@ -77,8 +85,44 @@ class Queue:
     async def depth(self) -> Depth:
         """How many messages it has."""
         found = await self._nodes.call(QUEUES.GetQueue, queue.GetQueueRequest(name=self.name))
-        names = ("ready", "delayed", "in_flight", "dead")
+        names = ("ready", "delayed", "in_flight", "dead", "moving")
         return Depth(*(sum(getattr(partition, name) for partition in found.partitions) for name in names))
+
+    async def dead_letters(self, limit: int = 100) -> list[DeadLetter]:
+        """The first messages that were given up, here or in another queue, by partition. They stay where they are."""
+        found = await self._nodes.call(QUEUES.GetQueue, queue.GetQueueRequest(name=self.name))
+        letters: list[DeadLetter] = []
+        for partition in found.partitions:
+            request = queue.PeekRequest(queue=self.name, partition=partition.partition, dead_only=True)
+            while len(letters) < limit:
+                request.limit = min(limit - len(letters), _MAX_PAGE)
+                page = (await self._nodes.call(QUEUES.Peek, request)).messages
+                if not page:
+                    break
+                letters += map(DeadLetter.from_wire, page)
+                request.after_sequence = page[-1].sequence
+        return letters
+
+    async def redrive(self) -> Redriven:
+        """Give all dead letters another chance, each in the queue that gave it up, or in the one that has its name."""
+        done = await self._nodes.call(QUEUES.Redrive, queue.RedriveRequest(queue=self.name), limit=_BULK_LIMIT)
+        return Redriven(done.messages, done.skipped, done.moving)
+
+    async def redrive_dead_letter(self, partition: int, sequence: int) -> Redriven:
+        """Give one dead letter another chance. Refused with DEAD_LETTER_NOT_FOUND if there is no such one."""
+        request = queue.RedriveDeadLetterRequest(queue=self.name, partition=partition, sequence=sequence)
+        done = await self._nodes.call(QUEUES.RedriveDeadLetter, request)
+        return Redriven(1, 0, int(done.moving))
+
+    async def delete_dead_letter(self, partition: int, sequence: int) -> None:
+        """Drop one dead letter. Refused with DEAD_LETTER_NOT_FOUND if there is no such one."""
+        request = queue.DeleteDeadLetterRequest(queue=self.name, partition=partition, sequence=sequence)
+        await self._nodes.call(QUEUES.DeleteDeadLetter, request)
+
+    async def purge_dead_letters(self) -> int:
+        """Drop all dead letters, and return their number."""
+        request = queue.PurgeDeadLettersRequest(queue=self.name)
+        return int((await self._nodes.call(QUEUES.PurgeDeadLetters, request, limit=_BULK_LIMIT)).messages)
 
     def producer(self) -> Opening[Producer]:
         """Send messages to it."""
