@@ -85,6 +85,7 @@ async fn agent() -> anyhow::Result<Arc<Agent>> {
                     shard: letter.shard,
                     term: letter.term,
                     lease: letter.lease,
+                    ttl: None,
                     key: letter.key,
                     message,
                 });

@@ -15,8 +15,8 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    Answer, CacheAnswer, Command, Effect, Machine, Millis, NodeId, Query, QueueAnswer, Refusal,
-    Reply, Revision, SessionCommand, SessionId, SessionRefusal, ShardId, ShardTime, body::BodyRef,
+    Answer, Command, Effect, Machine, Millis, NodeId, Query, QueueAnswer, Refusal, Reply, Revision,
+    SessionCommand, SessionId, SessionRefusal, ShardId, ShardTime, body::BodyRef,
     locks::change::Change, session::EndReason,
 };
 use openraft::{Raft, ReadPolicy, ServerState, async_runtime::WatchReceiver as _, errors::Fatal};
@@ -314,15 +314,10 @@ impl Replica {
     async fn read(&self, query: &Query) -> Result<Answer, RequestError> {
         self.confirm_leadership().await?;
         self.prepare_for(query).await?;
-        let mut answer = self.machine.read().query(query);
+        let mut answer = self.answer(query);
         // The machine's time stands still between two batches.
         if let Answer::Queue(QueueAnswer::Queue(Some(view))) = &mut answer {
             view.now = self.time.now();
-        }
-        if let Answer::Cache(CacheAnswer::Keys { now, .. } | CacheAnswer::Changes { now, .. }) =
-            &mut answer
-        {
-            *now = self.time.now();
         }
         Ok(answer)
     }

@@ -52,9 +52,9 @@ pub(crate) enum CacheAction {
             allow_negative_numbers = true
         )]
         by: i64,
-        /// How long the number lives from now on (500ms, 10s, 2m, 1h), or `forever` [default: as before]
-        #[arg(long, value_name = "SPAN", value_parser = lifetime)]
-        ttl: Option<Lifetime>,
+        /// How long it lives
+        #[command(flatten)]
+        life: TtlOptions,
     },
     /// Change how long a key lives
     #[command(after_long_help = exit::HELP)]
@@ -126,13 +126,28 @@ pub(crate) struct PutOptions {
     pub(crate) key: String,
     /// The value [default: standard input, as it is]
     pub(crate) value: Option<String>,
-    /// How long the value lives from now on (500ms, 10s, 2m, 1h), or `forever` [default: as before; a new one
-    /// as its namespace says]
-    #[arg(long, value_name = "SPAN", value_parser = lifetime)]
-    pub(crate) ttl: Option<Lifetime>,
+    /// How long it lives
+    #[command(flatten)]
+    pub(crate) life: TtlOptions,
     /// When to write
     #[command(flatten)]
     pub(crate) condition: ConditionOptions,
+}
+
+/// How long a value lives.
+#[derive(Clone, Copy, Debug, clap::Args)]
+#[group(multiple = false)]
+pub(crate) struct TtlOptions {
+    /// How long the value lives from now on (500ms, 10s, 2m, 1h), or `forever` [default: an existing value keeps its
+    /// TTL, a new one gets its namespace's default]
+    #[arg(long, value_name = "SPAN", value_parser = lifetime)]
+    pub(crate) ttl: Option<Lifetime>,
+    /// As --ttl if the key has no value; an existing value keeps its TTL
+    #[arg(long, value_name = "SPAN", value_parser = span::parse)]
+    pub(crate) ttl_if_new: Option<Duration>,
+    /// Clear the old TTL: the value gets its namespace's default TTL, or none
+    #[arg(long)]
+    pub(crate) clear_ttl: bool,
 }
 
 /// When a value is written.

@@ -9,10 +9,10 @@ mod watch;
 
 use std::io::{IsTerminal as _, Read as _};
 
-use lockstep_client::{Cache, CacheEntry, Client, Written};
+use lockstep_client::{Cache, CacheEntry, Client, Increment, Written};
 
 use crate::{
-    args::{CacheAction, Format, PutOptions},
+    args::{CacheAction, Format, PutOptions, TtlOptions},
     exit::{self, Failure},
     output::Output,
     row::{CacheCounted, CacheValue, CacheWritten},
@@ -56,13 +56,10 @@ pub(crate) async fn act(
             namespace,
             key,
             by,
-            ttl,
+            life,
         } => {
-            let mut increment = client.cache(namespace).increment(&key, by);
-            if let Some(ttl) = ttl {
-                increment = increment.ttl(ttl.0);
-            }
-            counted(key, increment.await?, output)?;
+            let increment = client.cache(namespace).increment(&key, by);
+            counted(key, with_ttl(increment, life).await?, output)?;
         }
         CacheAction::Touch {
             namespace,
@@ -90,6 +87,15 @@ pub(crate) async fn act(
         CacheAction::Ns { action } => namespace::act(client, action, output).await?,
     }
     Ok(exit::OK)
+}
+
+fn with_ttl(increment: Increment, life: TtlOptions) -> Increment {
+    match (life.ttl, life.ttl_if_new) {
+        (Some(ttl), _) => increment.ttl(ttl.0),
+        (None, Some(ttl)) => increment.ttl_if_new(ttl),
+        (None, None) if life.clear_ttl => increment.clear_ttl(),
+        (None, None) => increment,
+    }
 }
 
 fn counted(key: String, value: i64, output: &Output) -> Result<(), Failure> {
@@ -127,8 +133,12 @@ async fn put(client: &Client, options: PutOptions, output: &Output) -> Result<Wr
         None => read(output).await?,
     };
     let mut put = cache.put(options.key, value);
-    if let Some(ttl) = options.ttl {
+    if let Some(ttl) = options.life.ttl {
         put = put.ttl(ttl.0);
+    } else if let Some(ttl) = options.life.ttl_if_new {
+        put = put.ttl_if_new(ttl);
+    } else if options.life.clear_ttl {
+        put = put.clear_ttl();
     }
     let condition = options.condition;
     if condition.if_absent {

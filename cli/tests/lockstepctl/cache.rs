@@ -49,6 +49,19 @@ async fn what_is_not_there_or_not_so_is_told_by_73() {
         code(&["touch", "n", "k", "--ttl", "forever"]).await,
         done("touched")
     );
+    for (option, ttl) in [
+        ("--ttl-if-new=1m", 60_000),
+        ("--ttl-if-new=2m", 60_000),
+        ("--clear-ttl", 0),
+    ] {
+        for write in [&["incr", "n", "w"][..], &["put", "n", "x", "1"]] {
+            assert_eq!(code(&[write, &[option]].concat()).await.0, Some(0));
+            let (_, rows) = code(&["scan", "n", write[2], "-o", "json"]).await;
+            assert_eq!(rows.contains("60000"), ttl == 60_000, "{option}: {rows}");
+        }
+    }
+    let both = code(&["incr", "n", "w", "--ttl=1m", "--clear-ttl"]).await;
+    assert_eq!(both.0, Some(64));
     let sum = code(&["incr", "n", "k", "--by", "-5"]).await;
     assert_eq!(sum, (Some(0), "-3\n".to_owned()));
     let wrong = code(&["del", "n", "k", "--if-value", "7"]).await;

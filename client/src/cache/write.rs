@@ -18,6 +18,10 @@ use crate::{cache_pipe::odd_answer, error::cache::CacheError, millis::to_millis}
 /// Longest time to live that a write may name.
 const MAX_TTL: Duration = Duration::from_secs(365 * 24 * 3_600);
 
+const CLEAR: wire::Lifetime = wire::Lifetime {
+    lifetime: Some(lifetime::Lifetime::ClearTtl(true)),
+};
+
 /// What a write resolves to.
 type Answer<T> = Pin<Box<dyn Future<Output = Result<T, CacheError>> + Send>>;
 
@@ -64,6 +68,18 @@ impl Put {
     /// before, and for a new value what the namespace says.
     pub fn ttl(mut self, ttl: impl Into<Option<Duration>>) -> Self {
         self.put.lifetime = Some(lifetime(ttl.into()));
+        self
+    }
+
+    /// As [`Self::ttl`] if the key has no value; an existing value keeps its TTL.
+    pub fn ttl_if_new(mut self, ttl: Duration) -> Self {
+        self.put.lifetime = Some(if_new(ttl));
+        self
+    }
+
+    /// Clears the old TTL: the value gets the namespace's default TTL, or none.
+    pub const fn clear_ttl(mut self) -> Self {
+        self.put.lifetime = Some(CLEAR);
         self
     }
 
@@ -139,9 +155,22 @@ impl Increment {
         }
     }
 
-    /// How long the number lives from now on; as [`Put::ttl`].
+    /// How long the number lives from now on; as [`Put::ttl`]. Every increment renews it: for a window that ends, use
+    /// [`Self::ttl_if_new`].
     pub fn ttl(mut self, ttl: impl Into<Option<Duration>>) -> Self {
         self.increment.lifetime = Some(lifetime(ttl.into()));
+        self
+    }
+
+    /// As [`Put::ttl_if_new`]: only the first increment sets the TTL.
+    pub fn ttl_if_new(mut self, ttl: Duration) -> Self {
+        self.increment.lifetime = Some(if_new(ttl));
+        self
+    }
+
+    /// As [`Put::clear_ttl`].
+    pub const fn clear_ttl(mut self) -> Self {
+        self.increment.lifetime = Some(CLEAR);
         self
     }
 }
@@ -233,14 +262,22 @@ fn lifetime(ttl: Option<Duration>) -> wire::Lifetime {
     }
 }
 
+fn if_new(ttl: Duration) -> wire::Lifetime {
+    wire::Lifetime {
+        lifetime: Some(lifetime::Lifetime::TtlIfNewMs(to_millis(ttl))),
+    }
+}
+
 fn check_lifetime(lifetime: Option<wire::Lifetime>) -> Result<(), CacheError> {
     match lifetime.and_then(|lifetime| lifetime.lifetime) {
-        Some(lifetime::Lifetime::TtlMs(ttl)) if !(1..=to_millis(MAX_TTL)).contains(&ttl) => {
+        Some(lifetime::Lifetime::TtlMs(ttl) | lifetime::Lifetime::TtlIfNewMs(ttl))
+            if !(1..=to_millis(MAX_TTL)).contains(&ttl) =>
+        {
             Err(invalid(format!(
                 "a time to live of {ttl} ms: give it 1 ms to a year"
             )))
         }
-        Some(lifetime::Lifetime::TtlMs(_) | lifetime::Lifetime::Forever(_)) | None => Ok(()),
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -112,7 +112,7 @@ impl Client {
             let lifetime = put.lifetime.and_then(|lifetime| lifetime.lifetime);
             let ttl = match lifetime {
                 Some(lifetime::Lifetime::TtlMs(ttl)) => Some(millis(ttl)),
-                Some(lifetime::Lifetime::Forever(_)) | None => None,
+                Some(_) | None => None,
             };
             let put = cache.put(&operation.key, put.value).ttl(ttl).if_absent();
             puts.spawn(put.into_future());

@@ -231,8 +231,9 @@ impl FakeKey {
     fn write(&mut self, value: Option<Bytes>, lifetime: Option<wire::Lifetime>) {
         match lifetime.and_then(|lifetime| lifetime.lifetime) {
             Some(Lifetime::TtlMs(ttl)) => self.ttl_ms = ttl,
-            Some(Lifetime::Forever(_)) => self.ttl_ms = 0,
-            None => {}
+            Some(Lifetime::TtlIfNewMs(ttl)) if self.value.is_none() => self.ttl_ms = ttl,
+            Some(Lifetime::Forever(_) | Lifetime::ClearTtl(_)) => self.ttl_ms = 0,
+            Some(Lifetime::TtlIfNewMs(_)) | None => {}
         }
         self.value = value;
         self.version += 1;

@@ -128,12 +128,15 @@ class Operations:
         entry = self.made[label] = await self.cache.get(key)
         return entry and entry.value.decode()
 
-    async def put(self, ttl_ms: int | None = None, if_version: str | None = None, **options: Any) -> bool:
+    async def put(
+        self, ttl_ms: int | None = None, ttl_if_new_ms: int | None = None, if_version: str | None = None, **options: Any
+    ) -> bool:
+        options["ttl_if_new"] = ttl_if_new_ms and ttl_if_new_ms / 1000
         version = if_version and self.made[if_version].version
         return bool(await self.cache.put(ttl=ttl_ms and ttl_ms / 1000, if_version=version, **options))
 
     async def delete(self, key: str) -> bool:
         return bool(await self.cache.delete(key))
 
-    async def increment(self, key: str, by: int) -> int:
-        return await self.cache.increment(key, by)
+    async def increment(self, key: str, by: int, ttl_if_new_ms: int | None = None) -> int:
+        return await self.cache.increment(key, by, ttl_if_new=ttl_if_new_ms and ttl_if_new_ms / 1000)

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use lockstep_client::{Client, ClientConfig, Message, NamespaceSettings, Published, QueueSettings};
-use lockstep_harness::{
-    cluster::{Cluster, ClusterOptions, with_cluster},
-    poll::until,
+use futures::future::try_join_all;
+use lockstep_client::{
+    Cache, Client, ClientConfig, Message, NamespaceSettings, Published, QueueSettings, WritePolicy,
 };
+use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
+use tokio::time::sleep;
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -33,7 +34,7 @@ async fn keys(client: &Client, namespace: &str) -> anyhow::Result<Vec<String>> {
         .collect())
 }
 
-/// Waits until the namespace has these keys, and checks how many messages are ready and delayed.
+/// Checks which keys the namespace has, and how many messages are ready and delayed.
 async fn expect(cluster: &Cluster, alive: &[&str], messages: (u64, u64)) -> anyhow::Result<()> {
     let client = connect(cluster, 0).await?;
     let info = client.queues().get(NAME).await?;
@@ -46,13 +47,10 @@ async fn expect(cluster: &Cluster, alive: &[&str], messages: (u64, u64)) -> anyh
         depths == [messages],
         "ready and delayed: {depths:?}, not {messages:?}"
     );
-    until("the keys", LIMIT, || async {
-        let found = keys(&client, NAME)
-            .await
-            .map_err(|error| error.to_string())?;
-        (found == alive).then_some(()).ok_or(format!("{found:?}"))
-    })
-    .await?;
+    let found = keys(&client, NAME).await?;
+    ensure!(found == alive, "{found:?}, not {alive:?}");
+    let short = client.cache(NAME).get("short").await?;
+    ensure!(short.is_some() == alive.contains(&"short"), "{short:?}");
     Ok(())
 }
 
@@ -129,6 +127,66 @@ async fn downtime_counts_and_wrong_clocks_do_not() -> anyhow::Result<()> {
             cluster.restart(at).await?;
             cluster.make_leader(1, at).await?;
             expect(cluster, &["long"], (2, 0)).await?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Long enough for a near cache to borrow a value.
+const TTL: Duration = Duration::from_secs(2);
+
+/// Tries one operation on each of the keys 0 to 6, whose TTL is over.
+async fn all_find_nothing(cache: &Cache, other: &Cache) -> anyhow::Result<()> {
+    let (get, touch, absent, sum, swap, delete, present) = tokio::try_join!(
+        other.get("0"),
+        cache.touch("1", HOUR),
+        cache.put("2", "new").if_absent().into_future(),
+        cache.increment("3", 1).into_future(),
+        cache.put("4", "new").if_value("7").into_future(),
+        cache.delete("5").into_future(),
+        cache.put("6", "new").ttl(HOUR).if_present().into_future(),
+    )?;
+    let written = [touch, absent, swap, delete, present].map(|it| it.is_written());
+    let found = (get, written, sum);
+    ensure!(
+        found == (None, [false, true, false, false, false], 1),
+        "{found:?}"
+    );
+    Ok(())
+}
+
+/// The sweep is far behind with other keys, or the values are not even committed.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_value_is_absent_at_once() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("expiry-exact").with_shards(1);
+    with_cluster(options, LIMIT, async |cluster| {
+        let (client, second) = (connect(cluster, 0).await?, connect(cluster, 1).await?);
+        let delay = Duration::from_secs(1);
+        for (name, policy) in [
+            ("back", WritePolicy::Back),
+            ("local", WritePolicy::BackLocal { delay }),
+        ] {
+            let mut settings = NamespaceSettings::default();
+            settings.write_policy = policy;
+            client.namespaces().create(name, &settings).await?;
+            let cache = client.cache(name);
+            let near = second.cache(name).with_near_cache(1 << 20);
+            let others = if name == "back" { 3_000 } else { 0 };
+            let keys_of_others = (0..others).map(|nth| format!("-{nth}"));
+            let all = keys_of_others.chain((0..8).map(|nth| nth.to_string()));
+            try_join_all(all.map(|key| cache.put(key, "7").ttl(TTL).into_future())).await?;
+            // The passing of time is what is tested.
+            let over = sleep(TTL);
+            near.get("0").await?;
+            over.await;
+            tokio::try_join!(all_find_nothing(&cache, &near), async {
+                Ok(cache.put("7", "new").await?)
+            })?;
+            let found = keys(&client, name).await?;
+            ensure!(found == ["2", "3", "7"], "{name}: {found:?}");
+            let rows = cache.scan("", 10, "").await?.items;
+            ensure!(rows.iter().all(|row| row.ttl.is_none()), "{name}: {rows:?}");
         }
         Ok(())
     })

@@ -230,7 +230,17 @@ async fn on_cache(case: &Case, step: &Step) -> Result<Value> {
             text(&entry.value)
         }),
         "put" => {
-            let mut put = cache.put(key, step.value.clone()).ttl(step.ttl());
+            let mut put = cache.put(key, step.value.clone());
+            if let Some(ttl) = step.ttl() {
+                put = put.ttl(ttl);
+            } else if let Some(ttl) = step.ttl_if_new() {
+                put = put.ttl_if_new(ttl);
+            } else if step.clear_ttl {
+                put = put.clear_ttl();
+            }
+            if step.if_present {
+                put = put.if_present();
+            }
             if step.if_absent {
                 put = put.if_absent();
             }
@@ -243,7 +253,10 @@ async fn on_cache(case: &Case, step: &Step) -> Result<Value> {
             put.await?.is_written().into()
         }
         "delete" => cache.delete(key).await?.is_written().into(),
-        "increment" => cache.increment(key, step.by).await?.into(),
+        "increment" => match step.ttl_if_new() {
+            Some(ttl) => cache.increment(key, step.by).ttl_if_new(ttl).await?.into(),
+            None => cache.increment(key, step.by).await?.into(),
+        },
         other => bail!("the cache cannot {other}"),
     })
 }

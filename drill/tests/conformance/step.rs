@@ -30,6 +30,8 @@ pub(crate) struct Step {
     pub(crate) owner: String,
     wait_ms: Option<u64>,
     ttl_ms: Option<u64>,
+    ttl_if_new_ms: Option<u64>,
+    pub(crate) clear_ttl: bool,
     pub(crate) size: u32,
     pub(crate) permits: u32,
     pub(crate) priority: u8,
@@ -42,6 +44,7 @@ pub(crate) struct Step {
     pub(crate) single_active: bool,
     pub(crate) values: Vec<String>,
     pub(crate) if_absent: bool,
+    pub(crate) if_present: bool,
     pub(crate) if_version: Option<String>,
     pub(crate) by: i64,
 }
@@ -77,6 +80,10 @@ impl Step {
 
     pub(crate) fn ttl(&self) -> Option<Duration> {
         self.ttl_ms.map(Duration::from_millis)
+    }
+
+    pub(crate) fn ttl_if_new(&self) -> Option<Duration> {
+        self.ttl_if_new_ms.map(Duration::from_millis)
     }
 }
 

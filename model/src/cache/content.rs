@@ -199,7 +199,7 @@ impl Write {
         // What was deleted and is written anew does not inherit the time that it had to live.
         self.ttl = match (change.ttl, &change.store) {
             (_, Store::Remove) => Ttl::Usual,
-            (Ttl::Unchanged, _) => self.ttl,
+            (Ttl::Unchanged | Ttl::IfNew(_), _) => self.ttl,
             (Ttl::Usual | Ttl::Never | Ttl::After(_), _) => change.ttl,
         };
         self.version = answer.version;

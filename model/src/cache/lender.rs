@@ -8,7 +8,7 @@
 //! copies survive a lapse. These are the volume leases with delayed invalidations of Yin, Alvisi, Dahlin and Lin
 //! ("Volume Leases for Consistency in Large-Scale Systems", IEEE TKDE 1999).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     id::{BootTime, CacheKey, CacheValue, ChildId, LeaseNumber, LoanNumber, Version},
@@ -51,6 +51,8 @@ pub struct Lender {
     /// When the lease of each is surely over.
     children: BTreeMap<ChildId, BootTime>,
     shards: BTreeMap<ShardId, Loans>,
+    /// Loans of values with a TTL, by their deadline.
+    expiring: BTreeSet<(BootTime, ShardId, CacheKey, ChildId)>,
     /// Loans in all shards.
     count: usize,
     news: Vec<(ChildId, News)>,
@@ -74,6 +76,8 @@ struct Loan {
     number: LoanNumber,
     /// Once it is recalled: when it ends even without an answer.
     due: Option<BootTime>,
+    /// When the value expires.
+    expires: Option<BootTime>,
 }
 
 impl Lender {
@@ -109,12 +113,13 @@ impl Lender {
         for loans in self.shards.values_mut() {
             loans.out.retain(|(_, holder), _| *holder != child);
         }
+        self.expiring.retain(|(.., holder)| *holder != child);
         self.count = self.shards.values().map(|loans| loans.out.len()).sum();
         Ok(())
     }
 
     /// Renews the lease that a child asked for at `sent`, by its clock. First recalls the keys of each shard in which
-    /// the agent's own lease would end earlier.
+    /// the agent's own lease would end earlier, and the values that would expire earlier.
     pub fn renew(
         &mut self,
         now: BootTime,
@@ -127,6 +132,14 @@ impl Lender {
         let short = self.shards.keys().copied().filter(|shard| !covers(shard));
         for shard in short.collect::<Vec<_>>() {
             self.recall(now, shard, None);
+        }
+        while self
+            .expiring
+            .first()
+            .is_some_and(|(expires, ..)| *expires <= until)
+            && let Some((_, shard, key, _)) = self.expiring.pop_first()
+        {
+            self.recall(now, shard, Some(&key));
         }
         if let Some(end) = self.children.get_mut(&child) {
             *end = until.max(*end);
@@ -163,7 +176,17 @@ impl Lender {
         self.count += 1;
         loans.all_due = None;
         loans.lease = link.lease();
-        loans.out.insert(place, Loan { number, due: None });
+        let (due, expires) = (None, line.expires());
+        loans.out.insert(
+            place,
+            Loan {
+                number,
+                due,
+                expires,
+            },
+        );
+        self.expiring
+            .extend(expires.map(|expires| (expires, shard, key.clone(), child)));
         let lent = News::Lent(key.clone(), number, value, content.version);
         self.news.push((child, lent));
         line.lend();
@@ -180,7 +203,9 @@ impl Lender {
         if let Some(loans) = self.shards.get_mut(&shard)
             && loans.out.get(&place).is_some_and(|it| it.number == number)
         {
-            loans.out.remove(&place);
+            if let Some(expires) = loans.out.remove(&place).and_then(|loan| loan.expires) {
+                self.expiring.remove(&(expires, shard, place.0, child));
+            }
             self.count -= 1;
         }
     }
@@ -261,7 +286,9 @@ impl Lender {
         }
         self.count -= over.len();
         for place in over {
-            out.remove(&place);
+            if let Some(expires) = out.remove(&place).and_then(|loan| loan.expires) {
+                self.expiring.remove(&(expires, shard, place.0, place.1));
+            }
         }
         if key.is_none() {
             *all_due = still;

@@ -15,14 +15,18 @@
 //! Whoever uses it keeps lines in any map, and hands each event of a key to [`Line::step`]. Reads that
 //! need nothing else take the short way, [`Line::hit`].
 
+mod expiry;
 mod lent;
 mod packed;
 mod refused;
 mod task;
+mod view;
 mod writes;
 
+pub use expiry::deadline;
 pub use packed::PackedLine;
 pub use task::REPEATED_AFTER;
+pub use view::Mesi;
 
 use super::{
     content::{Content, Told},
@@ -70,6 +74,8 @@ pub enum LineEvent {
     Call(Call),
     /// The home says something, under the present lease.
     Receive(LineToAgent),
+    /// The same, and the value that is granted or written has a TTL: see [`deadline`].
+    ReceiveExpiring(LineToAgent, BootTime),
     /// The lease is open, or is over: to be told to each line that [`Line::is_busy`].
     LeaseChanged,
     /// What was acknowledged before it was committed is sent now.
@@ -95,6 +101,8 @@ pub struct Line {
     state: State,
     /// The latest that was seen or written.
     content: Option<Content>,
+    /// When its value expires, or a little earlier.
+    expires: Option<BootTime>,
     /// What waits until the line can be used, in order.
     calls: Vec<Task>,
     /// Set where writes were lost with the lease: the versions that the key has if nobody else has written since.
@@ -123,19 +131,6 @@ enum State {
     },
 }
 
-/// A line's state as people know it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Mesi {
-    /// It has writes that are not committed.
-    Modified,
-    /// Nobody else has it.
-    Exclusive,
-    /// Others may read it too.
-    Shared,
-    /// It may not be used.
-    Invalid,
-}
-
 impl Line {
     /// What the key holds, if the line may be read now and nothing is under way. It may be shown to whoever
     /// asked before `now` was read.
@@ -147,24 +142,10 @@ impl Line {
                 lease,
                 writes: None,
                 ..
-            } if lease == link.lease() && link.is_open(now) => self.content.as_ref(),
+            } if lease == link.lease() && link.is_open(now) && !self.is_expired(now) => {
+                self.content.as_ref()
+            }
             State::Free | State::Asked { .. } | State::Shared { .. } | State::Owned { .. } => None,
-        }
-    }
-
-    /// Its state.
-    #[must_use]
-    pub fn mesi(&self, now: BootTime, link: &Link) -> Mesi {
-        if !self.is_leased(now, link) {
-            return Mesi::Invalid;
-        }
-        match &self.state {
-            State::Free | State::Asked { .. } => Mesi::Invalid,
-            State::Shared { .. } => Mesi::Shared,
-            State::Owned { writes: None, .. } => Mesi::Exclusive,
-            State::Owned {
-                writes: Some(_), ..
-            } => Mesi::Modified,
         }
     }
 
@@ -197,43 +178,6 @@ impl Line {
         *self == Self::default()
     }
 
-    /// True if something was acknowledged and waits for [`LineEvent::Flush`].
-    #[must_use]
-    pub fn has_unsent(&self) -> bool {
-        self.writes().is_some_and(Writes::has_unsent)
-    }
-
-    /// True if something was acknowledged and is not committed, sent or not.
-    #[must_use]
-    pub fn has_acknowledged(&self) -> bool {
-        let written = self.writes().into_iter().flat_map(Writes::tasks);
-        written.chain(&self.calls).any(|task| task.is_answered)
-    }
-
-    fn writes(&self) -> Option<&Writes> {
-        match &self.state {
-            State::Owned { writes, .. } => writes.as_deref(),
-            State::Free | State::Asked { .. } | State::Shared { .. } => None,
-        }
-    }
-
-    /// The version of the copy that it keeps.
-    #[must_use]
-    pub fn version(&self) -> Option<Version> {
-        self.content.as_ref().map(|content| content.version)
-    }
-
-    /// Bytes of the values that it keeps, and of what its writers were told.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        let overwritten = self.writes().map_or(0, Writes::bytes);
-        overwritten
-            + self.content.as_ref().map_or(0, |content| {
-                let value = content.value.as_ref();
-                value.map_or(0, |value| value.as_bytes().len()) + content.answers.bytes()
-            })
-    }
-
     /// Nobody waits for a call any more. True if it was not carried out, and will not be.
     pub fn give_up(&mut self, call: CallId) -> bool {
         let place = self.calls.iter().position(|task| task.call.id == call);
@@ -257,9 +201,13 @@ impl Line {
         if !self.is_leased(access.now, access.link) {
             self.lose();
         }
+        self.count_down(access.now);
         match event {
             LineEvent::Call(call) => self.enqueue(access.now, call),
-            LineEvent::Receive(message) => self.receive(access, message, &mut effects),
+            LineEvent::Receive(message) => self.receive(access, message, None, &mut effects),
+            LineEvent::ReceiveExpiring(message, expires) => {
+                self.receive(access, message, Some(expires), &mut effects)
+            }
             LineEvent::LeaseChanged => {}
             LineEvent::Flush => self.flush(&mut effects),
             LineEvent::Evict => self.evict(&mut effects),
@@ -296,6 +244,7 @@ impl Line {
         &mut self,
         access: &Access<'_>,
         message: LineToAgent,
+        expires: Option<BootTime>,
         effects: &mut Vec<LineEffect>,
     ) {
         match message {
@@ -305,7 +254,11 @@ impl Line {
                 mode,
                 content,
             } => {
+                let is_new = self.grant().is_none();
                 let reply = if self.take(access, request, grant, mode, content, effects) {
+                    if is_new {
+                        self.expires = expires;
+                    }
                     LineToHome::Confirm { grant }
                 } else {
                     LineToHome::Yield {
@@ -326,6 +279,9 @@ impl Line {
                     && *present == grant
                     && writes.committed(version, effects)
                 {
+                    if !writes.changes_ttl() {
+                        self.expires = expires;
+                    }
                     self.go_on(effects);
                 }
             }
@@ -510,6 +466,11 @@ impl Line {
         mut task: Task,
         effects: &mut Vec<LineEffect>,
     ) -> Option<Task> {
+        if self.is_expired(task.arrival()) {
+            // The home decides, once it has all that was written.
+            self.flush(effects);
+            return Some(task);
+        }
         let Some(content) = &mut self.content else {
             return Some(task);
         };
@@ -546,6 +507,13 @@ impl Line {
                 let writes = writes.get_or_insert_default();
                 let grant = (access.link.term(), grant);
                 let answer = writes.write(content, grant, &task.call, &change);
+                // What is written again after a lost lease gets no more time than it had.
+                let written = if task.is_answered {
+                    task.arrival()
+                } else {
+                    access.now
+                };
+                self.expires = expiry::after(&change, written, self.expires);
                 (answer.reply(), true)
             }
         };
@@ -569,6 +537,7 @@ impl Line {
     fn ask(&mut self, access: &mut Access<'_>, effects: &mut Vec<LineEffect>) {
         match &self.state {
             State::Free | State::Shared { .. } => {}
+            State::Owned { writes: None, .. } if self.waits_for_expiry() => {}
             State::Asked { .. } | State::Owned { .. } => return,
         }
         if !access.link.is_open(access.now) {

@@ -78,6 +78,20 @@ pub enum Ttl {
     Never,
     /// For so long.
     After(Millis),
+    /// For so long if there was no value, and otherwise as long as before. Only in operations: the owner of the line
+    /// makes one of the others of it, so it is never sent or stored.
+    IfNew(Millis),
+}
+
+impl Ttl {
+    /// What it means for a key with this content.
+    const fn resolve(self, content: &Content) -> Self {
+        match self {
+            Self::IfNew(span) if content.value.is_none() => Self::After(span),
+            Self::IfNew(_) => Self::Unchanged,
+            Self::Unchanged | Self::Usual | Self::Never | Self::After(_) => self,
+        }
+    }
 }
 
 /// When a value is written.
@@ -247,7 +261,10 @@ impl Call {
             }
         };
         match change {
-            Some((store, ttl, told)) => Outcome::Changes(Change { store, ttl, told }),
+            Some((store, ttl, told)) => {
+                let ttl = ttl.resolve(content);
+                Outcome::Changes(Change { store, ttl, told })
+            }
             None => self.changes_nothing(Told::Unchanged, version),
         }
     }

@@ -22,3 +22,5 @@ mod repeats;
 #[cfg(test)]
 #[path = "../suite/seed.rs"]
 mod seed;
+#[cfg(test)]
+mod ttl;

@@ -139,6 +139,7 @@ impl Naive {
                     .map(|known| known.1.default_ttl);
                 row.expires = usual.flatten().map(|span| self.now.plus(span));
             }
+            Ttl::IfNew(_) => unreachable!("no write has it"),
             Ttl::Never => row.expires = None,
             Ttl::After(Millis(span)) => row.expires = Some(ShardTime(self.now.0 + span)),
         }

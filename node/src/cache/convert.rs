@@ -258,7 +258,7 @@ pub fn operation(
         Some(Wire::Put(put)) => {
             let operation = Operation::Put {
                 value: checked_value(&key, &put.value, &namespace.definition)?,
-                ttl: ttl(field, put.lifetime.as_ref())?,
+                ttl: ttl(field, put.lifetime.as_ref(), &namespace.definition)?,
                 condition: condition(field, put.condition.as_ref())?,
             };
             (operation, Asked::Put)
@@ -270,12 +270,20 @@ pub fn operation(
         Some(Wire::Increment(increment)) => {
             let operation = Operation::Add {
                 by: increment.by,
-                ttl: ttl(field, increment.lifetime.as_ref())?,
+                ttl: ttl(field, increment.lifetime.as_ref(), &namespace.definition)?,
             };
             (operation, Asked::Increment)
         }
         Some(Wire::Touch(touch)) => {
-            let ttl = ttl(field, touch.lifetime.as_ref())?;
+            let lifetime = touch.lifetime.and_then(|lifetime| lifetime.lifetime);
+            if let Some(pb::lifetime::Lifetime::TtlIfNewMs(_)) = lifetime {
+                let words = "is for put and increment: touch makes no new value; use ttl_ms";
+                return Err(Fault::invalid(
+                    format!("{field}lifetime.ttl_if_new_ms"),
+                    words,
+                ));
+            }
+            let ttl = ttl(field, touch.lifetime.as_ref(), &namespace.definition)?;
             (Operation::Touch { ttl }, Asked::Touch)
         }
         None => {
@@ -336,17 +344,27 @@ fn identity(field: &str, wire: Option<&pb::Identity>) -> Result<Option<Identity>
     }
 }
 
-fn ttl(field: &str, wire: Option<&pb::Lifetime>) -> Result<Ttl, Fault> {
+fn ttl(field: &str, wire: Option<&pb::Lifetime>, namespace: &Definition) -> Result<Ttl, Fault> {
     use pb::lifetime::Lifetime;
-    match wire.and_then(|wire| wire.lifetime.as_ref()) {
-        None | Some(Lifetime::Forever(false)) => Ok(Ttl::Unchanged),
-        Some(Lifetime::Forever(true)) => Ok(Ttl::Never),
-        Some(Lifetime::TtlMs(ttl @ 1..=MAX_TTL_MS)) => Ok(Ttl::After(Millis(*ttl))),
-        Some(Lifetime::TtlMs(_)) => {
+    let span = |name: &str, ttl: u64| match ttl {
+        1..=MAX_TTL_MS => Ok(Millis(ttl)),
+        _ => {
             let words = format!("must be 1 to {MAX_TTL}, a year");
-            Err(Fault::invalid(format!("{field}lifetime.ttl_ms"), words))
+            Err(Fault::invalid(format!("{field}lifetime.{name}"), words))
         }
-    }
+    };
+    // The home would count the default TTL from the commit, which comes up to the write-back delay later.
+    let is_delayed = matches!(namespace.write_policy, WritePolicy::BackLocal(_));
+    let default = namespace.default_ttl.filter(|_| is_delayed);
+    Ok(match wire.and_then(|wire| wire.lifetime) {
+        None | Some(Lifetime::Forever(false) | Lifetime::ClearTtl(false)) => {
+            default.map_or(Ttl::Unchanged, Ttl::IfNew)
+        }
+        Some(Lifetime::ClearTtl(true)) => default.map_or(Ttl::Usual, Ttl::After),
+        Some(Lifetime::Forever(true)) => Ttl::Never,
+        Some(Lifetime::TtlMs(ttl)) => Ttl::After(span("ttl_ms", ttl)?),
+        Some(Lifetime::TtlIfNewMs(ttl)) => Ttl::IfNew(span("ttl_if_new_ms", ttl)?),
+    })
 }
 
 const MAX_TTL_MS: u64 = MAX_TTL.0;
@@ -448,7 +466,6 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
 /// For how long a value lives on; 0: for ever.
 #[must_use]
 pub fn left(expires: Option<ShardTime>, now: ShardTime) -> u64 {
-    // One that is due lives until its home has deleted it.
     expires.map_or(0, |expires| expires.since(now).0.max(1))
 }
 

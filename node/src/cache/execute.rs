@@ -5,7 +5,10 @@
 
 use std::{sync::Arc, time::Instant};
 
-use lockstep_model::cache::{id::BootTime, memory::WritePolicy};
+use lockstep_model::{
+    ClusterVersion,
+    cache::{id::BootTime, memory::WritePolicy},
+};
 use lockstep_proto::cache::v1::{self as pb, operation_result::Result as Outcome};
 
 use super::{
@@ -17,7 +20,7 @@ use super::{
 use crate::{
     coherence::{agent::CallError, latency, namespaces::Namespace, now},
     fault::Fault,
-    router::Router,
+    router::{RouteError, Router},
 };
 
 /// Most operations of one request.
@@ -80,6 +83,12 @@ async fn carry_out(
         };
         checked.push(convert::operation(&field, &namespace.record, operation)?);
     }
+    if operations.iter().any(needs_version_3) {
+        let (needed, present) = (ClusterVersion::V3, router.directory().version());
+        if present < needed {
+            return Err(RouteError::VersionTooLow { needed, present }.into());
+        }
+    }
     let began = Instant::now();
     let histogram = match checked.iter().all(|(one, _)| one.operation.only_reads()) {
         true => &latency::READS,
@@ -92,4 +101,20 @@ async fn carry_out(
     };
     histogram.observe(began.elapsed().as_secs_f64());
     Ok(results)
+}
+
+/// True if it has a TTL option that a node of release d300cc9 would ignore.
+fn needs_version_3(operation: &pb::Operation) -> bool {
+    use pb::{lifetime::Lifetime, operation::Operation};
+    let lifetime = match &operation.operation {
+        Some(Operation::Put(put)) => put.lifetime,
+        Some(Operation::Increment(increment)) => increment.lifetime,
+        Some(Operation::Touch(touch)) => touch.lifetime,
+        Some(Operation::Get(_) | Operation::Delete(_)) | None => None,
+    };
+    let lifetime = lifetime.and_then(|lifetime| lifetime.lifetime);
+    matches!(
+        lifetime,
+        Some(Lifetime::TtlIfNewMs(_) | Lifetime::ClearTtl(true))
+    )
 }

@@ -139,7 +139,8 @@ pub(super) async fn entry(
     let ((key, view), (shard, now)) = row;
     let mut view = view.clone();
     for _ in 0..MAX_TRIES {
-        let Some(body) = view.body else {
+        let is_expired = view.expires.is_some_and(|at| at <= *now);
+        let Some(body) = view.body.filter(|_| !is_expired) else {
             return Ok(None);
         };
         let value = match keys_only {

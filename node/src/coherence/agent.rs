@@ -27,8 +27,8 @@ use lockstep_model::{
             Version,
         },
         lease::Timing,
-        line::{Access, Line, LineEffect, LineEvent, Mesi},
-        message::LineToAgent,
+        line::{Access, Line, LineEffect, LineEvent, Mesi, deadline},
+        message::{LineToAgent, LineToHome},
         operation::Operation,
         quota::Counted,
     },
@@ -236,7 +236,14 @@ impl Agent {
                 ..
             }
         );
-        let event = LineEvent::Receive(letter.message);
+        let expires = letter.ttl.and_then(|left| {
+            let open = segment.if_open(hash, &letter.key)?;
+            Some(deadline(open.sent, left))
+        });
+        let event = match expires {
+            Some(expires) => LineEvent::ReceiveExpiring(letter.message, expires),
+            None => LineEvent::Receive(letter.message),
+        };
         self.step(&mut segment, hash, &letter.key, under, event);
         if is_outdated {
             self.drop_outdated(&mut segment, hash, &letter.key);
@@ -320,6 +327,9 @@ impl Agent {
         let effects = match slot {
             Some(slot) => {
                 let effects = self.step_line(lease, slot, &mut access, event);
+                if effects.iter().any(awaits_answer) {
+                    slot.sent = access.now;
+                }
                 if let Policy::Local(delay) = policy
                     && slot.line.has_unsent()
                     && !std::mem::replace(&mut slot.is_to_flush, true)
@@ -378,6 +388,14 @@ impl Agent {
         let lease = lease.read();
         (slot.mesi(now(), &lease.link), slot.version())
     }
+}
+
+/// True for a message that the home answers. A line has one of them under way at a time.
+const fn awaits_answer(effect: &LineEffect) -> bool {
+    matches!(
+        effect,
+        LineEffect::Send(LineToHome::Ask { .. } | LineToHome::Write { .. })
+    )
 }
 
 #[cfg(test)]

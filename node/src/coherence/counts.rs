@@ -72,6 +72,7 @@ impl Counts {
                 | LineToAgent::Written { .. }
                 | LineToAgent::Refuse { .. },
             )
+            | LineEvent::ReceiveExpiring(..)
             | LineEvent::LeaseChanged
             | LineEvent::Flush
             | LineEvent::Evict => {}

@@ -4,6 +4,7 @@
 //! only while a majority has confirmed the leader; and what it proposes is repeated until it is applied, or refused for
 //! good.
 
+mod expiry;
 mod limits;
 mod saving;
 
@@ -45,7 +46,7 @@ use self::{
 use super::{Cache, downlink::Downlinks, lease::NoRoom, letter::Letter, now};
 use crate::{directory::Directory, replica::Replica, request::RequestError};
 
-/// How often leases and ages are looked at: a writer waits for so much longer, and a value lives so much longer.
+/// How often leases and ages are looked at: a writer waits for so much longer, and an expired value keeps its room.
 const TICK: Duration = Duration::from_millis(100);
 /// Most values that end because of their age at one look: each takes a log entry's room.
 const MAX_AGED: usize = 1_000;
@@ -119,6 +120,9 @@ impl Homes {
     /// An agent says something about a line.
     pub fn receive(&self, agent: AgentId, letter: Letter<LineToHome>) {
         if let Some(home) = self.get(letter.shard) {
+            if matches!(letter.message, LineToHome::Ask { .. }) {
+                home.expire_first(letter.term, &letter.key);
+            }
             let event = HomeEvent::Receive {
                 from: agent,
                 lease: letter.lease,
@@ -275,6 +279,7 @@ impl ShardHome {
                             shard: self.replica.shard,
                             term,
                             lease,
+                            ttl: self.ttl_with(&key, &message),
                             key,
                             message,
                         });
@@ -426,6 +431,7 @@ impl ShardHome {
             shard: self.replica.shard,
             term,
             lease: granted.lease,
+            ttl: self.time_left(&key).map(|(left, _)| left),
             key,
             message: LineToAgent::Grant {
                 request: granted.request,

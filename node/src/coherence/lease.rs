@@ -71,6 +71,7 @@ impl Present {
                 shard,
                 term: self.link.term(),
                 lease: self.link.lease(),
+                ttl: None,
                 key: key.clone(),
                 message,
             });

@@ -3,7 +3,7 @@
 //! Invariant: a letter names the lease that it stands under; who gets one of another lease ignores it.
 
 use lockstep_model::{
-    DecodeError, ShardId,
+    DecodeError, Millis, ShardId,
     cache::{
         id::{CacheKey, LeaseNumber, Term},
         message::{LineToAgent, LineToHome},
@@ -28,6 +28,8 @@ pub struct Letter<M> {
     pub key: CacheKey,
     /// What is said.
     pub message: M,
+    /// With a grant or a committed write: for how long the value lives on, if it has a TTL.
+    pub ttl: Option<Millis>,
 }
 
 /// What a letter may say.
@@ -75,6 +77,7 @@ impl<M: Content> Letter<M> {
             shard: self.shard.0,
             term: self.term.0,
             lease: self.lease.0,
+            ttl_ms: self.ttl.map(|ttl| ttl.0),
             message: encode_versioned(&(self.key, self.message)).into(),
         }
     }
@@ -89,6 +92,7 @@ impl<M: Content> Letter<M> {
             shard: ShardId(wire.shard),
             term: Term(wire.term),
             lease: LeaseNumber(wire.lease),
+            ttl: wire.ttl_ms.map(Millis),
             key,
             message,
         })

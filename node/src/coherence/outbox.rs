@@ -159,6 +159,7 @@ mod tests {
             shard: ShardId(1),
             term: Term(1),
             lease: LeaseNumber(1),
+            ttl: None,
             key: CacheKey::new(NamespaceId(1), b"key").unwrap(),
             message: LineToAgent::Grant {
                 request: RequestNumber(1),

@@ -9,7 +9,7 @@ use std::{
 };
 
 use lockstep_model::{Machine, QueueCommand, ShardTime};
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{absent::Absent, moves::Moves, partition::head_of};
@@ -17,6 +17,8 @@ use crate::{replica::Replica, router::Router};
 
 /// How often is looked for what is due.
 const PERIOD: Duration = Duration::from_millis(200);
+/// Least pause before the next TTL or delay is ended: those that follow closely share a log entry.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
 /// How often consumers are offered for again that got nothing although there are messages: each time costs an entry.
 const RETRY: Duration = Duration::from_secs(1);
 /// How long after it was elected a leader ends no lease: longer than consumers take to find it.
@@ -35,7 +37,9 @@ async fn look_after(replica: &Replica) {
     let mut retried = Instant::now();
     let mut absent = Absent::default();
     loop {
-        ticks.tick().await;
+        let timer = leads_since.and_then(|_| replica.next_timer());
+        let until = timer.map_or(PERIOD, |due| replica.time.until(due));
+        let _ = timeout(until.max(MIN_PAUSE), ticks.tick()).await;
         if !replica.leads() {
             if leads_since.take().is_some() {
                 replica.consumers.clear();

@@ -1,8 +1,8 @@
-//! Ending the TTLs and delays of messages on time.
+//! Ending the TTLs and delays of messages on time, and keeping expired values out of scans.
 //!
 //! Invariant: from cluster version 3 on, a query about queues sees no TTL or delay that was over when it came.
 
-use lockstep_model::{Command, Machine, Query, ShardTime};
+use lockstep_model::{Answer, Command, Machine, Query, ShardTime};
 
 use super::Replica;
 use crate::request::RequestError;
@@ -33,7 +33,18 @@ impl Replica {
         }
     }
 
-    fn next_timer(&self) -> Option<ShardTime> {
+    /// Answers a query from the state, at the present time.
+    pub(super) fn answer(&self, query: &Query) -> Answer {
+        let machine = self.machine.read();
+        if let (Machine::Data(shard), Query::Cache(query)) = (&*machine, query) {
+            return Answer::Cache(shard.cache().query_at(query, self.time.now()));
+        }
+        machine.query(query)
+    }
+
+    /// When the next TTL or delay of a message is over.
+    #[must_use]
+    pub fn next_timer(&self) -> Option<ShardTime> {
         match &*self.machine.read() {
             Machine::Data(shard) => shard.next_timer_in_queues(),
             Machine::Meta(_) => None,

@@ -185,11 +185,11 @@ pub struct Identity {
     #[prost(uint64, tag = "4")]
     pub patience_ms: u64,
 }
-/// Lifetime says how long a value lives from when its write is committed. Unset: a new value lives as long as
-/// the namespace's default, an old one as long as before.
+/// Lifetime says how long a value lives from when it is written. Unset: a new value gets the namespace's default
+/// TTL, and an existing one keeps its TTL. After that time the key is absent for every operation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lifetime {
-    #[prost(oneof = "lifetime::Lifetime", tags = "1, 2")]
+    #[prost(oneof = "lifetime::Lifetime", tags = "1, 2, 3, 4")]
     pub lifetime: ::core::option::Option<lifetime::Lifetime>,
 }
 /// Nested message and enum types in `Lifetime`.
@@ -202,6 +202,12 @@ pub mod lifetime {
         /// It never expires.
         #[prost(bool, tag = "2")]
         Forever(bool),
+        /// As `ttl_ms` if the key has no value; an existing value keeps its TTL. Not for Touch. Needs cluster version 3.
+        #[prost(uint64, tag = "3")]
+        TtlIfNewMs(u64),
+        /// Clears the old TTL: the value gets the namespace's default TTL, or none. Needs cluster version 3.
+        #[prost(bool, tag = "4")]
+        ClearTtl(bool),
     }
 }
 /// Condition says when a write is carried out. Unset: always.

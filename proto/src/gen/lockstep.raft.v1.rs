@@ -468,6 +468,9 @@ pub struct CacheLineMessage {
     /// An encoded `lockstep_model::cache::id::CacheKey`, and a `LineToHome` or a `LineToAgent`.
     #[prost(bytes = "bytes", tag = "4")]
     pub message: ::prost::bytes::Bytes,
+    /// With a grant or a committed write: for how long the value lives on. Unset if it has no TTL, and by release d300cc9.
+    #[prost(uint64, optional, tag = "55")]
+    pub ttl_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExchangeCacheLinesRequest {

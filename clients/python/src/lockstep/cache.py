@@ -103,8 +103,9 @@ class Caller:
 class Cache:
     """The keys of one namespace. A key has 1 to 1,024 bytes, a value at most 1 MiB unless the namespace says else.
 
-    `ttl` is how long a value lives from now on, in seconds. Without it an old value lives as long as before, and a new
-    one as long as the namespace says; `float("inf")` is for ever.
+    `ttl` is how long a value lives from now on, in seconds. Without it an existing value keeps its TTL, and a new one
+    gets the namespace's default; `float("inf")` is for ever. `ttl_if_new` applies only if the key has no value.
+    `clear_ttl` drops the old TTL: the value gets the namespace's default, or none. A write takes one of the three.
     """
 
     def __init__(self, caller: Caller, namespace: str) -> None:
@@ -154,6 +155,8 @@ class Cache:
         value: bytes | str,
         *,
         ttl: float | None = None,
+        ttl_if_new: float | None = None,
+        clear_ttl: bool = False,
         if_absent: bool = False,
         if_present: bool = False,
         if_version: Version | None = None,
@@ -164,7 +167,7 @@ class Cache:
             namespace=self.namespace,
             key=_bytes(key),
             value=_bytes(value),
-            lifetime=_lifetime(ttl),
+            lifetime=_lifetime(ttl, ttl_if_new, clear_ttl=clear_ttl),
             condition=_condition(absent=if_absent, present=if_present, version=if_version, value=if_value),
         )
         written = await self._caller.write(CACHE.Put, request)
@@ -182,10 +185,22 @@ class Cache:
         deleted = await self._caller.write(CACHE.Delete, request)
         return Written(deleted.deleted, _version(deleted))
 
-    async def increment(self, key: bytes | str, by: int = 1, *, ttl: float | None = None) -> int:
-        """Add to a key that has a number in decimal digits, or none; return the sum."""
+    async def increment(
+        self,
+        key: bytes | str,
+        by: int = 1,
+        *,
+        ttl: float | None = None,
+        ttl_if_new: float | None = None,
+        clear_ttl: bool = False,
+    ) -> int:
+        """Add to a key that has a number in decimal digits, or none; return the sum.
+
+        Every increment renews a `ttl`. For a window that ends, as in a rate limit, use `ttl_if_new`.
+        """
         by = integer("by", by, -(1 << 63), (1 << 63) - 1)
-        request = cache.IncrementRequest(namespace=self.namespace, key=_bytes(key), by=by, lifetime=_lifetime(ttl))
+        lifetime = _lifetime(ttl, ttl_if_new, clear_ttl=clear_ttl)
+        request = cache.IncrementRequest(namespace=self.namespace, key=_bytes(key), by=by, lifetime=lifetime)
         return int((await self._caller.write(CACHE.Increment, request)).value)
 
     async def touch(self, key: bytes | str, ttl: float) -> Written:
@@ -204,7 +219,13 @@ def _version(answer: Any) -> Version:
     return Version(version.term, version.grant, version.sequence)
 
 
-def _lifetime(ttl: float | None) -> Any:
+def _lifetime(ttl: float | None, ttl_if_new: float | None = None, *, clear_ttl: bool = False) -> Any:
+    if (ttl is not None) + (ttl_if_new is not None) + clear_ttl > 1:
+        raise InvalidArgumentError("a write takes only one of ttl, ttl_if_new and clear_ttl")
+    if clear_ttl:
+        return cache.Lifetime(clear_ttl=True)
+    if ttl_if_new is not None:
+        return cache.Lifetime(ttl_if_new_ms=millis("ttl_if_new", ttl_if_new))
     if ttl is None:
         return None
     if ttl == float("inf"):

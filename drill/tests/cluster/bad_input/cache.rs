@@ -213,6 +213,12 @@ async fn writes(client: &mut Client, findings: &mut Findings) {
         }),
         ..put("small", b"k", 1)
     };
+    let if_new = pb::PutRequest {
+        lifetime: Some(pb::Lifetime {
+            lifetime: Some(lifetime::Lifetime::TtlIfNewMs(0)),
+        }),
+        ..put("small", b"k", 1)
+    };
     let condition = pb::PutRequest {
         condition: Some(pb::Condition {
             condition: Some(condition::Condition::Value(vec![7; LARGEST + 1].into())),
@@ -231,6 +237,7 @@ async fn writes(client: &mut Client, findings: &mut Findings) {
         ("a value of 11 bytes", put("small", b"k", 11), TOO_LARGE),
         ("TTL 0", lifetime(0), INVALID),
         ("a TTL over a year", lifetime(TOO_LONG), INVALID),
+        ("TTL 0 if new", if_new, INVALID),
         ("client 0", identity(0, 1), INVALID),
         ("serial 0", identity(1, 0), INVALID),
         ("a condition over 16 MiB", condition, INVALID),

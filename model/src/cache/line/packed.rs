@@ -25,6 +25,29 @@ pub struct PackedLine {
     lease: LeaseNumber,
     value: Option<CacheValue>,
     version: Version,
+    expires: Deadline,
+}
+
+/// A [`BootTime`] in the five bytes that a packed line has to spare: up to 34 years. The greatest stands for none.
+#[derive(Clone, Copy, Debug)]
+struct Deadline([u8; 5]);
+
+impl Deadline {
+    const NONE: BootTime = BootTime((1 << 40) - 1);
+
+    fn new(expires: Option<BootTime>) -> Self {
+        let expires = expires.unwrap_or(Self::NONE).min(Self::NONE);
+        let [bytes @ .., _, _, _] = expires.0.to_le_bytes();
+        Self(bytes)
+    }
+
+    #[inline]
+    const fn get(self) -> BootTime {
+        let [first, second, third, fourth, fifth] = self.0;
+        BootTime(u64::from_le_bytes([
+            first, second, third, fourth, fifth, 0, 0, 0,
+        ]))
+    }
 }
 
 impl PackedLine {
@@ -34,6 +57,7 @@ impl PackedLine {
         let Line {
             state,
             content: Some(content),
+            expires,
             calls,
             own: None,
             lent: None,
@@ -65,6 +89,7 @@ impl PackedLine {
             lease,
             value: content.value.clone(),
             version: content.version,
+            expires: Deadline::new(*expires),
         })
     }
 
@@ -93,6 +118,7 @@ impl PackedLine {
                 version: self.version,
                 answers,
             }),
+            expires: Some(self.expires.get()).filter(|expires| *expires != Deadline::NONE),
             ..Line::default()
         };
         (key, line)
@@ -121,7 +147,8 @@ impl PackedLine {
     #[must_use]
     #[inline]
     pub fn hit(&self, now: BootTime, link: &Link) -> Option<(Option<CacheValue>, Version)> {
-        (self.mesi(now, link) != Mesi::Invalid).then(|| (self.value.clone(), self.version))
+        (self.mesi(now, link) != Mesi::Invalid && now < self.expires.get())
+            .then(|| (self.value.clone(), self.version))
     }
 
     /// The version of the copy that it keeps.

@@ -19,6 +19,7 @@ impl Line {
     ) {
         if matches!(self.state, State::Asked { request: asked, .. } if asked == request) {
             (self.state, self.content, self.own) = (State::Free, None, None);
+            self.expires = None;
             for task in self.calls.drain(..) {
                 effects.push(match task.is_answered {
                     true => LineEffect::Lost,

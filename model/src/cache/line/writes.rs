@@ -7,8 +7,9 @@ use super::{LineEffect, Task};
 use crate::cache::{
     content::{Content, KeptAnswer, Write},
     id::{GrantNumber, Term, Version},
-    operation::{Call, CallReply, Change},
+    operation::{Call, CallReply, Change, Ttl},
 };
+use crate::id::Millis;
 
 /// Bytes of overwritten writes after which a line does not wait for its namespace's delay: a log entry's worth.
 const MAX_OVERWRITTEN_BYTES: usize = 1 << 20;
@@ -54,6 +55,22 @@ impl Writes {
 
     pub(super) const fn is_empty(&self) -> bool {
         self.under_way.is_none() && self.next.is_none()
+    }
+
+    /// True if what is not sent yet gives the value another TTL.
+    pub(super) fn changes_ttl(&self) -> bool {
+        self.next
+            .as_ref()
+            .is_some_and(|next| next.write.ttl != Ttl::Unchanged)
+    }
+
+    /// The TTL that is not sent yet, if there is one, is at most so long.
+    pub(super) fn limit_ttl(&mut self, most: Millis) {
+        if let Some(next) = &mut self.next
+            && let Ttl::After(span) = &mut next.write.ttl
+        {
+            *span = most.min(*span);
+        }
     }
 
     /// Changes the content, and has the change sent with the next write.

@@ -22,6 +22,16 @@ impl Memory {
         aged.filter_map(|(_, key)| Some((key, self.rows.get(key)?.version)))
     }
 
+    /// When a key's value is too old, and its version; none if it has no TTL.
+    #[must_use]
+    pub fn expiry(&self, key: &CacheKey) -> Option<(ShardTime, Version)> {
+        if self.index.ages.is_empty() {
+            return None;
+        }
+        let row = self.rows.get(key)?;
+        Some((row.expires?, row.version))
+    }
+
     /// When [`super::CacheCommand::Forget`] is to be proposed; none if nothing will be due.
     #[must_use]
     pub fn next_due(&self) -> Option<ShardTime> {

@@ -24,6 +24,12 @@ impl Memory {
     /// Answers a question from the present state.
     #[must_use]
     pub fn query(&self, query: &CacheQuery) -> CacheAnswer {
+        self.query_at(query, ShardTime(0))
+    }
+
+    /// As [`Self::query`]; a scan leaves out the values that have expired by `now`.
+    #[must_use]
+    pub fn query_at(&self, query: &CacheQuery, now: ShardTime) -> CacheAnswer {
         match query {
             CacheQuery::Describe { namespace } => {
                 let known = self.namespaces.get(namespace);
@@ -43,8 +49,9 @@ impl Memory {
                 limit,
             } => {
                 let keys = self.scan(*namespace, prefix, after.as_ref());
+                let keys = keys.filter(|(_, view)| view.expires.is_none_or(|at| now < at));
                 CacheAnswer::Keys {
-                    now: ShardTime(0),
+                    now,
                     keys: keys.take(page(*limit)).collect(),
                 }
             }
@@ -53,7 +60,7 @@ impl Memory {
                 prefix,
                 after,
             } => CacheAnswer::Changes {
-                now: ShardTime(0),
+                now,
                 changes: self.changes(*namespace, prefix, *after),
             },
             CacheQuery::Agents => CacheAnswer::Agents(self.agents.iter().copied().collect()),

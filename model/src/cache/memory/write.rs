@@ -46,12 +46,12 @@ impl Memory {
             ValueWrite::Remove => None,
         };
         let expires = match write.ttl {
-            Ttl::Unchanged if before.is_some_and(|row| row.body.is_some()) => {
+            Ttl::Unchanged | Ttl::IfNew(_) if before.is_some_and(|row| row.body.is_some()) => {
                 before.and_then(|row| row.expires)
             }
             Ttl::Unchanged | Ttl::Usual => usual.map(|span| place.at.plus(span)),
             Ttl::Never => None,
-            Ttl::After(span) => Some(place.at.plus(span)),
+            Ttl::After(span) | Ttl::IfNew(span) => Some(place.at.plus(span)),
         };
         let mut row = Row {
             version: write.version,

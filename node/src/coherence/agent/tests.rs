@@ -81,6 +81,7 @@ async fn answer(agent: &Arc<Agent>, outgoing: &mut Outgoing<LineToHome>) -> usiz
             shard: letter.shard,
             term: letter.term,
             lease: letter.lease,
+            ttl: None,
             key: letter.key,
             message,
         });
@@ -201,6 +202,7 @@ async fn grant(agent: &Arc<Agent>, outgoing: &mut Outgoing<LineToHome>) {
         shard: letter.shard,
         term: letter.term,
         lease: letter.lease,
+        ttl: None,
         key: letter.key,
         message: LineToAgent::Grant {
             request,

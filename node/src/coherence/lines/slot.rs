@@ -56,6 +56,8 @@ pub struct OpenLine {
     pub is_to_flush: bool,
     /// True while a timer waits for the end of its loans.
     pub is_to_reclaim: bool,
+    /// When it last asked for the line, or sent a write: the TTL in the answer counts from then.
+    pub sent: BootTime,
     /// What it was counted with.
     bytes: usize,
 }
@@ -70,6 +72,7 @@ impl Form {
             limit: None,
             is_to_flush: false,
             is_to_reclaim: false,
+            sent: BootTime(0),
             bytes,
         }))
     }

@@ -47,7 +47,8 @@ tagged!(ValueWrite, "change of a value", {
 impl Encode for Ttl {
     fn encode_into(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Unchanged => out.push(1),
+            // The second is resolved before a write is made.
+            Self::Unchanged | Self::IfNew(_) => out.push(1),
             Self::Never => out.push(2),
             Self::After(span) => put(out, 3, &[span]),
             Self::Usual => out.push(4),
