@@ -10,10 +10,7 @@ mod saving;
 
 use std::{
     collections::{BTreeMap, HashSet},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -48,8 +45,6 @@ use crate::{directory::Directory, replica::Replica, request::RequestError};
 
 /// How often leases and ages are looked at: a writer waits for so much longer, and an expired value keeps its room.
 const TICK: Duration = Duration::from_millis(100);
-/// Most values that end because of their age at one look: each takes a log entry's room.
-const MAX_AGED: usize = 1_000;
 /// Pause before something is proposed, or read, again.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -294,36 +289,6 @@ impl ShardHome {
             }
         }
         is_renewed
-    }
-
-    /// Does what is due by the clocks.
-    fn tick(self: &Arc<Self>, term: Term) {
-        self.step(term, HomeEvent::Tick);
-        let time = self.replica.time.now();
-        let (aged, forgets) = match &*self.replica.machine.read() {
-            Machine::Data(shard) => {
-                let memory = shard.cache();
-                let aged = memory.aged(time).take(MAX_AGED);
-                let aged: Vec<_> = aged.map(|(key, version)| (key.clone(), version)).collect();
-                (aged, memory.next_due().is_some_and(|due| due <= time))
-            }
-            Machine::Meta(_) => return,
-        };
-        for (key, version) in aged {
-            self.step(term, HomeEvent::Expire(key, version));
-        }
-        if forgets && !self.forgets.swap(true, Ordering::AcqRel) {
-            let home = Arc::clone(self);
-            tokio::spawn(async move {
-                // If it is not done, it is due still.
-                let _ = home
-                    .replica
-                    .proposer
-                    .propose(CacheCommand::Forget.into())
-                    .await;
-                home.forgets.store(false, Ordering::Release);
-            });
-        }
     }
 
     /// An agent that knows these namespaces wants a lease, or more of it. Waits for a while for what may hinder

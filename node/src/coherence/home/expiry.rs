@@ -1,11 +1,11 @@
-//! Telling agents when values expire, and deleting those that are asked for too late.
+//! Telling agents when values expire, and deleting them: when they are asked for, or by a sweep.
 //!
 //! Invariant: a request for an expired value waits for the deletion of that value alone, not for the sweep of others.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use lockstep_model::{
-    Millis,
+    CacheCommand, Machine, Millis,
     cache::{
         home::HomeEvent,
         id::{CacheKey, Term, Version},
@@ -15,7 +15,40 @@ use lockstep_model::{
 
 use super::ShardHome;
 
+/// Most values that end because of their age at one look: each takes a log entry's room.
+const MAX_AGED: usize = 1_000;
+
 impl ShardHome {
+    /// Does what is due by the clocks.
+    pub(super) fn tick(self: &Arc<Self>, term: Term) {
+        self.step(term, HomeEvent::Tick);
+        let time = self.replica.time.now();
+        let (aged, forgets) = match &*self.replica.machine.read() {
+            Machine::Data(shard) => {
+                let memory = shard.cache();
+                let aged = memory.aged(time).take(MAX_AGED);
+                let aged: Vec<_> = aged.map(|(key, version)| (key.clone(), version)).collect();
+                (aged, memory.next_due().is_some_and(|due| due <= time))
+            }
+            Machine::Meta(_) => return,
+        };
+        for (key, version) in aged {
+            self.step(term, HomeEvent::Expire(key, version));
+        }
+        if forgets && !self.forgets.swap(true, Ordering::AcqRel) {
+            let home = Arc::clone(self);
+            tokio::spawn(async move {
+                // If it is not done, it is due still.
+                let _ = home
+                    .replica
+                    .proposer
+                    .propose(CacheCommand::Forget.into())
+                    .await;
+                home.forgets.store(false, Ordering::Release);
+            });
+        }
+    }
+
     /// For how long a key's value lives on, and its version; none if it has no TTL.
     pub(super) fn time_left(&self, key: &CacheKey) -> Option<(Millis, Version)> {
         let (expires, version) = self.memory(|memory| memory.expiry(key))??;
