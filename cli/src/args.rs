@@ -366,9 +366,9 @@ pub(crate) enum LeaderAction {
 pub(crate) enum BackupAction {
     /// Write what the cluster holds to a file
     ///
-    /// Reads each shard from its leader, as of one moment, and then queues with their messages and the cache
-    /// with its values, while the cluster serves. The file is compressed and checksummed, only its owner can
-    /// read it, and it must not exist yet.
+    /// Copies queues with their messages, the cache with its values and Redis credentials, and users and
+    /// roles, while the cluster serves. The file is compressed and checksummed, only its owner can read it,
+    /// and it must not exist yet.
     Save {
         /// The file to write; - is standard output
         file: PathBuf,
@@ -379,8 +379,8 @@ pub(crate) enum BackupAction {
     /// Load a backup into a new, unused cluster
     ///
     /// All tokens of the new cluster will be greater than those of the old one. Sessions are leases
-    /// and do not come back; their locks are free. Messages are delivered anew. The number of shards may
-    /// differ. Refused if the cluster is in use; safe to repeat for an hour.
+    /// and do not come back; their locks are free. Messages that consumers had are delivered again. The
+    /// number of shards may differ. Refused if the cluster was used; repeat it if it is interrupted.
     Restore {
         /// The file to read; - is standard input
         file: PathBuf,

@@ -4,7 +4,8 @@
 //! length (u32, never 0), the CRC-32 (IEEE 802.3) of its bytes (u32), and the bytes, compressed by zlib
 //! (RFC 1950): [`PART`] and a part of the backup, or [`CONTENT`] and a piece of what the cluster holds
 //! beside its locks; then 0 (u32), the number of records (u64), and the CRC-32 of everything before (u32).
-//! Version 1 has only parts, and no byte that says so.
+//! Version 1 has only parts, and no byte that says so. In version 3 the parts hold the contents too; version 2 is still
+//! written for clusters that cannot send them.
 //!
 //! Invariant: the last record is handed out only if the checksum of the whole file matches. A damaged byte
 //! is detected wherever it is.
@@ -17,10 +18,12 @@ use std::{
 };
 
 use flate2::{Compression, read::ZlibDecoder, write::ZlibEncoder};
-use lockstep_client::{BackupError, BackupOrder, BackupPart, Content};
+use lockstep_client::{BackupContents, BackupError, BackupOrder, BackupPart, Content};
 
 /// How every backup begins. The last byte is the version.
-const MAGIC: [u8; 16] = *b"LOCKSTEP-BACKUP\x02";
+const MAGIC: [u8; 16] = *b"LOCKSTEP-BACKUP\x03";
+/// How a backup of a cluster at version 2 begins.
+const MAGIC_V2: [u8; 16] = *b"LOCKSTEP-BACKUP\x02";
 /// How a backup of release 7544b96 begins.
 const MAGIC_V1: [u8; 16] = *b"LOCKSTEP-BACKUP\x01";
 /// How a record begins.
@@ -92,13 +95,17 @@ pub(crate) struct Writer<W> {
 }
 
 impl<W: Write> Writer<W> {
-    /// Begins.
-    pub(crate) fn new(out: W) -> io::Result<Self> {
+    /// Begins a backup whose parts hold its contents, or one that release d300cc9 can read.
+    pub(crate) fn new(out: W, parts_hold_contents: bool) -> io::Result<Self> {
         let mut writer = Self {
             out: Summed::new(out),
             records: 0,
         };
-        writer.put(&MAGIC)?;
+        writer.put(if parts_hold_contents {
+            &MAGIC
+        } else {
+            &MAGIC_V2
+        })?;
         Ok(writer)
     }
 
@@ -174,7 +181,7 @@ impl<R: Read> Reader<R> {
             ahead: None,
         };
         match reader.take() {
-            Ok(magic) if magic == MAGIC => {}
+            Ok(MAGIC | MAGIC_V2) => {}
             Ok(MAGIC_V1) => reader.is_v1 = true,
             Ok(sealed::MAGIC) => return Err(FileError::Encrypted),
             Ok(_) | Err(FileError::Damaged(_)) => return Err(FileError::NoBackup),
@@ -182,6 +189,11 @@ impl<R: Read> Reader<R> {
         }
         reader.ahead = reader.record()?;
         Ok(reader)
+    }
+
+    /// What the parts hold beside tokens: complete after the last of them.
+    pub(crate) const fn contents(&self) -> Option<BackupContents> {
+        self.order.contents()
     }
 
     /// The next record; none after the last.
@@ -315,7 +327,7 @@ mod tests {
     }
 
     fn file() -> Vec<u8> {
-        let mut writer = Writer::new(Vec::new()).unwrap();
+        let mut writer = Writer::new(Vec::new(), false).unwrap();
         for part in parts() {
             writer.part(&part).unwrap();
         }

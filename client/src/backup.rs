@@ -1,7 +1,7 @@
 //! The parts of a backup, in the order in which they are written and read.
 //!
-//! Invariant: callers get a head, every shard in full, and the end. Anything missing, damaged or
-//! out of order is an error, never a shorter backup. No wait for a part is unbounded.
+//! Invariant: callers get a head, every shard in full, the contents if the head announces them, and the end.
+//! Anything missing, damaged or out of order is an error, never a shorter backup. No wait for a part is unbounded.
 
 use std::time::Duration;
 
@@ -34,12 +34,12 @@ pub enum BackupPartKind {
     Shard {
         /// Which, from 1.
         shard: u32,
-        /// The backup contains at least everything up to this index of its log.
+        /// The backup contains at least everything up to this index of its log; 0 if it does not say.
         index: u64,
         /// Bytes of its state.
         bytes: u64,
     },
-    /// Some bytes of a shard's state.
+    /// Some bytes of a shard's state, or of the contents.
     Chunk {
         /// The number of bytes.
         bytes: u64,
@@ -55,6 +55,35 @@ pub struct Restored {
     pub shards: u32,
     /// Every new token is greater than this.
     pub tokens_above: u64,
+}
+
+/// How a restore stands once the cluster has all parts; see [`crate::Client::restore_parts`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoreProgress {
+    /// What it has done.
+    pub restored: Restored,
+    /// False if the backup's [`crate::Content`] is still to be restored.
+    pub is_complete: bool,
+    /// True if the cluster had this backup already, and nothing has changed.
+    pub is_repeated: bool,
+    pub(crate) backup_id: Option<u64>,
+}
+
+/// What the parts of a backup hold beside tokens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupContents {
+    /// The number of queues.
+    pub queues: u64,
+    /// Their messages; 0 until the end has come.
+    pub messages: u64,
+    /// The number of namespaces.
+    pub namespaces: u64,
+    /// Their values; 0 until the end has come.
+    pub keys: u64,
+    /// The number of namespaces whose Redis password or client key is in the backup.
+    pub redis_credentials: u64,
 }
 
 impl BackupPart {
@@ -93,6 +122,9 @@ impl BackupPart {
             Some(Part::Chunk(chunk)) => BackupPartKind::Chunk {
                 bytes: chunk.data.len() as u64,
             },
+            Some(Part::PieceChunk(chunk)) => BackupPartKind::Chunk {
+                bytes: chunk.data.len() as u64,
+            },
             Some(Part::End(_)) | None => BackupPartKind::End,
         }
     }
@@ -107,6 +139,9 @@ pub struct BackupOrder {
     /// Bytes of the current shard that have arrived, and its total.
     got: u64,
     total: u64,
+    contents: Option<BackupContents>,
+    /// Bytes of the contents that have arrived.
+    piece_bytes: u64,
     ended: bool,
 }
 
@@ -122,7 +157,15 @@ impl BackupOrder {
         };
         let between = self.got == self.total && !self.ended;
         match (&part.0.part, self.shards) {
-            (Some(Part::Head(head)), None) if head.shards > 0 => self.shards = Some(head.shards),
+            (Some(Part::Head(head)), None) if head.shards > 0 => {
+                self.shards = Some(head.shards);
+                self.contents = head.contents.map(|contents| BackupContents {
+                    queues: contents.queues,
+                    namespaces: contents.namespaces,
+                    redis_credentials: contents.redis_credentials,
+                    ..BackupContents::default()
+                });
+            }
             (Some(Part::Shard(next)), Some(shards))
                 if between && self.shard < shards && next.shard == self.shard + 1 =>
             {
@@ -139,17 +182,37 @@ impl BackupOrder {
                 }
                 self.got = after;
             }
-            (Some(Part::End(end)), Some(shards))
-                if between && self.shard == shards && end.shards == shards =>
+            (Some(Part::PieceChunk(chunk)), Some(shards))
+                if between
+                    && self.shard == shards
+                    && self.contents.is_some()
+                    && chunk.offset == self.piece_bytes =>
             {
+                if crc32fast::hash(&chunk.data) != chunk.crc || chunk.data.is_empty() {
+                    let words = format!("the contents are damaged from byte {}", chunk.offset);
+                    return Err(BackupError::Unreadable(words));
+                }
+                self.piece_bytes += chunk.data.len() as u64;
+            }
+            (Some(Part::End(end)), Some(shards))
+                if between
+                    && (self.shard, end.shards) == (shards, shards)
+                    && end.piece_bytes == self.piece_bytes =>
+            {
+                if let Some(contents) = &mut self.contents {
+                    (contents.messages, contents.keys) = (end.messages, end.keys);
+                }
                 self.ended = true;
             }
-            (
-                Some(Part::Head(_) | Part::Shard(_) | Part::Chunk(_) | Part::End(_)) | None,
-                Some(_) | None,
-            ) => return Err(out_of_order()),
+            _ => return Err(out_of_order()),
         }
         Ok(())
+    }
+
+    /// What the parts hold beside tokens; none before the head, and if they hold nothing else.
+    #[must_use]
+    pub const fn contents(&self) -> Option<BackupContents> {
+        self.contents
     }
 
     /// Checks that no part is missing.
@@ -173,6 +236,9 @@ impl BackupOrder {
             }
             Some(shards) if self.shard < shards => format!("shard {}", self.shard + 1),
             Some(_) if self.ended => "nothing".to_owned(),
+            Some(_) if self.contents.is_some() => {
+                format!("byte {} of its contents, or its end", self.piece_bytes)
+            }
             Some(_) => "its end".to_owned(),
         }
     }
@@ -191,6 +257,12 @@ impl Backup {
             parts,
             order: BackupOrder::default(),
         }
+    }
+
+    /// See [`BackupOrder::contents`].
+    #[must_use]
+    pub const fn contents(&self) -> Option<BackupContents> {
+        self.order.contents()
     }
 
     /// The next part, verified; `None` after the end.
@@ -226,6 +298,14 @@ mod tests {
                 crc: crc32fast::hash(data),
             })
         };
+        let piece = |offset, data: &[u8]| {
+            Part::PieceChunk(pb::BackupPieceChunk {
+                offset,
+                data: data.to_vec(),
+                crc: crc32fast::hash(data),
+                ends_piece: true,
+            })
+        };
         let shard = |shard, total_bytes| {
             Part::Shard(pb::BackupShard {
                 shard,
@@ -235,6 +315,7 @@ mod tests {
         };
         let head = pb::BackupHead {
             shards: 2,
+            contents: Some(pb::BackupContents::default()),
             ..pb::BackupHead::default()
         };
         vec![
@@ -243,7 +324,13 @@ mod tests {
             chunk(0, b"abc"),
             chunk(3, b"de"),
             shard(2, 0),
-            Part::End(pb::BackupEnd { shards: 2 }),
+            piece(0, b"fg"),
+            piece(2, b"h"),
+            Part::End(pb::BackupEnd {
+                shards: 2,
+                piece_bytes: 3,
+                ..pb::BackupEnd::default()
+            }),
         ]
     }
 

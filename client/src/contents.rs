@@ -1,5 +1,5 @@
-//! What a cluster holds beside its locks, piece by piece, for backups: queues with their messages, and the cache's
-//! namespaces with their values.
+//! What a cluster holds beside its locks, as requests of the public interface: the backups of clusters before version
+//! 3, whose nodes cannot copy their state.
 //!
 //! Invariant: a piece is what brings it back, and may be brought back twice: a message that comes again within an
 //! hour is stored once, and a key that has a value keeps it.

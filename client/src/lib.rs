@@ -100,7 +100,9 @@ pub use self::{
     accounts::{Accounts, Caller, Token, User},
     acquire::Wait,
     address::AddressError,
-    backup::{Backup, BackupOrder, BackupPart, BackupPartKind, Restored},
+    backup::{
+        Backup, BackupContents, BackupOrder, BackupPart, BackupPartKind, RestoreProgress, Restored,
+    },
     barrier::BarrierRequest,
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,

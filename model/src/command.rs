@@ -7,6 +7,7 @@
 mod codec;
 
 use crate::{
+    backup::RestoreCommand,
     body::Body,
     cache::CacheCommand,
     clock::ClockCommand,
@@ -53,6 +54,8 @@ pub enum Command {
     Cache(CacheCommand),
     /// Of the clock by which its messages and cached values expire.
     Clock(ClockCommand),
+    /// Of a restore, for a shard of either kind.
+    Restore(RestoreCommand),
 }
 
 impl Command {
@@ -68,6 +71,7 @@ impl Command {
             Self::Meta(command) => command.grows(),
             Self::Queue(command) => command.grows(),
             Self::Cache(command) => command.grows(),
+            Self::Restore(command) => matches!(command, RestoreCommand::Import { .. }),
             Self::Expire | Self::Clock(_) => false,
         }
     }
@@ -77,7 +81,7 @@ impl Command {
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Meta(command) => command.min_cluster_version(),
-            Self::Clock(_) => ClusterVersion::V3,
+            Self::Clock(_) | Self::Restore(_) => ClusterVersion::V3,
             Self::Queue(command) => command.min_cluster_version(),
             Self::Cache(command) => command.min_cluster_version(),
             Self::Session(_) | Self::Lock(_) | Self::Expire => ClusterVersion::V2,
@@ -88,7 +92,7 @@ impl Command {
     #[must_use]
     pub const fn uses_expiry_clock(&self) -> bool {
         match self {
-            Self::Queue(_) | Self::Cache(_) => true,
+            Self::Queue(_) | Self::Cache(_) | Self::Restore(_) => true,
             Self::Session(_) | Self::Lock(_) | Self::Expire | Self::Meta(_) | Self::Clock(_) => {
                 false
             }
@@ -101,7 +105,7 @@ impl Command {
         match self {
             Self::Session(command) => command.repeatable(),
             Self::Lock(command) => command.repeatable(),
-            Self::Expire | Self::Clock(_) => true,
+            Self::Expire | Self::Clock(_) | Self::Restore(_) => true,
             Self::Meta(command) => command.repeatable(),
             Self::Queue(command) => command.repeatable(),
             Self::Cache(command) => command.repeatable(),
@@ -114,7 +118,9 @@ impl Command {
         match self {
             Self::Session(command) => command.waits(),
             Self::Lock(command) => command.waits(),
-            Self::Expire | Self::Queue(_) | Self::Cache(_) | Self::Clock(_) => None,
+            Self::Expire | Self::Queue(_) | Self::Cache(_) | Self::Clock(_) | Self::Restore(_) => {
+                None
+            }
             Self::Meta(command) => command.waits(),
         }
     }
@@ -126,6 +132,7 @@ impl Command {
             + match self {
                 Self::Session(command) => command.weight(),
                 Self::Lock(command) => command.weight(),
+                Self::Restore(command) => command.weight(),
                 Self::Expire | Self::Clock(_) => 0,
                 Self::Meta(command) => command.weight(),
                 Self::Queue(command) => command.weight(),
@@ -135,14 +142,22 @@ impl Command {
 
     /// The bodies that come with it, in order.
     pub fn bodies(&self) -> impl Iterator<Item = Body> + '_ {
-        let (messages, value) = match self {
-            Self::Queue(command) => (Some(command.bodies()), None),
-            Self::Cache(command) => (None, command.body()),
+        let (messages, value, restored): (_, _, &[Body]) = match self {
+            Self::Queue(command) => (Some(command.bodies()), None, &[]),
+            Self::Cache(command) => (None, command.body(), &[]),
+            Self::Restore(command) => (None, None, command.bodies()),
             Self::Session(_) | Self::Lock(_) | Self::Expire | Self::Meta(_) | Self::Clock(_) => {
-                (None, None)
+                (None, None, &[])
             }
         };
-        messages.into_iter().flatten().chain(value)
+        let messages = messages.into_iter().flatten();
+        messages.chain(value).chain(restored.iter().copied())
+    }
+}
+
+impl From<RestoreCommand> for Command {
+    fn from(command: RestoreCommand) -> Self {
+        Self::Restore(command)
     }
 }
 

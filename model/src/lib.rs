@@ -6,6 +6,7 @@
 
 pub mod accounts;
 pub mod applied;
+pub mod backup;
 pub mod body;
 pub mod cache;
 pub mod clock;

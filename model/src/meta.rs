@@ -6,13 +6,14 @@
 mod change;
 mod codec;
 pub mod command;
-mod namespaces;
+pub(crate) mod namespaces;
 pub(crate) mod query;
-mod queues;
+pub(crate) mod queues;
 pub(crate) mod record;
 mod recovered;
 mod register;
 pub(crate) mod reply;
+mod restore;
 
 use std::collections::BTreeMap;
 
@@ -34,10 +35,11 @@ use queues::QueueTable;
 use crate::{
     accounts::{AccountChange, Accounts},
     applied::Applied,
+    backup::{BackupAnswer, BackupQuery, Found, Progress},
     cluster_version::ClusterVersion,
     codec::{DecodeError, check_bounds},
     command::{Batch, Command},
-    id::{ClusterId, NodeId, ShardId},
+    id::{ClusterId, NodeId, ShardId, ShardTime},
     outcome::Outcome,
     query::{Answer, Query},
     reply::{Refusal, Reply},
@@ -68,6 +70,7 @@ struct Founded {
     namespaces: NamespaceTable,
     accounts: Accounts,
     version: ClusterVersion,
+    restore: Option<Progress>,
 }
 
 impl Meta {
@@ -84,7 +87,10 @@ impl Meta {
             .commands
             .into_iter()
             .map(|command| match command {
-                Command::Meta(command) => Outcome::Done(self.apply_one(command)),
+                Command::Meta(command) => Outcome::Done(self.admit(command)),
+                Command::Restore(command) => {
+                    Outcome::Done(self.change(|founded| founded.apply_restore(command)))
+                }
                 Command::Session(_)
                 | Command::Lock(_)
                 | Command::Queue(_)
@@ -104,15 +110,26 @@ impl Meta {
     pub fn query(&self, query: &Query) -> Answer {
         match query {
             Query::Meta(query) => Answer::Meta(self.answer(query)),
-            Query::Session(_) | Query::Lock(_) | Query::Queue(_) | Query::Cache(_) => {
-                Answer::WrongShard
+            Query::Backup(BackupQuery::Summary) => {
+                let summary = self.founded.as_ref().map(Founded::summary);
+                Answer::Backup(BackupAnswer {
+                    now: ShardTime(0),
+                    requires_encryption: false,
+                    found: Found::Summary(summary.unwrap_or_default()),
+                })
             }
+            Query::Backup(_)
+            | Query::Session(_)
+            | Query::Lock(_)
+            | Query::Queue(_)
+            | Query::Cache(_) => Answer::WrongShard,
         }
     }
 
     fn answer(&self, query: &MetaQuery) -> MetaAnswer {
-        let queues = self.founded.as_ref().map(|founded| &founded.queues);
-        let namespaces = self.founded.as_ref().map(|founded| &founded.namespaces);
+        let shown = self.founded.as_ref().filter(|it| !it.is_importing());
+        let queues = shown.map(|founded| &founded.queues);
+        let namespaces = shown.map(|founded| &founded.namespaces);
         match query {
             MetaQuery::Cluster => MetaAnswer::Cluster(self.cluster()),
             MetaQuery::Accounts { known } => {
@@ -167,6 +184,14 @@ impl Meta {
             lifecycles: founded.lifecycles.clone(),
             version: founded.version,
         })
+    }
+
+    /// Applies a command, unless a restore is in its way.
+    fn admit(&mut self, command: MetaCommand) -> Reply {
+        match self.founded.as_mut().map(|it| it.note_use(&command)) {
+            Some(Err(refusal)) => refusal.into(),
+            Some(Ok(())) | None => self.apply_one(command),
+        }
     }
 
     fn apply_one(&mut self, command: MetaCommand) -> Reply {
@@ -321,6 +346,7 @@ impl Founded {
             namespaces: NamespaceTable::default(),
             accounts: Accounts::default(),
             version,
+            restore: None,
         };
         founded.check()?;
         Ok(founded)

@@ -4,6 +4,7 @@
 //! asked stands in its room; here is only which services there are.
 
 use crate::{
+    backup::{BackupAnswer, BackupQuery},
     cache::{CacheAnswer, CacheQuery},
     codec::{Decode, DecodeError, Encode, Reader, decode_versioned, encode_versioned, tagged},
     locks::query::{LockAnswer, LockQuery},
@@ -25,6 +26,8 @@ pub enum Query {
     Queue(QueueQuery),
     /// About the cache's memory.
     Cache(CacheQuery),
+    /// Of a backup or a restore.
+    Backup(BackupQuery),
 }
 
 /// An answer. Encoded with [`Answer::encode`].
@@ -42,6 +45,8 @@ pub enum Answer {
     Queue(QueueAnswer),
     /// About the cache's memory.
     Cache(CacheAnswer),
+    /// To a backup or a restore.
+    Backup(BackupAnswer),
 }
 
 impl Query {
@@ -82,6 +87,7 @@ tagged!(Query, "query", {
     3 => Meta(query),
     4 => Queue(query),
     5 => Cache(query),
+    40 => Backup(query),
 });
 
 tagged!(Answer, "answer", {
@@ -91,4 +97,5 @@ tagged!(Answer, "answer", {
     4 => Meta(answer),
     5 => Queue(answer),
     6 => Cache(answer),
+    40 => Backup(answer),
 });

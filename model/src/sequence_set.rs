@@ -29,6 +29,14 @@ pub(crate) struct SequenceSet {
     len: u64,
 }
 
+impl PartialEq for SequenceSet {
+    fn eq(&self, other: &Self) -> bool {
+        self.len == other.len && self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for SequenceSet {}
+
 #[derive(Clone, Debug)]
 enum Chunk {
     Runs(Vec<Run>),

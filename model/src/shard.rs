@@ -3,10 +3,12 @@
 //! Invariants: a command is the business of one service; a session that ends is let go of by every
 //! service before the kernel ends it; and each pending request is known to exactly one service.
 
+mod restore;
 mod view;
 
 use crate::{
     applied::Applied,
+    backup::Progress,
     cache::{Memory, memory::Place},
     clock::{Clock, ClockCommand},
     codec::{Decode, DecodeError, Encode, Reader, sections},
@@ -23,6 +25,8 @@ use crate::{
 
 /// The tag of the expiry clock in a snapshot.
 const CLOCK_SECTION: u8 = 1;
+/// The tag of what it remembers of a restore.
+const RESTORE_SECTION: u8 = 8;
 
 /// The state of a data shard.
 #[derive(Clone, Debug)]
@@ -32,6 +36,7 @@ pub struct Shard {
     queues: Queues,
     cache: Memory,
     clock: Clock,
+    restore: Option<Progress>,
 }
 
 /// How large a shard's state is.
@@ -67,6 +72,7 @@ impl Shard {
             queues: Queues::new(),
             cache: Memory::new(),
             clock: Clock::default(),
+            restore: None,
         }
     }
 
@@ -97,6 +103,7 @@ impl Shard {
     }
 
     fn execute(&mut self, index: LogIndex, command: Command) -> Outcome {
+        self.note_use(&command);
         let at = self.expiry_time();
         let Self {
             kernel,
@@ -104,8 +111,10 @@ impl Shard {
             queues,
             cache,
             clock,
+            restore: _,
         } = self;
         match command {
+            Command::Restore(command) => Outcome::Done(self.apply_restore(index, command)),
             Command::Session(command) => Outcome::Done(self.apply_to_sessions(command)),
             Command::Lock(command) => locks.apply(kernel, command),
             Command::Queue(command) => Outcome::Done(
@@ -167,6 +176,7 @@ impl Shard {
             queues,
             cache,
             clock,
+            restore,
         } = self;
         Self {
             kernel: kernel.point(),
@@ -174,6 +184,7 @@ impl Shard {
             queues: queues.point(),
             cache: cache.point(),
             clock: *clock,
+            restore: *restore,
         }
     }
 
@@ -226,6 +237,7 @@ impl Shard {
             queues,
             cache,
             clock,
+            restore,
         } = self;
         kernel.encode_into(scope, out);
         locks.encode_into(scope, out);
@@ -233,6 +245,7 @@ impl Shard {
         cache.encode_into(out);
         sections::encode(CLOCK_SECTION, clock, out);
         queues.encode_failures(out);
+        sections::encode(RESTORE_SECTION, restore, out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -250,12 +263,14 @@ impl Shard {
         let clock: Clock = sections::decode(CLOCK_SECTION, input)?;
         let mut queues = queues.resume_at(kernel.now().max(clock.time))?;
         queues.decode_failures(input)?;
+        let restore = sections::decode(RESTORE_SECTION, input)?;
         Ok(Self {
             kernel,
             locks,
             queues,
             cache,
             clock,
+            restore,
         })
     }
 }

@@ -353,6 +353,8 @@ impl From<MetaRefusal> for Fault {
             MetaRefusal::FixedPartitions { partitions } => {
                 Self::failed("FIXED_PARTITIONS", words).with("partitions", partitions)
             }
+            MetaRefusal::NotEmpty => Self::failed("NOT_EMPTY", words).with("shard", 0),
+            MetaRefusal::RestoreUnfinished => Self::failed("RESTORE_UNFINISHED", words),
             MetaRefusal::DeadLetterCycle => Self::failed("DEAD_LETTER_CYCLE", words),
             MetaRefusal::IsDeadLetter { name, of } => Self::failed("IS_DEAD_LETTER_QUEUE", words)
                 .with("queue", name)

@@ -335,6 +335,7 @@ fn client_services(
         entry: entry.clone(),
         stop: stop.clone(),
         turns: Arc::default(),
+        authorizer: authorizer.clone(),
     })
     .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
     let auth = AuthServiceServer::new(AuthServer {

@@ -319,6 +319,9 @@ impl Replica {
         if let Answer::Queue(QueueAnswer::Queue(Some(view))) = &mut answer {
             view.now = self.time.now();
         }
+        if let Answer::Backup(answer) = &mut answer {
+            answer.now = self.time.now();
+        }
         Ok(answer)
     }
 

@@ -215,7 +215,12 @@ pub fn told(command: &Command) -> String {
     match command {
         Command::Session(command) => told_of_session(command),
         Command::Lock(command) => told_of_locks(command),
-        other @ (Command::Expire | Command::Queue(_) | Command::Cache(_) | Command::Clock(_) | Command::Meta(_)) => {
+        other @ (Command::Expire
+        | Command::Queue(_)
+        | Command::Cache(_)
+        | Command::Clock(_)
+        | Command::Restore(_)
+        | Command::Meta(_)) => {
             format!("{other:?}")
         }
     }

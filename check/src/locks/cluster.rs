@@ -221,7 +221,9 @@ impl Cluster {
             )
             | Command::Expire
             | Command::Queue(_)
-            | Command::Cache(_) | Command::Clock(_)
+            | Command::Cache(_)
+            | Command::Clock(_)
+            | Command::Restore(_)
             | Command::Meta(_) => {}
         }
     }

@@ -1,8 +1,8 @@
 //! `backup save` and `backup restore`.
 //!
 //! Invariants: a file under the requested name is a complete backup, and is on disk. What goes to
-//! standard output ends with the backup's checksum only if it is complete. A restore begins only once the
-//! whole backup was read and found right.
+//! standard output ends with the backup's checksum only if it is complete, and nothing goes there before the
+//! cluster has agreed. A restore begins only once the whole backup was read and found right.
 
 use std::{
     fs::File,
@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lockstep_client::{BackupPart, BackupPartKind, Client, Content, ContentKind};
+use lockstep_client::{BackupContents, BackupPart, BackupPartKind, Client, Content, ContentKind};
 use lockstep_envelope::Keyring;
 use tokio::sync::mpsc;
 
@@ -113,7 +113,14 @@ async fn write<W: Write>(
     output: &Output,
     failed: impl Fn(io::Error) -> Failure,
 ) -> Result<BackupSaved, Failure> {
-    let mut writer = Writer::new(BufWriter::new(Sealed::new(out, keys))).map_err(&failed)?;
+    let mut backup = client.backup_with_contents(keys.is_some()).await?;
+    let mut next = backup.next().await?;
+    let has_contents = backup.contents().is_some();
+    if !has_contents && let (Some(name), None) = (client.requiring_encryption().await?, keys) {
+        return Err(needs_key(&name));
+    }
+    let out = BufWriter::new(Sealed::new(out, keys));
+    let mut writer = Writer::new(out, has_contents).map_err(&failed)?;
     let mut saved = BackupSaved {
         file: String::new(),
         cluster_id: String::new(),
@@ -122,39 +129,58 @@ async fn write<W: Write>(
         file_bytes: 0,
         held: Held::default(),
     };
-    let mut backup = client.backup().await?;
-    while let Some(part) = backup.next().await? {
+    while let Some(part) = next {
         match part.kind() {
             BackupPartKind::Head { cluster_id, shards } => {
                 saved.cluster_id = cluster_id;
                 saved.shards = shards;
             }
-            BackupPartKind::Shard { shard, bytes, .. } => output.progress(format_args!(
-                "shard {shard} of {}: {bytes} bytes",
-                saved.shards
-            )),
             BackupPartKind::Chunk { bytes } => saved.state_bytes += bytes,
-            BackupPartKind::End => {}
+            BackupPartKind::Shard { .. } | BackupPartKind::End => {}
         }
         writer.part(&part).map_err(&failed)?;
+        next = backup.next().await?;
     }
-    let left_out = client.read_contents(|content| {
-        if let (Some(name), None) = (content.requiring_encryption(), keys) {
-            return Err(Failure::Usage(format!(
-                "{name} requires encryption: give --encryption-key-file"
-            )));
+    if let Some(contents) = backup.contents() {
+        saved.held = held(contents);
+        if contents.redis_credentials > 0 && keys.is_none() {
+            output.hint(format_args!(
+                "the backup holds the Redis credentials of {} of its namespaces, unencrypted: keep it secret, or give --encryption-key-file",
+                contents.redis_credentials
+            ));
         }
-        count(&mut saved.held, &content);
-        writer.content(&content).map_err(&failed)
-    });
-    for namespace in left_out.await? {
-        output.hint(format_args!(
-            "namespace {namespace} is not in the backup: create it anew, with the password of its Redis"
-        ));
+    } else {
+        let left_out = client.read_contents(|content| {
+            if let (Some(name), None) = (content.requiring_encryption(), keys) {
+                return Err(needs_key(name));
+            }
+            count(&mut saved.held, &content);
+            writer.content(&content).map_err(&failed)
+        });
+        for namespace in left_out.await? {
+            output.hint(format_args!(
+                "namespace {namespace} cannot be restored from this backup: one with a Redis needs cluster version 3 (`lockstepctl upgrade finalize`)"
+            ));
+        }
     }
     let (bytes, _) = writer.finish().map_err(&failed)?;
     saved.file_bytes = bytes;
     Ok(saved)
+}
+
+fn needs_key(name: &str) -> Failure {
+    Failure::Usage(format!(
+        "{name} requires encryption: give --encryption-key-file"
+    ))
+}
+
+const fn held(contents: BackupContents) -> Held {
+    Held {
+        queues: contents.queues,
+        messages: contents.messages,
+        namespaces: contents.namespaces,
+        keys: contents.keys,
+    }
 }
 
 /// Adds a piece to what there is.
@@ -176,7 +202,7 @@ async fn restore(
 ) -> Result<(), Failure> {
     let (name, own_keys) = (file.clone(), keys.cloned());
     let opened = tokio::task::spawn_blocking(move || check(&name, own_keys.as_ref()));
-    let opened = opened
+    let (opened, held) = opened
         .await
         .map_err(|error| Failure::Other(error.to_string()))??;
     let reader = Reader::new(Sealed::new(BufReader::new(opened), keys))
@@ -186,11 +212,9 @@ async fn restore(
     // Reading blocks. What it has read is sent meanwhile.
     let reading = tokio::task::spawn_blocking(move || feed(reader, parts, &contents));
     output.progress("sending the backup");
-    let restored = client.restore(outgoing).await;
-    let mut held = Held::default();
-    if restored.is_ok() {
+    let progress = client.restore_parts(outgoing).await;
+    if progress.as_ref().is_ok_and(|it| !it.is_complete) {
         while let Some(content) = pieces.recv().await {
-            count(&mut held, &content);
             client.restore_content(content).await?;
         }
     }
@@ -200,7 +224,12 @@ async fn restore(
         .map_err(|error| Failure::Other(error.to_string()))?;
     // A file that is no backup is the cause of what the cluster says then.
     let from_cluster_id = read.map_err(|error| no_backup(&file, &error))?;
-    let restored = restored?;
+    let progress = progress?;
+    client.finish_restore(progress).await?;
+    if progress.is_repeated {
+        output.hint("the cluster had this backup already: nothing was changed");
+    }
+    let restored = progress.restored;
     match output.format() {
         Format::Json => output.json(&BackupRestored {
             from_cluster_id,
@@ -231,15 +260,21 @@ fn open(name: &Path) -> io::Result<File> {
     Ok(copy)
 }
 
-/// Reads a backup to its end, to see that it is whole.
-fn check(name: &Path, keys: Option<&Keyring>) -> Result<File, Failure> {
+/// Reads a backup to its end, to see that it is whole and what it holds.
+fn check(name: &Path, keys: Option<&Keyring>) -> Result<(File, Held), Failure> {
     let unreadable = |error: io::Error| cannot(name, "be read", &error);
     let mut file = open(name).map_err(unreadable)?;
     let damaged = |error: FileError| no_backup(name, &error);
     let mut reader = Reader::new(Sealed::new(BufReader::new(&file), keys)).map_err(damaged)?;
-    while reader.next().map_err(damaged)?.is_some() {}
+    let mut counted = Held::default();
+    while let Some(record) = reader.next().map_err(damaged)? {
+        if let Record::Content(content) = record {
+            count(&mut counted, &content);
+        }
+    }
+    let held = reader.contents().map_or(counted, held);
     file.rewind().map_err(unreadable)?;
-    Ok(file)
+    Ok((file, held))
 }
 
 /// Reads all records; the id of the cluster that they are of.
@@ -267,7 +302,7 @@ fn feed<R: Read>(
             Record::Content(content) => contents.blocking_send(content).is_ok(),
         };
         if !is_taken {
-            // The cluster has refused, and says why.
+            // The cluster has refused and says why, or has it all.
             break;
         }
     }

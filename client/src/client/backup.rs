@@ -5,13 +5,15 @@
 
 use std::time::Duration;
 
-use lockstep_proto::cluster::v1::{BackupRequest, GetStatusRequest, RestoreRequest};
+use lockstep_proto::cluster::v1::{
+    BackupRequest, FinishRestoreRequest, GetStatusRequest, RestoreRequest,
+};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 
 use super::Client;
 use crate::{
-    backup::{Backup, BackupPart, Restored},
+    backup::{Backup, BackupPart, RestoreProgress, Restored},
     error::{RequestError, ServerError},
     placement::Key,
 };
@@ -20,21 +22,42 @@ use crate::{
 const RESTORE_LIMIT: Duration = Duration::from_secs(3_600);
 
 impl Client {
-    /// The state of all data shards, each as of one moment.
+    /// The state of all data shards, each as of one moment, without the bodies of messages and values. It has the names
+    /// of locks and keys, and Redis credentials. Prefer [`Self::backup_with_contents`].
     ///
     /// # Errors
     /// If no node starts to send it within the request timeout.
     pub async fn backup(&self) -> Result<Backup, RequestError> {
+        self.request_backup(BackupRequest::default()).await
+    }
+
+    /// A copy of the cluster's state: tokens, queues, the cache with its Redis credentials, users and roles. Unless the
+    /// caller says that it will be `encrypted`, a cluster with anything that requires encryption refuses, in the place of
+    /// the first part.
+    ///
+    /// Before cluster version 3 it has only the tokens, and [`Backup::contents`] is none: add [`Self::read_contents`].
+    ///
+    /// # Errors
+    /// If no node starts to send it within the request timeout.
+    pub async fn backup_with_contents(&self, encrypted: bool) -> Result<Backup, RequestError> {
+        let request = BackupRequest {
+            with_contents: true,
+            encrypted,
+        };
+        self.request_backup(request).await
+    }
+
+    async fn request_backup(&self, request: BackupRequest) -> Result<Backup, RequestError> {
         let response = self
             .call(&Key::Any, |address| {
                 let mut service = self.channels().cluster(&address);
-                async move { service.backup(BackupRequest {}).await }
+                async move { service.backup(request).await }
             })
             .await?;
         Ok(Backup::new(response.into_inner()))
     }
 
-    /// Restores a backup into a new cluster. Safe to repeat. Nothing changes unless all parts
+    /// Restores a backup into a new cluster. Safe to repeat. Clients see nothing of it unless all parts
     /// arrive, including the end.
     ///
     /// # Errors
@@ -43,6 +66,34 @@ impl Client {
         &self,
         parts: mpsc::Receiver<BackupPart>,
     ) -> Result<Restored, RequestError> {
+        Ok(self.restore_parts(parts).await?.restored)
+    }
+
+    /// Says that [`Self::restore_content`] has brought back all pieces, so that repeating the restore changes nothing.
+    ///
+    /// # Errors
+    /// If the cluster does not answer.
+    pub async fn finish_restore(&self, progress: RestoreProgress) -> Result<(), RequestError> {
+        let Some(backup_id) = progress.backup_id else {
+            return Ok(());
+        };
+        let finished = self.call(&Key::Any, |address| {
+            let mut service = self.channels().cluster(&address);
+            let request = FinishRestoreRequest { backup_id };
+            async move { service.finish_restore(request).await }
+        });
+        finished.await.map(drop)
+    }
+
+    /// As [`Self::restore`], and says what is left to do. Unless it is complete, [`Self::restore_content`] follows for
+    /// each piece, and then [`Self::finish_restore`].
+    ///
+    /// # Errors
+    /// As [`Self::restore`].
+    pub async fn restore_parts(
+        &self,
+        parts: mpsc::Receiver<BackupPart>,
+    ) -> Result<RestoreProgress, RequestError> {
         // The parts can be sent once, so only to a node that has just answered.
         let address = self
             .call(&Key::Any, |address| {
@@ -60,9 +111,14 @@ impl Client {
         match timeout(RESTORE_LIMIT, service.restore(parts)).await {
             Ok(Ok(response)) => {
                 let response = response.into_inner();
-                Ok(Restored {
-                    shards: response.shards,
-                    tokens_above: response.tokens_above,
+                Ok(RestoreProgress {
+                    restored: Restored {
+                        shards: response.shards,
+                        tokens_above: response.tokens_above,
+                    },
+                    is_complete: response.complete,
+                    is_repeated: response.repeated,
+                    backup_id: response.backup_id,
                 })
             }
             Ok(Err(status)) => Err(ServerError::from_status(&status).into()),

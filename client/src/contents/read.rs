@@ -31,8 +31,8 @@ const MESSAGES_BYTES: usize = 768 << 10;
 
 impl Client {
     /// Reads users and roles, all queues with their messages, and all namespaces of the cache with their values, and gives them to `take`,
-    /// piece by piece. They come from different moments. Returns the namespaces that are left out, because the password of
-    /// the Redis behind them is not known here.
+    /// piece by piece. They come from different moments. Returns the namespaces that are left out: those with a Redis,
+    /// which cannot be scanned. From cluster version 3 on, [`Self::backup_with_contents`] gives an exact copy instead.
     ///
     /// # Errors
     /// If the cluster does not answer, or `take` fails.
@@ -81,6 +81,19 @@ impl Client {
             self.read_values(&name, &mut take).await?;
         }
         Ok(left_out)
+    }
+
+    /// The name of a queue or namespace that requires encryption, if there is one.
+    ///
+    /// # Errors
+    /// If the cluster does not answer.
+    pub async fn requiring_encryption(&self) -> Result<Option<String>, RequestError> {
+        let mut queues = self.queues_held().await?.into_iter();
+        let queue = queues.find(|it| it.settings.as_ref().is_some_and(|it| it.require_encryption));
+        let mut namespaces = self.namespaces_held().await?.into_iter();
+        let namespace =
+            namespaces.find(|it| it.settings.as_ref().is_some_and(|it| it.require_encryption));
+        Ok(queue.map(|it| it.name).or(namespace.map(|it| it.name)))
     }
 
     async fn queues_held(&self) -> Result<Vec<Queue>, RequestError> {

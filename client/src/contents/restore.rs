@@ -77,7 +77,13 @@ impl Client {
     }
 
     /// Sends messages until all of them are stored.
-    async fn publish_all(&self, request: PublishRequest) -> Result<(), RequestError> {
+    async fn publish_all(&self, mut request: PublishRequest) -> Result<(), RequestError> {
+        // Earlier releases stored messages that expire before they are due. Nobody could ever get them.
+        let messages = &mut request.messages;
+        messages.retain(|message| message.ttl_ms == 0 || message.delay_ms < message.ttl_ms);
+        if messages.is_empty() {
+            return Ok(());
+        }
         let begin = Instant::now();
         let mut failures = 0;
         loop {

@@ -218,6 +218,8 @@ reasons! {
     ClusterVersionTooLow = "CLUSTER_VERSION_TOO_LOW" => Final,
     /// A backup can only be restored into an unused cluster.
     NotEmpty = "NOT_EMPTY" => Final,
+    /// A restore is under way, or was interrupted and has to be repeated.
+    RestoreUnfinished = "RESTORE_UNFINISHED" => Final,
     /// The caller is over the `limit` that is named; nothing was done.
     LimitExceeded = "LIMIT_EXCEEDED" => Retry,
     /// The token of an open call has expired or was revoked.

@@ -1,6 +1,7 @@
 //! What users have of a release keeps working: their data, and their programs. See testdata/releases/README.md.
 
 #[cfg(test)]
+mod backups;
 mod cluster_version;
 #[cfg(test)]
 mod migration;

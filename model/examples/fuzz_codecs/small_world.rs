@@ -305,6 +305,7 @@ const fn asker(command: &Command) -> Option<SessionId> {
         | Command::Queue(_)
         | Command::Cache(_)
         | Command::Clock(_)
+        | Command::Restore(_)
         | Command::Meta(_) => None,
     }
 }

@@ -8,6 +8,7 @@
 //! Values never enter the machine: it knows where each is ([`crate::body::BodyRef`]). Who holds which line is no part of
 //! this state: see [`super::home`].
 
+pub mod backup;
 pub mod command;
 mod define;
 pub mod definition;

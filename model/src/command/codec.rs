@@ -65,4 +65,5 @@ tagged!(Command, "command", {
     5 => Queue(command),
     6 => Cache(command),
     7 => Clock(command),
+    8 => Restore(command),
 });

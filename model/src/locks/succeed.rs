@@ -47,7 +47,7 @@ impl Locks {
     }
 
     /// Repeating it changes nothing.
-    pub(super) fn raise_tokens(&mut self, kernel: &Kernel, above: FencingToken) -> Reply {
+    pub(crate) fn raise_tokens(&mut self, kernel: &Kernel, above: FencingToken) -> Reply {
         if !self.may_begin_above(kernel, above) {
             let shard = kernel.id();
             return Reply::Refused(Refusal::Lock(LockRefusal::NotEmpty { shard }));

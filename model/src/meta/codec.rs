@@ -6,12 +6,14 @@ use super::{Founded, Meta};
 use crate::{
     accounts::Accounts,
     cluster_version::ClusterVersion,
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, put},
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds, put, sections},
 };
 
 const NOT_FOUNDED: u8 = 0;
 const FOUNDED: u8 = 1;
 const FOUNDED_AT_VERSION: u8 = 2;
+/// The tag of what the shard remembers of a restore.
+const RESTORE_SECTION: u8 = 8;
 
 impl Encode for Meta {
     fn encode_into(&self, out: &mut Vec<u8>) {
@@ -61,6 +63,7 @@ impl Encode for Founded {
         if self.accounts.revision > 0 {
             self.accounts.encode_into(out);
         }
+        sections::encode(RESTORE_SECTION, &self.restore, out);
     }
 }
 
@@ -80,6 +83,7 @@ impl Founded {
             namespaces: Decode::decode_from(input)?,
             accounts: decode_accounts(version, input)?,
             version,
+            restore: sections::decode(RESTORE_SECTION, input)?,
         };
         founded.check()?;
         Ok(founded)

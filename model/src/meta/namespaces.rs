@@ -83,7 +83,7 @@ fields!(UntoldNamespace { namespace, record });
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct NamespaceTable(Register<NamespaceRecord>);
+pub(super) struct NamespaceTable(pub(super) Register<NamespaceRecord>);
 
 impl NamespaceTable {
     /// Makes a namespace, or changes the one whose definition has the `expected` revision.

@@ -83,7 +83,7 @@ fields!(Untold { queue, record });
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct QueueTable(Register<QueueRecord>);
+pub(super) struct QueueTable(pub(super) Register<QueueRecord>);
 
 impl QueueTable {
     /// Makes a queue, or changes the one whose definition has the `expected` revision.

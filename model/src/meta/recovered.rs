@@ -69,6 +69,7 @@ impl Meta {
             namespaces: old.namespaces.successor(),
             accounts: old.accounts.clone(),
             version: old.version.max(version),
+            restore: old.restore,
         };
         founded.check()?;
         Ok(Self {

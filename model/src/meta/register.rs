@@ -120,6 +120,27 @@ impl<R: Defined> Register<R> {
         self.revision
     }
 
+    /// Adds a record of a backup as it is; whoever restores it tells the shards. False if its id or name is taken.
+    pub(super) fn import(&mut self, record: R) -> bool {
+        let is_free = self.by_id(record.id()).is_none() && !self.names.contains_key(record.name());
+        if !is_free || record.revision() > LAST_COUNT / 2 || !self.reserve(record.id()) {
+            return false;
+        }
+        self.revision = self.revision.max(record.revision());
+        self.names.insert(record.name().clone(), record.id());
+        self.records.insert(record.id(), record);
+        true
+    }
+
+    /// Gives no id up to this one any more. False if that would leave too few.
+    pub(super) fn reserve(&mut self, id: R::Id) -> bool {
+        let leaves_enough = id <= R::raise(R::Id::default(), LAST_COUNT / 2);
+        if leaves_enough {
+            self.last = self.last.max(id);
+        }
+        leaves_enough
+    }
+
     /// Takes one out. Its name stays taken until all shards have heard of it.
     pub(super) fn remove(&mut self, id: R::Id) {
         if let Some(record) = self.records.remove(&id) {

@@ -198,6 +198,16 @@ pub enum MetaRefusal {
         /// Its name.
         name: NamespaceName,
     },
+    /// A backup cannot be restored into a cluster that was used.
+    #[error(
+        "the cluster has or had queues or namespaces, or has users or roles: restore into a new cluster"
+    )]
+    NotEmpty,
+    /// The tables are being filled from a backup.
+    #[error(
+        "a restore is not finished: wait for it, or repeat `lockstepctl backup restore` if it was interrupted"
+    )]
+    RestoreUnfinished,
     /// The namespace belongs to something that defines it.
     #[error("namespace {name} is managed by {by}: change it there")]
     NamespaceManaged {
@@ -240,4 +250,6 @@ tagged!(MetaRefusal, "meta refusal", {
     22 => NamespaceLeaving { name },
     23 => Accounts(refusal),
     24 => NodeNotPrepared { node },
+    40 => NotEmpty,
+    41 => RestoreUnfinished,
 });

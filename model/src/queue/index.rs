@@ -181,6 +181,11 @@ impl Index {
         is_sound
     }
 
+    /// True if a message of the key is leased, or waits to be tried again.
+    pub(crate) fn is_busy(&self, id: PartitionId, key: &OrderingKey) -> bool {
+        self.busy.contains_key(&(id, key.clone()))
+    }
+
     /// The first of the rows without a key that are ready, by priority.
     pub(crate) fn first_unkeyed(&self, id: PartitionId) -> Option<(Rank, Sequence)> {
         let from = (id, Rank::default(), Sequence(0));

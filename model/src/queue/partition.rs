@@ -69,7 +69,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    fn highest(&self) -> u64 {
+    pub(super) fn highest(&self) -> u64 {
         let ends = [self.acked, self.expired, self.purged, self.dropped];
         let others = [self.published, self.moved, self.delivered, self.failed];
         ends.into_iter().chain(others).fold(0, u64::max)

@@ -19,7 +19,7 @@ use crate::{
 pub(crate) type MessageAt = (PartitionId, Sequence);
 
 /// See the module.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Row {
     pub(crate) body: BodyRef,
     pub(crate) key: Option<OrderingKey>,

@@ -10,7 +10,7 @@
 use super::Queues;
 
 /// By how much numbers are raised, for those that were given later than what is known.
-const GAP: u64 = 1 << 40;
+pub(super) const GAP: u64 = 1 << 40;
 
 impl Queues {
     /// The queues of the shard that goes on after this one.

@@ -104,7 +104,7 @@ impl Queues {
     }
 
     /// The messages of a partition after one, by sequence.
-    fn messages_after(
+    pub(super) fn messages_after(
         &self,
         id: PartitionId,
         after: Sequence,

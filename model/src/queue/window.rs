@@ -36,7 +36,7 @@ pub(crate) enum Numberer {
 }
 
 /// What is remembered of a producer.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Window {
     /// How it calls itself; none for a source.
     pub(crate) id: Option<ProducerId>,

@@ -31,6 +31,7 @@ impl Shard {
             Query::Lock(query) => Answer::Lock(self.locks.query(&self.kernel, query)),
             Query::Queue(query) => Answer::Queue(self.queues.query(query)),
             Query::Cache(query) => Answer::Cache(self.cache.query(query)),
+            Query::Backup(query) => Answer::Backup(self.answer_backup(query)),
             Query::Meta(_) => Answer::WrongShard,
         }
     }
@@ -181,6 +182,7 @@ impl Shard {
             queues: self.queues.successor(),
             cache: self.cache.successor(),
             clock: self.clock,
+            restore: self.restore,
         }
     }
 
@@ -215,7 +217,8 @@ impl Shard {
         &self,
         after: Option<(PartitionId, MoveNumber)>,
     ) -> impl Iterator<Item = MoveOrder> + '_ {
-        self.queues.pending_moves(after)
+        let moves = (!self.is_importing()).then(|| self.queues.pending_moves(after));
+        moves.into_iter().flatten()
     }
 
     /// What the next message of a partition is at a time; plain if there is none, and before cluster version 3.

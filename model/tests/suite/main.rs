@@ -9,6 +9,8 @@
 #[cfg(test)]
 mod arbitrary;
 #[cfg(test)]
+mod backup;
+#[cfg(test)]
 mod barriers;
 #[cfg(test)]
 mod chase;

@@ -186,6 +186,14 @@ impl Access {
         self.caller.may(self.service, Verb::Admin, &What::All)
     }
 
+    /// Checks that the caller may do so with everything that another service has.
+    ///
+    /// # Errors
+    /// If not.
+    pub fn may_with_all(&self, service: Service, verb: Verb) -> Result<(), Fault> {
+        self.caller.may(service, verb, &What::All)
+    }
+
     /// Audits an attempt to use or close another client's session.
     pub fn record_foreign_session(&self, allowed: bool, owner: &str) {
         if let Some(known) = self.caller.known() {

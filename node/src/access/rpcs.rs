@@ -117,6 +117,7 @@ const CLUSTER: Methods = &[
     ("RaiseClusterVersion", Admin, All),
     ("Backup", Admin, All),
     ("Restore", Admin, All),
+    ("FinishRestore", Admin, All),
 ];
 const AUTH: Methods = &[
     ("WhoAmI", Read, Anything),

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use lockstep_model::{ClusterVersion, meta::Lifecycle};
+use lockstep_model::{ClusterVersion, backup::BackupId, meta::Lifecycle};
 use lockstep_proto::cluster::v1::{self as pb, cluster_service_server::ClusterService};
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
@@ -13,7 +13,14 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{backup, cluster_version, nodes};
-use crate::{directory::Directory, entry::EntryPoint, router::Router, status};
+use crate::{
+    access::{Access, Authorizer},
+    accounts::following,
+    directory::Directory,
+    entry::EntryPoint,
+    router::Router,
+    status,
+};
 
 /// Placements queued for a slow reader, which gets the newest when it continues.
 const AHEAD: usize = 1;
@@ -27,6 +34,8 @@ pub struct ClusterServer {
     pub stop: CancellationToken,
     /// For backups and restores.
     pub turns: Arc<backup::Turns>,
+    /// Goes by the users that a restore brings.
+    pub authorizer: Authorizer,
 }
 
 #[tonic::async_trait]
@@ -152,10 +161,12 @@ impl ClusterService for ClusterServer {
 
     async fn backup(
         &self,
-        _request: Request<pb::BackupRequest>,
+        request: Request<pb::BackupRequest>,
     ) -> Result<Response<Self::BackupStream>, Status> {
+        let access = Access::of(&request)?;
         let router = self.entry.router()?;
-        let parts = backup::save(router, self.turns.take()?, self.stop.clone());
+        let (turn, stop) = (self.turns.take()?, self.stop.clone());
+        let parts = backup::save(router, &access, request.into_inner(), turn, stop)?;
         Ok(Response::new(parts))
     }
 
@@ -163,11 +174,23 @@ impl ClusterService for ClusterServer {
         &self,
         request: Request<Streaming<pb::RestoreRequest>>,
     ) -> Result<Response<pb::RestoreResponse>, Status> {
+        let access = Access::of(&request)?;
         let router = self.entry.router()?;
         let _turn = self.turns.take()?;
-        let restoring = backup::restore(&router, Box::pin(request.into_inner()));
-        let restored = self.stop.run_until_cancelled(restoring).await;
-        Ok(Response::new(restored.ok_or_else(backup::stopping)??))
+        let restoring = backup::restore(&self.entry, &access, Box::pin(request.into_inner()));
+        let restored = self.stop.run_until_cancelled(Box::pin(restoring)).await;
+        let restored = restored.ok_or_else(backup::stopping)??;
+        following::announce(&router, &self.authorizer).await;
+        Ok(Response::new(restored))
+    }
+
+    async fn finish_restore(
+        &self,
+        request: Request<pb::FinishRestoreRequest>,
+    ) -> Result<Response<pb::FinishRestoreResponse>, Status> {
+        let router = self.entry.router()?;
+        backup::finish_restore(&router, BackupId(request.get_ref().backup_id)).await?;
+        Ok(Response::new(pb::FinishRestoreResponse {}))
     }
 }
 

@@ -168,7 +168,7 @@ pub(super) async fn entry(
 
 /// Has all agents commit what they have acknowledged. One that does not answer does so by itself within the `delay`, or
 /// has lost it.
-async fn write_back(
+pub(crate) async fn write_back(
     router: &Arc<Router>,
     namespace: NamespaceId,
     delay: Millis,

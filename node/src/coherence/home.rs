@@ -355,6 +355,11 @@ impl ShardHome {
 
     /// Sends a line to the agent that has it now, with what the key holds.
     async fn grant(self: Arc<Self>, term: Term, key: CacheKey, granted: Granted) {
+        // A restore raises the term under this home, which ends at its next look. Its grants would be older than the
+        // restored values.
+        if self.led_term().is_some_and(|led| led != term) {
+            return;
+        }
         let Some(out) = self.downlinks.get(granted.agent) else {
             return;
         };

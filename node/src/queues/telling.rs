@@ -62,12 +62,18 @@ fn hosts(record: &QueueRecord, shards: u32) -> BTreeMap<ShardId, BTreeSet<Partit
 /// # Errors
 /// If one of them does not answer. The meta shard's leader tells it again.
 pub async fn tell_definition(router: &Router, record: &QueueRecord) -> Result<(), Fault> {
+    tell_hosts(router, record).await?;
+    tell_meta(router, record.queue, record.revision).await
+}
+
+/// Tells all shards that host a queue what it is.
+///
+/// # Errors
+/// If one of them does not answer.
+pub async fn tell_hosts(router: &Router, record: &QueueRecord) -> Result<(), Fault> {
     let hosts = hosts(record, router.directory().settings.shards);
     let shards = hosts.keys().map(|shard| tell_shard(router, record, *shard));
-    for told in join_all(shards).await {
-        told?;
-    }
-    tell_meta(router, record.queue, record.revision).await
+    join_all(shards).await.into_iter().collect()
 }
 
 /// Tells all shards that a queue is gone, and then the meta shard that they have heard: none of them takes anything

@@ -25,10 +25,10 @@ impl Replica {
     /// Brings the state up to the present, as far as a query depends on the time.
     pub(super) async fn prepare_for(&self, query: &Query) -> Result<(), RequestError> {
         match query {
-            Query::Queue(_) | Query::Cache(_) if !self.time.is_synced() => {
+            Query::Queue(_) | Query::Cache(_) | Query::Backup(_) if !self.time.is_synced() => {
                 Err(RequestError::NotLeader { leader: None })
             }
-            Query::Queue(_) => self.end_timers().await,
+            Query::Queue(_) | Query::Backup(_) => self.end_timers().await,
             Query::Cache(_) | Query::Session(_) | Query::Lock(_) | Query::Meta(_) => Ok(()),
         }
     }

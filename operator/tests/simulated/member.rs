@@ -6,11 +6,11 @@ use futures::stream::Empty;
 use lockstep_operator::cluster::ports::CLIENT_PORT;
 use lockstep_proto::cluster::v1::{
     ActivateNodeRequest, ActivateNodeResponse, BackupRequest, BackupResponse, DrainNodeRequest,
-    DrainNodeResponse, GetStatusRequest, GetStatusResponse, NodeLifecycle,
-    RaiseClusterVersionRequest, RaiseClusterVersionResponse, RemoveNodeRequest, RemoveNodeResponse,
-    ReplaceNodeRequest, ReplaceNodeResponse, RestoreRequest, RestoreResponse,
-    TransferLeadersRequest, TransferLeadersResponse, WatchPlacementRequest, WatchPlacementResponse,
-    WatchStatusRequest, WatchStatusResponse,
+    DrainNodeResponse, FinishRestoreRequest, FinishRestoreResponse, GetStatusRequest,
+    GetStatusResponse, NodeLifecycle, RaiseClusterVersionRequest, RaiseClusterVersionResponse,
+    RemoveNodeRequest, RemoveNodeResponse, ReplaceNodeRequest, ReplaceNodeResponse, RestoreRequest,
+    RestoreResponse, TransferLeadersRequest, TransferLeadersResponse, WatchPlacementRequest,
+    WatchPlacementResponse, WatchStatusRequest, WatchStatusResponse,
     cluster_service_server::{ClusterService, ClusterServiceServer},
 };
 use tokio::task::JoinHandle;
@@ -153,6 +153,13 @@ impl ClusterService for Door {
         &self,
         _: Request<Streaming<RestoreRequest>>,
     ) -> Result<Response<RestoreResponse>, Status> {
+        Err(Status::unimplemented("the operator restores nothing"))
+    }
+
+    async fn finish_restore(
+        &self,
+        _: Request<FinishRestoreRequest>,
+    ) -> Result<Response<FinishRestoreResponse>, Status> {
         Err(Status::unimplemented("the operator restores nothing"))
     }
 

@@ -253,7 +253,17 @@ pub struct ShardPlacement {
     pub replicas: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BackupRequest {}
+pub struct BackupRequest {
+    /// True: each shard's chunks hold only its last token, and from cluster version 3 on the contents
+    /// follow: queues, the cache, users and roles. That needs the rights to read all queues and namespaces.
+    /// False: they hold its whole state without message bodies and values. It has the names of locks and
+    /// keys, and Redis credentials.
+    #[prost(bool, tag = "1")]
+    pub with_contents: bool,
+    /// The caller encrypts what it gets. Otherwise contents that require encryption are refused.
+    #[prost(bool, tag = "2")]
+    pub encrypted: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupResponse {
     #[prost(message, optional, tag = "1")]
@@ -272,10 +282,26 @@ pub struct RestoreResponse {
     /// Every token that they give is greater.
     #[prost(uint64, tag = "2")]
     pub tokens_above: u64,
+    /// True if nothing is left to replay: the backup had its contents, or was restored before.
+    #[prost(bool, tag = "3")]
+    pub complete: bool,
+    /// True if it was restored before, and nothing has changed.
+    #[prost(bool, tag = "4")]
+    pub repeated: bool,
+    /// For FinishRestore. Absent if complete, and before cluster version 3.
+    #[prost(fixed64, optional, tag = "5")]
+    pub backup_id: ::core::option::Option<u64>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishRestoreRequest {
+    #[prost(fixed64, tag = "1")]
+    pub backup_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishRestoreResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupPart {
-    #[prost(oneof = "backup_part::Part", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "backup_part::Part", tags = "1, 2, 3, 4, 5")]
     pub part: ::core::option::Option<backup_part::Part>,
 }
 /// Nested message and enum types in `BackupPart`.
@@ -290,6 +316,8 @@ pub mod backup_part {
         Chunk(super::BackupChunk),
         #[prost(message, tag = "4")]
         End(super::BackupEnd),
+        #[prost(message, tag = "5")]
+        PieceChunk(super::BackupPieceChunk),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -310,6 +338,47 @@ pub struct BackupHead {
     /// When it was begun: Unix time in milliseconds, by that node's clock.
     #[prost(uint64, tag = "6")]
     pub taken_at_ms: u64,
+    /// Absent if no contents follow the shards.
+    #[prost(message, optional, tag = "7")]
+    pub contents: ::core::option::Option<BackupContents>,
+}
+/// What a restore has to know of the contents before they come.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupContents {
+    /// Random: tells this backup from all others.
+    #[prost(fixed64, tag = "1")]
+    pub backup_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub queues: u64,
+    #[prost(uint64, tag = "3")]
+    pub namespaces: u64,
+    /// Namespaces whose Redis password or client key is in the backup.
+    #[prost(uint64, tag = "4")]
+    pub redis_credentials: u64,
+    /// True if a queue or namespace may exist only on encrypted disks.
+    #[prost(bool, tag = "5")]
+    pub requires_encryption: bool,
+    /// From where the shards counted the terms in the versions of cached values: the greatest.
+    #[prost(uint64, tag = "6")]
+    pub terms_before: u64,
+    /// No message is older than this.
+    #[prost(uint64, tag = "7")]
+    pub history_ms: u64,
+}
+/// Some bytes of the contents, which are a sequence of pieces.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupPieceChunk {
+    /// Within the contents.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// Of an encoded `lockstep_model::backup::Piece` and its bodies.
+    #[prost(bytes = "vec", tag = "2")]
+    pub data: ::prost::alloc::vec::Vec<u8>,
+    /// CRC-32 (IEEE) of `data`.
+    #[prost(uint32, tag = "3")]
+    pub crc: u32,
+    #[prost(bool, tag = "4")]
+    pub ends_piece: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupShard {
@@ -341,6 +410,13 @@ pub struct BackupChunk {
 pub struct BackupEnd {
     #[prost(uint32, tag = "1")]
     pub shards: u32,
+    /// Of the contents: their bytes, their messages, and their cached values.
+    #[prost(uint64, tag = "2")]
+    pub piece_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub messages: u64,
+    #[prost(uint64, tag = "4")]
+    pub keys: u64,
 }
 /// What is to become of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -733,8 +809,8 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// The state of every data shard, read from its leader: each shard at one moment, not all at the
-        /// same. A head; then each shard, in ascending order, as a description and chunks; then the end.
+        /// A head; each data shard, in ascending order, as a description and chunks; the chunks of the
+        /// contents, if the head describes any; then the end. See BackupRequest for what they hold.
         pub async fn backup(
             &mut self,
             request: impl tonic::IntoRequest<super::BackupRequest>,
@@ -762,8 +838,10 @@ pub mod cluster_service_client {
         /// Takes what Backup gave, the same parts in the same order, and makes a new cluster go on from
         /// there: all tokens that it will ever give are greater than those of the cluster that was backed
         /// up. Sessions are leases and over; what they held is free. The number of shards may differ.
-        /// Nothing is changed before all parts have come and are whole. Refused with reason NOT_EMPTY where
-        /// a session is open or a token was given. May be repeated.
+        /// Clients see the contents once all parts have come and are whole; until then, creating a queue, a
+        /// namespace or a user is refused with reason RESTORE_UNFINISHED. May be repeated. Refused with
+        /// reason NOT_EMPTY if the cluster was used, or holds another backup. Contents need the rights to
+        /// administer all queues and all namespaces, if they have any.
         pub async fn restore(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::RestoreRequest>,
@@ -789,6 +867,37 @@ pub mod cluster_service_client {
                     GrpcMethod::new("lockstep.cluster.v1.ClusterService", "Restore"),
                 );
             self.inner.client_streaming(req, path, codec).await
+        }
+        /// Says that the caller has replayed the queues and the cache of a backup without contents through
+        /// their own services. Repeating that restore then changes nothing.
+        pub async fn finish_restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FinishRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.cluster.v1.ClusterService/FinishRestore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "lockstep.cluster.v1.ClusterService",
+                        "FinishRestore",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -901,8 +1010,8 @@ pub mod cluster_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// The state of every data shard, read from its leader: each shard at one moment, not all at the
-        /// same. A head; then each shard, in ascending order, as a description and chunks; then the end.
+        /// A head; each data shard, in ascending order, as a description and chunks; the chunks of the
+        /// contents, if the head describes any; then the end. See BackupRequest for what they hold.
         async fn backup(
             &self,
             request: tonic::Request<super::BackupRequest>,
@@ -910,12 +1019,23 @@ pub mod cluster_service_server {
         /// Takes what Backup gave, the same parts in the same order, and makes a new cluster go on from
         /// there: all tokens that it will ever give are greater than those of the cluster that was backed
         /// up. Sessions are leases and over; what they held is free. The number of shards may differ.
-        /// Nothing is changed before all parts have come and are whole. Refused with reason NOT_EMPTY where
-        /// a session is open or a token was given. May be repeated.
+        /// Clients see the contents once all parts have come and are whole; until then, creating a queue, a
+        /// namespace or a user is refused with reason RESTORE_UNFINISHED. May be repeated. Refused with
+        /// reason NOT_EMPTY if the cluster was used, or holds another backup. Contents need the rights to
+        /// administer all queues and all namespaces, if they have any.
         async fn restore(
             &self,
             request: tonic::Request<tonic::Streaming<super::RestoreRequest>>,
         ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status>;
+        /// Says that the caller has replayed the queues and the cache of a backup without contents through
+        /// their own services. Repeating that restore then changes nothing.
+        async fn finish_restore(
+            &self,
+            request: tonic::Request<super::FinishRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
+            tonic::Status,
+        >;
     }
     /// ClusterService describes the cluster and changes who is in it. What only describes is answered by
     /// every node from what it knows, without waiting for a quorum; changes go to the meta shard's leader.
@@ -1501,6 +1621,51 @@ pub mod cluster_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.cluster.v1.ClusterService/FinishRestore" => {
+                    #[allow(non_camel_case_types)]
+                    struct FinishRestoreSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::FinishRestoreRequest>
+                    for FinishRestoreSvc<T> {
+                        type Response = super::FinishRestoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FinishRestoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::finish_restore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FinishRestoreSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -50,6 +50,7 @@ const MODEL: Crate = Crate {
         &["meta/reply"],
         &["meta/register"],
         &["meta/queues", "meta/namespaces"],
+        &["backup"],
         // What each service is asked and answers.
         &["locks/query", "locks/reply", "locks/change", "meta/query"],
         &["query", "reply", "placement"],

@@ -76,7 +76,9 @@ fn acts(seen: &Seen<'_>) -> Option<SessionId> {
         | Command::Expire
         | Command::Lock(LockCommand::RaiseTokens { .. })
         | Command::Queue(_)
-        | Command::Cache(_) | Command::Clock(_)
+        | Command::Cache(_)
+        | Command::Clock(_)
+        | Command::Restore(_)
         | Command::Meta(_) => None,
     }
 }

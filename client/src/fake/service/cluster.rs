@@ -137,6 +137,13 @@ impl ClusterService for Node {
         not_faked()
     }
 
+    async fn finish_restore(
+        &self,
+        _: tonic::Request<cluster::FinishRestoreRequest>,
+    ) -> Answered<cluster::FinishRestoreResponse> {
+        not_faked()
+    }
+
     async fn transfer_leaders(
         &self,
         _: tonic::Request<cluster::TransferLeadersRequest>,

@@ -15,6 +15,11 @@ const PLANT: &str = r#"
     echo "planted $(seq -s . 3000)" | lockstepctl queue publish q
     for key in $(seq 15); do lockstepctl cache put c $key planted; done
     fails 'requires encryption' lockstepctl backup save backup
+    fails 'requires encryption' sh -c 'lockstepctl backup save - >printed'
+    test ! -s printed
+    lockstepctl user add keeper --allow 'cluster admin *'
+    lockstepctl token new keeper >keeper
+    fails 'queue read' lockstepctl --token-file keeper backup save backup --encryption-key-file pki/keys
     lockstepctl backup save backup --encryption-key-file pki/keys
 
     cp pki/keys old

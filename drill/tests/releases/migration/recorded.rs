@@ -113,7 +113,7 @@ async fn state_of(cluster: &Cluster, at: usize) -> anyhow::Result<Vec<u8>> {
     }
     let parts = cluster
         .cluster_service(at)?
-        .backup(BackupRequest {})
+        .backup(BackupRequest::default())
         .await?;
     let (mut parts, mut state) = (parts.into_inner(), Vec::new());
     while let Some(response) = parts.message().await? {

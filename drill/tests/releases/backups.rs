@@ -1,0 +1,42 @@
+//! Backups of a cluster whose upgrade is not finalized.
+
+use std::time::Duration;
+
+use lockstep_harness::cluster::{ClusterOptions, with_cluster};
+
+use crate::stored::Recorded;
+
+/// For a scenario, on a busy machine.
+const LIMIT: Duration = Duration::from_secs(150);
+
+/// Looks for the Redis password in the decompressed records.
+const SAVE: &str = r#"set -x
+    lockstepctl queue create mine --partitions 1
+    seq 2 | lockstepctl queue publish mine
+    LOCKSTEP_REDIS_PASSWORD=planted lockstepctl cache ns create behind --redis redis://localhost:1
+    lockstepctl backup save all.backup 2>&1 | grep 'behind cannot be restored'
+    python3 -c '
+import struct, zlib
+file = open("all.backup", "rb")
+assert file.read(16) == b"LOCKSTEP-BACKUP\x02"
+while length := struct.unpack("<I", file.read(4))[0]:
+    assert b"planted" not in zlib.decompress(file.read(4 + length)[4:])'
+    { lockstepctl backup restore all.backup 2>&1 && exit 1 || true; } | grep NOT_EMPTY"#;
+
+const RESTORE: &str = r#"set -x
+    lockstepctl backup restore all.backup
+    lockstepctl backup restore all.backup 2>&1 | grep 'nothing was changed'
+    test "$(lockstepctl queue consume mine --count 2 | xargs)" = '1 2'
+    { lockstepctl backup restore all.backup 2>&1 && exit 1 || true; } | grep 'was used since'"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_at_version_2_has_its_format_and_no_password() -> anyhow::Result<()> {
+    let files = tempfile::tempdir()?;
+    let cluster = Recorded::new("d300cc9", "plain").open().await?;
+    cluster.script(SAVE, files.path()).await?;
+    drop(cluster);
+    with_cluster(ClusterOptions::new("restored"), LIMIT, async |cluster| {
+        cluster.script(RESTORE, files.path()).await.map(drop)
+    })
+    .await
+}

@@ -1,0 +1,139 @@
+//! Reads a namespace for a backup, page by page, and loads it into the memory of another cluster.
+//!
+//! Invariants: values keep their versions, and later ones are greater. A deletion that the Redis behind the namespace
+//! may lack is part of the backup.
+
+use std::ops::Bound;
+
+use super::{Memory, Place, TERM_GAP, row::Row};
+use crate::{
+    body::BodyRef,
+    cache::id::{CacheKey, NamespaceId, Term, Version},
+    codec::{Decode, DecodeError, Encode, Reader, fields},
+    id::ShardTime,
+    page::MAX_PAGE_BYTES,
+};
+
+/// Most keys that one page looks at: bounds how long it holds the shard.
+const MAX_KEYS: usize = 4_096;
+
+/// What a key held.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SavedValue {
+    /// The key.
+    pub key: CacheKey,
+    /// Its version.
+    pub version: Version,
+    /// Where the value was; none for a deletion that Redis may lack.
+    pub body: Option<BodyRef>,
+    /// When the value expires.
+    pub expires: Option<ShardTime>,
+}
+
+fields!(SavedValue {
+    key,
+    version,
+    body,
+    expires
+});
+
+impl Memory {
+    /// True if a namespace requires encryption.
+    pub(crate) fn requires_encryption(&self, namespace: NamespaceId) -> bool {
+        let known = self.namespaces.get(&namespace);
+        known.is_some_and(|known| known.definition.require_encryption)
+    }
+
+    /// The next page of a namespace, and where it ends unless it is the last. Keys and values have at most
+    /// [`MAX_PAGE_BYTES`], unless there is only one.
+    pub(crate) fn export(
+        &self,
+        namespace: NamespaceId,
+        mut after: Option<CacheKey>,
+    ) -> (Vec<SavedValue>, Option<CacheKey>) {
+        let (mut values, mut bytes) = (Vec::new(), 0);
+        for _ in 0..MAX_KEYS {
+            let Some(key) = self.key_after(namespace, after.as_ref()) else {
+                return (values, None);
+            };
+            let row = self.rows.get(key);
+            let body = row.and_then(|row| row.body);
+            if body.is_some() || self.unsaved.contains_key(key) {
+                bytes += key.name().len() + body.map_or(0, |body| body.length as usize);
+                if bytes > MAX_PAGE_BYTES && !values.is_empty() {
+                    break;
+                }
+                values.push(SavedValue {
+                    key: key.clone(),
+                    version: row.map_or(Version::NONE, |row| row.version),
+                    body,
+                    expires: row.and_then(|row| row.expires),
+                });
+            }
+            after = Some(key.clone());
+        }
+        (values, after)
+    }
+
+    /// The next key that has a row or an unsaved change.
+    fn key_after(&self, namespace: NamespaceId, after: Option<&CacheKey>) -> Option<&CacheKey> {
+        self.namespaces.get(&namespace)?;
+        let first = CacheKey::from_prefix(namespace, &[]);
+        let from = after.map_or(Bound::Included(&first), Bound::Excluded);
+        let row = self.rows.range_from(from).next().map(|(key, _)| key);
+        let unsaved = self.unsaved.range_from(from).next().map(|(key, _)| key);
+        let next = row.into_iter().chain(unsaved).min();
+        next.filter(|key| key.namespace() == namespace)
+    }
+
+    /// Counts terms above all those of a cluster that counted them from `terms_before`.
+    pub(crate) fn continue_terms(&mut self, terms_before: Term) {
+        let above = Term(terms_before.0.saturating_add(TERM_GAP));
+        self.terms_before = self.terms_before.max(above);
+    }
+
+    /// True if their namespaces are known here, and their versions are of the earlier cluster.
+    pub(crate) fn can_import(&self, values: &[SavedValue]) -> bool {
+        values.iter().all(|value| {
+            let is_earlier =
+                value.version != Version::NONE && value.version.term < self.terms_before;
+            self.namespaces.contains_key(&value.key.namespace())
+                && (is_earlier || value.body.is_none())
+        })
+    }
+
+    /// Loads values that passed [`Self::can_import`]; `convert` turns their times into this shard's.
+    pub(crate) fn import(
+        &mut self,
+        mut place: Place,
+        values: Vec<SavedValue>,
+        convert: impl Fn(ShardTime) -> ShardTime,
+    ) {
+        self.history.reach(place.index);
+        for value in values {
+            let expires = value.expires.map(&convert);
+            let body = value.body.map(|body| BodyRef {
+                index: place.index,
+                ordinal: place.ordinal,
+                length: body.length,
+            });
+            place.ordinal = place.ordinal.saturating_add(body.is_some().into());
+            // Redis may be of another time, so it gets all that was written here once more. A value that was only read
+            // from it has no write in its version.
+            let is_written = body.is_none() || value.version.sequence > 0;
+            let body = body.filter(|_| expires.is_none_or(|expires| expires > place.at));
+            if is_written {
+                self.change(&value.key, body.map_or(0, |body| body.length));
+            }
+            if body.is_some() {
+                let row = Row {
+                    version: value.version,
+                    body,
+                    expires,
+                    remembered: None,
+                };
+                self.replace(value.key, row);
+            }
+        }
+    }
+}

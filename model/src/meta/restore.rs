@@ -1,0 +1,128 @@
+//! The meta shard's part in backups and restores.
+//!
+//! Invariant: while pieces are imported, the tables of queues and namespaces show nothing and take no change. So clients
+//! find all of a backup or none of it, and a restore that is repeated mixes into nothing of theirs.
+
+use super::{Founded, MAX_NAMESPACES, MAX_QUEUES, MetaCommand, MetaRefusal, QueueRecord};
+use crate::{
+    accounts::Accounts,
+    backup::{Phase, Piece, Progress, RestoreCommand, ShardSummary},
+    cluster_version::ClusterVersion,
+    reply::{Refusal, Reply},
+};
+
+impl Founded {
+    pub(super) fn summary(&self) -> ShardSummary {
+        ShardSummary {
+            restore: self.restore,
+            is_unused: self.is_unused(),
+            last_queue: self.queues.0.last(),
+            ..ShardSummary::default()
+        }
+    }
+
+    /// A deleted queue or namespace counts too: the data shards would refuse its id.
+    fn is_unused(&self) -> bool {
+        self.restore.is_none()
+            && self.queues.0.revision() == 0
+            && self.namespaces.0.revision() == 0
+            && self.accounts.users.is_empty()
+            && self.accounts.roles.is_empty()
+    }
+
+    pub(super) fn is_importing(&self) -> bool {
+        self.restore
+            .is_some_and(|restore| restore.phase == Phase::Importing)
+    }
+
+    /// Notes that a client changes the tables of a restored cluster.
+    ///
+    /// # Errors
+    /// If they are still being imported.
+    pub(super) fn note_use(&mut self, command: &MetaCommand) -> Result<(), MetaRefusal> {
+        let creates = matches!(
+            command,
+            MetaCommand::DefineQueue { .. }
+                | MetaCommand::DefineNamespace { .. }
+                | MetaCommand::Accounts(_)
+        );
+        let deletes = matches!(
+            command,
+            MetaCommand::DeleteQueue { .. }
+                | MetaCommand::CloseQueue { .. }
+                | MetaCommand::DeleteNamespace { .. }
+        );
+        let Some(restore) = self.restore.as_mut().filter(|_| creates || deletes) else {
+            return Ok(());
+        };
+        match restore.phase {
+            Phase::Importing => return Err(MetaRefusal::RestoreUnfinished),
+            Phase::Replaying { .. } => restore.is_used |= deletes,
+            Phase::Finished => restore.is_used = true,
+        }
+        Ok(())
+    }
+
+    pub(super) fn apply_restore(&mut self, command: RestoreCommand) -> Result<Reply, Refusal> {
+        if self.version == ClusterVersion::V2 {
+            let what = "cluster version 2 has no place for a restore".to_owned();
+            return Err(Refusal::Malformed { what });
+        }
+        match command {
+            RestoreCommand::Begin(begin) => {
+                if self.is_unused() {
+                    self.restore = Some(Progress::new(&begin));
+                } else if self.restore.is_none_or(|it| it.backup != begin.backup) {
+                    return Err(MetaRefusal::NotEmpty.into());
+                }
+            }
+            RestoreCommand::Import { step, piece, .. } => {
+                if self.restore.is_some_and(|restore| step <= restore.step) {
+                    return Ok(Reply::Done);
+                }
+                if !self.is_importing() || !self.import(piece) {
+                    let what = format!("piece {step} of the backup contradicts those before it");
+                    return Err(Refusal::Malformed { what });
+                }
+                if let Some(restore) = &mut self.restore {
+                    restore.step = step;
+                }
+            }
+            RestoreCommand::Finish { backup } => {
+                if let Some(restore) = self.restore.as_mut().filter(|it| it.backup == backup) {
+                    restore.phase = Phase::Finished;
+                }
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    /// False if no cluster could have had it.
+    fn import(&mut self, piece: Piece) -> bool {
+        match piece {
+            Piece::Queues(records) => records.into_iter().all(|record| self.import_queue(record)),
+            Piece::Namespaces(records) => records.into_iter().all(|record| {
+                self.namespaces.0.len() < MAX_NAMESPACES && self.namespaces.0.import(record)
+            }),
+            Piece::LastQueue(queue) => self.queues.0.reserve(queue),
+            Piece::Accounts(accounts) => {
+                self.accounts = Accounts {
+                    revision: self.accounts.revision.saturating_add(1),
+                    ..accounts
+                };
+                true
+            }
+            Piece::Messages { .. } | Piece::Values { .. } => false,
+        }
+    }
+
+    fn import_queue(&mut self, record: QueueRecord) -> bool {
+        let queues = &mut self.queues.0;
+        // Its dead-letter queue comes first, which rules out cycles.
+        let dead_letter = record.definition.dead_letter;
+        dead_letter.is_none_or(|queue| queues.by_id(queue).is_some())
+            && record.definition.hosted.is_empty()
+            && queues.len() < MAX_QUEUES
+            && queues.import(record)
+    }
+}

@@ -1,0 +1,239 @@
+//! Reads a partition for a backup, page by page, while it changes.
+//!
+//! Invariant: producers' numbers and message ids are read before the messages. So whatever a restored partition drops
+//! as a duplicate is in the backup too, or was consumed. Consumers and their leases are left out.
+
+use std::{collections::BTreeMap, iter, ops::Bound};
+
+use super::{
+    Queues, Totals,
+    command::MAX_MESSAGES,
+    failure::ErrorText,
+    id::{ConsumerEpoch, MessageId, MoveNumber, PartitionId, ProducerEpoch, Rank, Sequence},
+    partition::{Partition, Round},
+    row::Row,
+    window::{Numberer, Window},
+};
+use crate::{
+    body::BodyRef,
+    codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
+    id::ShardTime,
+    page::MAX_PAGE_BYTES,
+};
+
+/// Where a page of a partition ended. The default is before the first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Cursor {
+    position: Position,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Position {
+    #[default]
+    Start,
+    Window(Numberer),
+    Id(MessageId),
+    Message {
+        after: Sequence,
+        /// Later ones are left out, or busy producers could keep the reading from ending.
+        last: Sequence,
+    },
+}
+
+/// A message, or something else that a partition remembers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Item {
+    pub(super) saved: Saved,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Saved {
+    Window {
+        of: Numberer,
+        window: Window,
+    },
+    Id {
+        id: MessageId,
+        until: ShardTime,
+    },
+    Plain {
+        sequence: Sequence,
+        since: ShardTime,
+        body: BodyRef,
+    },
+    Row {
+        sequence: Sequence,
+        row: Row,
+        error: Option<ErrorText>,
+    },
+    /// Comes last.
+    Counters(Counters),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Counters {
+    pub(super) last_sequence: Sequence,
+    pub(super) last_consumer: ConsumerEpoch,
+    pub(super) last_producer: ProducerEpoch,
+    pub(super) last_move: MoveNumber,
+    pub(super) rounds: BTreeMap<Rank, Round>,
+    pub(super) totals: Totals,
+}
+
+impl Item {
+    /// Where its body is, if it is a message.
+    #[must_use]
+    pub const fn body(&self) -> Option<BodyRef> {
+        match &self.saved {
+            Saved::Plain { body, .. } => Some(*body),
+            Saved::Row { row, .. } => Some(row.body),
+            Saved::Window { .. } | Saved::Id { .. } | Saved::Counters(_) => None,
+        }
+    }
+}
+
+impl Queues {
+    /// True if a partition's queue requires encryption.
+    pub(crate) fn requires_encryption(&self, id: PartitionId) -> bool {
+        self.definition(id)
+            .is_ok_and(|definition| definition.require_encryption)
+    }
+
+    /// The next page of a partition, and where it ends unless it is the last. With their bodies, the items have at most
+    /// [`MAX_PAGE_BYTES`], unless there is only one.
+    pub(crate) fn export(&self, id: PartitionId, after: &Cursor) -> (Vec<Item>, Option<Cursor>) {
+        let (Ok(_), Some(core)) = (self.definition(id), self.partitions.get(&id)) else {
+            return (Vec::new(), None);
+        };
+        let counters = Saved::Counters(Counters {
+            last_sequence: core.last_sequence,
+            last_consumer: core.last_consumer,
+            last_producer: core.last_producer,
+            last_move: core.last_move,
+            rounds: core.rounds.clone(),
+            totals: core.totals,
+        });
+        let all = self
+            .saved_windows(id, &after.position)
+            .chain(self.saved_ids(id, &after.position))
+            .chain(self.saved_messages(id, core, &after.position))
+            .chain(iter::once((Position::Start, counters)));
+        let (mut items, mut encoded, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut position = Position::Start;
+        for (at, saved) in all {
+            let item = Item { saved };
+            encoded.clear();
+            item.encode_into(&mut encoded);
+            bytes += encoded.len() + item.body().map_or(0, |body| body.length as usize);
+            if items.len() == MAX_MESSAGES || (bytes > MAX_PAGE_BYTES && !items.is_empty()) {
+                return (items, Some(Cursor { position }));
+            }
+            items.push(item);
+            position = at;
+        }
+        (items, None)
+    }
+
+    fn saved_windows(
+        &self,
+        id: PartitionId,
+        after: &Position,
+    ) -> impl Iterator<Item = (Position, Saved)> {
+        let from = match after {
+            Position::Start => Some(Bound::Included((id, Numberer::Producer(ProducerEpoch(0))))),
+            Position::Window(of) => Some(Bound::Excluded((id, *of))),
+            Position::Id(_) | Position::Message { .. } => None,
+        };
+        let windows = from.map(|from| self.windows.range_from(from.as_ref()));
+        let windows = windows.into_iter().flatten();
+        let own = windows.take_while(move |((partition, _), _)| *partition == id);
+        own.map(|((_, of), window)| {
+            let (of, window) = (*of, window.clone());
+            (Position::Window(of), Saved::Window { of, window })
+        })
+    }
+
+    fn saved_ids(
+        &self,
+        id: PartitionId,
+        after: &Position,
+    ) -> impl Iterator<Item = (Position, Saved)> {
+        let from = match after {
+            Position::Start | Position::Window(_) => {
+                let least = MessageId::new("\0").ok();
+                least.map(|least| Bound::Included((id, least)))
+            }
+            Position::Id(last) => Some(Bound::Excluded((id, last.clone()))),
+            Position::Message { .. } => None,
+        };
+        let ids = from.map(|from| self.ids.range_from(from.as_ref()));
+        let ids = ids.into_iter().flatten();
+        let own = ids.take_while(move |((partition, _), _)| *partition == id);
+        own.map(|((_, id), remembered)| {
+            let (id, until) = (id.clone(), remembered.until);
+            (Position::Id(id.clone()), Saved::Id { id, until })
+        })
+    }
+
+    fn saved_messages(
+        &self,
+        id: PartitionId,
+        core: &Partition,
+        after: &Position,
+    ) -> impl Iterator<Item = (Position, Saved)> {
+        let (after, last) = match after {
+            Position::Start | Position::Window(_) | Position::Id(_) => {
+                (Sequence(0), core.last_sequence)
+            }
+            Position::Message { after, last } => (*after, *last),
+        };
+        let messages = self.messages_after(id, after);
+        let messages = messages.take_while(move |(_, sequence)| *sequence <= last);
+        messages.filter_map(move |at| {
+            let (_, sequence) = at;
+            let saved = match self.rows.get(&at).cloned() {
+                Some(row) => Saved::Row {
+                    sequence,
+                    row,
+                    error: self.last_error(at).cloned(),
+                },
+                None => {
+                    let plain = core.bodies.get(sequence)?;
+                    Saved::Plain {
+                        sequence,
+                        since: plain.since,
+                        body: plain.body,
+                    }
+                }
+            };
+            let after = sequence;
+            Some((Position::Message { after, last }, saved))
+        })
+    }
+}
+
+fields!(Cursor { position });
+fields!(Item { saved });
+fields!(Counters {
+    last_sequence,
+    last_consumer,
+    last_producer,
+    last_move,
+    rounds,
+    totals
+});
+
+tagged!(Position, "position in a partition", {
+    1 => Start,
+    2 => Window(of),
+    3 => Id(id),
+    4 => Message { after, last },
+});
+
+tagged!(Saved, "saved part of a partition", {
+    1 => Window { of, window },
+    2 => Id { id, until },
+    3 => Plain { sequence, since, body },
+    4 => Row { sequence, row, error },
+    5 => Counters(counters),
+});

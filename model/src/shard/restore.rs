@@ -1,0 +1,174 @@
+//! A data shard's part in backups and restores.
+//!
+//! Invariant: while pieces are imported, no message leaves its partition: its dead-letter queue may not be here yet.
+
+use super::Shard;
+use crate::{
+    backup::{
+        BackupAnswer, BackupQuery, Begin, Found, Moment, Phase, Piece, Progress, RestoreCommand,
+        ShardSummary,
+    },
+    body::Body,
+    cache::{CacheCommand, memory::Place},
+    command::Command,
+    id::{FencingToken, LogIndex, Timestamp},
+    locks::{LAST_START, reply::LockRefusal},
+    queue::QueueCommand,
+    reply::{Refusal, Reply},
+};
+
+impl Shard {
+    pub(super) fn answer_backup(&self, query: &BackupQuery) -> BackupAnswer {
+        let (requires_encryption, found) = match query {
+            BackupQuery::Summary => {
+                let summary = ShardSummary {
+                    restore: self.restore,
+                    is_unused: self.is_unused(),
+                    last_token: self.last_token(),
+                    terms_before: self.cache.term(0),
+                    ..ShardSummary::default()
+                };
+                (false, Found::Summary(summary))
+            }
+            BackupQuery::Messages { partition, after } => {
+                let (items, next) = self.queues.export(*partition, after);
+                let found = Found::Messages { items, next };
+                (self.queues.requires_encryption(*partition), found)
+            }
+            BackupQuery::Values { namespace, after } => {
+                let (values, next) = self.cache.export(*namespace, after.clone());
+                let found = Found::Values { values, next };
+                (self.cache.requires_encryption(*namespace), found)
+            }
+        };
+        BackupAnswer {
+            now: self.expiry_time(),
+            requires_encryption,
+            found,
+        }
+    }
+
+    /// Whether there are queues or namespaces is for the meta shard to say.
+    fn is_unused(&self) -> bool {
+        self.restore.is_none() && self.last_token() == FencingToken(0) && self.kernel.is_unused()
+    }
+
+    pub(super) fn is_importing(&self) -> bool {
+        self.restore
+            .is_some_and(|restore| restore.phase == Phase::Importing)
+    }
+
+    /// Notes that a client changes a restored shard.
+    pub(super) fn note_use(&mut self, command: &Command) {
+        let Some(restore) = &mut self.restore else {
+            return;
+        };
+        let (writes, removes) = if let Command::Queue(command) = command {
+            let command = command.unwrapped();
+            let removes = matches!(
+                command,
+                QueueCommand::Attach { .. }
+                    | QueueCommand::Purge { .. }
+                    | QueueCommand::Redrive { .. }
+                    | QueueCommand::RedriveEach { .. }
+                    | QueueCommand::DropEach { .. }
+            );
+            (matches!(command, QueueCommand::Publish { .. }), removes)
+        } else {
+            let writes = matches!(command, Command::Cache(CacheCommand::Write { .. }));
+            (writes, false)
+        };
+        let is_replaying = matches!(restore.phase, Phase::Replaying { .. });
+        restore.is_used |= matches!(command, Command::Session(_) | Command::Lock(_))
+            || removes
+            || (writes && !is_replaying);
+        // Clients get here only once the meta shard has finished, even if the restore broke off before it told this one.
+        if (writes || removes) && !is_replaying {
+            restore.phase = Phase::Finished;
+        }
+    }
+
+    pub(super) fn apply_restore(&mut self, index: LogIndex, command: RestoreCommand) -> Reply {
+        let done = match command {
+            RestoreCommand::Begin(begin) => self.begin_restore(&begin),
+            RestoreCommand::Import {
+                step,
+                piece,
+                bodies,
+            } => self.import(index, step, piece, &bodies),
+            RestoreCommand::Finish { backup } => {
+                if let Some(restore) = self.restore.as_mut().filter(|it| it.backup == backup) {
+                    restore.phase = Phase::Finished;
+                }
+                Ok(())
+            }
+        };
+        done.map_or_else(Reply::Refused, |()| Reply::Done)
+    }
+
+    fn begin_restore(&mut self, begin: &Begin) -> Result<(), Refusal> {
+        if self.restore.is_some_and(|it| it.backup == begin.backup) {
+            return Ok(());
+        }
+        if !self.is_unused() || begin.tokens_above.0 > LAST_START {
+            return Err(LockRefusal::NotEmpty { shard: self.id() }.into());
+        }
+        self.restore = Some(Progress::new(begin));
+        self.locks.raise_tokens(&self.kernel, begin.tokens_above);
+        if let Some(terms_before) = begin.terms_before {
+            self.cache.continue_terms(terms_before);
+        }
+        let now = self.expiry_time();
+        let skipped = begin.history.0.saturating_sub(now.0);
+        self.clock.time.0 = now.0 + skipped;
+        self.clock.origin = Timestamp(self.clock.origin.0.saturating_sub(skipped));
+        self.queues.advance(self.clock.time);
+        Ok(())
+    }
+
+    fn import(
+        &mut self,
+        index: LogIndex,
+        step: u64,
+        piece: Piece,
+        bodies: &[Body],
+    ) -> Result<(), Refusal> {
+        let ordinal = self.queues.count_bodies(bodies.len());
+        if self.restore.is_some_and(|restore| step <= restore.step) {
+            return Ok(());
+        }
+        let lengths = piece.bodies().map(|body| body.length);
+        let fits = lengths.eq(bodies.iter().map(|body| body.length)) && self.is_importing();
+        let now = Moment {
+            time: self.expiry_time(),
+            wall: self.kernel.wall(),
+        };
+        match piece {
+            Piece::Messages {
+                partition,
+                taken,
+                items,
+            } if fits && self.queues.can_import(partition, &items) => {
+                let convert = |time| taken.convert(time, now);
+                self.queues.import(partition, items, ordinal, convert)?;
+            }
+            Piece::Values { taken, values } if fits && self.cache.can_import(&values) => {
+                let at = now.time;
+                let place = Place { index, ordinal, at };
+                let convert = |time| taken.convert(time, now);
+                self.cache.import(place, values, convert);
+            }
+            Piece::Messages { .. } | Piece::Values { .. } => {
+                let what = format!("piece {step} of the backup does not follow those before it");
+                return Err(Refusal::Malformed { what });
+            }
+            Piece::Queues(_) | Piece::Namespaces(_) | Piece::LastQueue(_) | Piece::Accounts(_) => {
+                return Err(Refusal::WrongShard);
+            }
+        }
+        if let Some(restore) = &mut self.restore {
+            restore.step = step;
+        }
+        Ok(())
+    }
+}
