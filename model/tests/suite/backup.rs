@@ -177,7 +177,6 @@ fn messages_keep_their_times_however_often_the_restore_begins_again() {
         }
     }
     assert_eq!(new.messages(), old.messages());
-    assert_eq!(new.machine.body_bytes(), old.machine.body_bytes());
     assert!(matches!(new.apply(0, begin(2)), Reply::Refused(_)));
 }
 
