@@ -94,9 +94,9 @@ pub enum RedisError {
 }
 
 fn remedy(words: &str) -> &'static str {
-    if words.contains("READONLY") {
+    if words.contains("READONLY ") {
         "; give the namespace the primary's address"
-    } else if words.starts_with("NOPERM")
+    } else if words.starts_with("NOPERM ")
         || words.contains("ACL")
         || words.contains("user executing")
     {
@@ -120,7 +120,7 @@ impl RedisError {
 
     /// The server has refused a command in these words.
     pub(super) fn refused(address: String, words: &str) -> Self {
-        let is_login = ["WRONGPASS", "NOAUTH", "ERR invalid password", "ERR AUTH"];
+        let is_login = ["WRONGPASS ", "NOAUTH ", "ERR invalid password", "ERR AUTH"];
         if is_login.iter().any(|word| words.starts_with(word)) {
             return Self::Login { address };
         }

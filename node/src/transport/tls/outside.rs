@@ -5,8 +5,7 @@
 use std::{io, sync::Arc};
 
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, InconsistentKeys, RootCertStore,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -52,14 +51,13 @@ pub fn client_identity(pem: &str) -> Result<CertifiedKey, &'static str> {
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).ok();
     let key = key.and_then(|key| provider().key_provider.load_private_key(key).ok());
     let key = key.ok_or("needs its private key in PEM, without a passphrase")?;
-    let identity = CertifiedKey::new(chain, key);
-    // Other errors are the server's to judge: OpenSSL issues and accepts X.509 v1, which rustls cannot parse.
-    match identity.keys_match() {
-        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-            Err("does not belong to the private key")
-        }
-        Ok(()) | Err(_) => Ok(identity),
+    // Looked for, not parsed: OpenSSL issues and accepts X.509 v1, which rustls cannot read.
+    if let (Some(own), Some(public)) = (chain.first(), key.public_key())
+        && memchr::memmem::find(own.as_ref(), public.as_ref()).is_none()
+    {
+        return Err("does not belong to the private key");
     }
+    Ok(CertifiedKey::new(chain, key))
 }
 
 /// The usual checks, and beyond them a server whose own certificate is among the trusted ones. A self-signed
