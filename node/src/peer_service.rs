@@ -239,6 +239,7 @@ impl PeerService for PeerServer {
                 vote: Some(wire::vote(&known)),
             }));
         }
+        snapshot_receive::fits(&head, self.router()?.memory.limit())?;
         let (from, bytes) = (head.offset, head.total_bytes);
         let receiving = self.partials.begin(replica.shard, &head)?;
         let data = snapshot_receive::chunks(&mut parts, receiving).await?;

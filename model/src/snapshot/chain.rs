@@ -20,7 +20,7 @@ use crate::{
 pub(super) const MARK: u8 = 0xff;
 /// Mark, version and length.
 const HEAD_BYTES: usize = 10;
-/// No chain grows beyond this, which is half of what a node accepts from another.
+/// No chain grows beyond this, which is half of what a node receives from others at a time.
 const MAX_BYTES: usize = 2 << 30;
 
 /// What has to be known of a chain to continue it.

@@ -2,7 +2,7 @@
 //!
 //! Invariants: what is kept is the beginning of a snapshot, verified piece by piece. Only the
 //! latest call adds to it. A shard has at most one, and all those of a node have at most
-//! [`MAX_SNAPSHOT_BYTES`] together. An interrupted one is forgotten after [`LIFE`].
+//! [`MAX_SNAPSHOT_BYTES`] together, unless there is only one. An interrupted one is forgotten after [`LIFE`].
 
 use std::{
     collections::BTreeMap,
@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tonic::Status;
 
-/// Largest snapshot that is accepted, and most bytes of all incoming ones together, because they
-/// are held in memory until complete.
+/// Most bytes of all incoming snapshots together, because they are held in memory until complete. A larger one is
+/// received alone: its shard could not be moved or repaired otherwise.
 pub const MAX_SNAPSHOT_BYTES: u64 = 4 << 30;
 /// How long the beginning of an interrupted snapshot is kept: longer than a reconnection or an
 /// election takes.
@@ -159,7 +159,7 @@ impl State {
         loop {
             let others = self.partials.values();
             let taken: u64 = others.map(|partial| partial.identity.total_bytes).sum();
-            if taken.saturating_add(bytes) <= MAX_SNAPSHOT_BYTES {
+            if self.partials.is_empty() || taken.saturating_add(bytes) <= MAX_SNAPSHOT_BYTES {
                 break;
             }
             let broken = self.partials.iter().filter_map(|(shard, partial)| {

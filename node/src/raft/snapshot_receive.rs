@@ -38,15 +38,28 @@ async fn next(parts: &mut Parts) -> Result<Option<pb::install_snapshot_request::
 pub async fn head(parts: &mut Parts) -> Result<pb::SnapshotHead, Status> {
     use pb::install_snapshot_request::Part;
     match next(parts).await? {
-        Some(Part::Head(head)) if head.total_bytes <= MAX_SNAPSHOT_BYTES => Ok(head),
-        Some(Part::Head(head)) => Err(Status::resource_exhausted(format!(
-            "a snapshot of {} bytes is over the bound of {MAX_SNAPSHOT_BYTES}",
-            head.total_bytes
-        ))),
+        Some(Part::Head(head)) => Ok(head),
         Some(Part::Chunk(_)) | None => {
             Err(Status::invalid_argument("a snapshot begins with its head"))
         }
     }
+}
+
+/// Checks a snapshot's size against the bytes of memory that this node may use. Its sender had all of it in memory, so a
+/// node that is as large can take it.
+///
+/// # Errors
+/// If it is larger than that, and than [`MAX_SNAPSHOT_BYTES`].
+pub fn fits(head: &pb::SnapshotHead, memory: u64) -> Result<(), Status> {
+    if head.total_bytes <= memory.max(MAX_SNAPSHOT_BYTES) {
+        return Ok(());
+    }
+    Err(Status::resource_exhausted(format!(
+        "a snapshot of {} MiB does not fit into the {} MiB of the node that is to receive it: give that node more \
+         memory, or raise its memory_mib",
+        head.total_bytes >> 20,
+        memory >> 20
+    )))
 }
 
 /// Reads the chunks, and returns the whole snapshot.

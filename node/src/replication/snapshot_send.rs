@@ -24,6 +24,7 @@ use crate::{
     raft::{
         snapshot_content::SnapshotContent,
         snapshot_pace::Pace,
+        snapshot_partial::MAX_SNAPSHOT_BYTES,
         types::{Snapshot, TypeConfig, Vote},
         wire,
     },
@@ -36,7 +37,7 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_AHEAD: usize = 4;
 /// How long the follower may take to accept the next chunk, or to report what it has.
 const PROGRESS: Duration = Duration::from_secs(30);
-/// How long the follower may take to decode and store all of the largest snapshot.
+/// How long the follower may take to decode and store a snapshot, for each [`MAX_SNAPSHOT_BYTES`] of it.
 const INSTALL: Duration = Duration::from_secs(120);
 
 type Failed = StreamingError<TypeConfig>;
@@ -110,7 +111,8 @@ async fn transfer(
         answer = &mut exchange => answer,
         fed = feed(head, content, parts, &route.pace) => {
             fed?;
-            timeout(INSTALL, exchange)
+            let parts = u32::try_from(content.size().div_ceil(MAX_SNAPSHOT_BYTES)).unwrap_or(u32::MAX);
+            timeout(INSTALL * parts.max(1), exchange)
                 .await
                 .map_err(|_| unreachable("the follower did not install it in time"))?
         }

@@ -7,6 +7,7 @@ use tokio::{task::yield_now, time::timeout};
 use tonic::Code;
 
 use super::{LIFE, MAX_SNAPSHOT_BYTES, Partials, Receiving};
+use crate::raft::snapshot_receive::fits;
 
 const SHARD: ShardId = ShardId(3);
 const CONTENT: &[u8] = b"the state of a shard";
@@ -173,4 +174,23 @@ async fn all_together_are_bounded_and_what_broke_off_gives_way() {
     drop(first);
     let third = partials.begin(ShardId(4), &large(1)).unwrap();
     drop((second, third));
+}
+
+#[tokio::test]
+async fn one_beyond_that_bound_is_received_alone_if_the_node_has_the_memory() {
+    let large = pb::SnapshotHead {
+        total_bytes: MAX_SNAPSHOT_BYTES + 1,
+        ..head(1, 0)
+    };
+    assert!(fits(&large, 2 * MAX_SNAPSHOT_BYTES).is_ok());
+    let refusal = fits(&large, MAX_SNAPSHOT_BYTES).unwrap_err();
+    assert!(refusal.message().contains("memory_mib"), "{refusal}");
+
+    let partials = partials();
+    let small = partials.begin(SHARD, &head(9, 0)).unwrap();
+    let busy = Code::ResourceExhausted;
+    assert_eq!(code(partials.begin(ShardId(1), &large)), busy);
+    drop(small);
+    let _alone = partials.begin(ShardId(1), &large).unwrap();
+    assert_eq!(code(partials.begin(SHARD, &head(9, 0))), busy);
 }
