@@ -150,12 +150,12 @@ async fn give_up(
         let left = Undo::new();
         return Failed { fault, left };
     };
-    let mut all = undo_of(held.into_iter().map(|(shard, _, grant)| (shard, grant)));
+    let all = undo_of(held.into_iter().map(|(shard, _, grant)| (shard, grant)));
+    let (mut left, fault) = undo(router, request.session, request.serial, all, &refusal).await;
     if let Failure::Unanswered(_) = failure {
-        // It may have granted the lock, or still may.
-        all.entry(shard).or_default();
+        // It may have granted the lock, or still may. Asking it now would have the client wait as long again.
+        left.entry(shard).or_default();
     }
-    let (left, fault) = undo(router, request.session, request.serial, all, &refusal).await;
     let unfinished = fault.filter(|_| !request.serial.is_ephemeral());
     Failed {
         fault: unfinished.unwrap_or_else(|| failure.into()),
