@@ -23,6 +23,7 @@ mod partition;
 mod pause;
 mod queue;
 mod queue_probe;
+mod reclaim;
 mod recover;
 mod removed_voter;
 mod restore;
@@ -60,6 +61,7 @@ pub use self::{
     pause::pause,
     queue::{QueueFault, queue},
     queue_probe::QueueProbe,
+    reclaim::{MostlyDead, disk_use, reclaim},
     recover::recover,
     removed_voter::removed_voter,
     restore::restore,

@@ -16,6 +16,7 @@ pub mod command;
 mod cow_map;
 pub mod id;
 pub mod kernel;
+pub mod live_bodies;
 pub mod locks;
 pub mod machine;
 pub mod meta;

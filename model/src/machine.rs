@@ -8,6 +8,7 @@ use crate::{
     applied::Applied,
     command::Batch,
     id::{LogIndex, ShardTime},
+    live_bodies::LiveBodies,
     meta::Meta,
     shard::Shard,
 };
@@ -52,28 +53,30 @@ impl Machine {
         }
     }
 
+    /// The bodies that are alive. Looks at every message and value.
+    #[must_use]
+    pub fn live_bodies(&self) -> LiveBodies {
+        match self {
+            Self::Meta(_) => LiveBodies::default(),
+            Self::Data(shard) => shard.bodies_after(LogIndex(0)).collect(),
+        }
+    }
+
     /// The log entries that brought a body which is alive, ascending: what has to be kept of the log when it is
     /// purged. Looks at every message and value.
     #[must_use]
     pub fn entries_with_bodies(&self) -> Vec<LogIndex> {
-        let mut entries: Vec<_> = match self {
-            Self::Meta(_) => Vec::new(),
-            Self::Data(shard) => {
-                let bodies = shard.bodies_after(LogIndex(0));
-                bodies.map(|body| body.index).collect()
-            }
-        };
-        entries.sort_unstable();
-        entries.dedup();
-        entries
+        self.live_bodies().entries().collect()
     }
 
-    /// About how many bytes the bodies have that are alive. Looks at every partition and namespace.
+    /// About how many bytes the state needs on disk, with its bodies. Looks at every partition and namespace.
     #[must_use]
-    pub fn body_bytes(&self) -> u64 {
+    pub fn live_bytes(&self) -> u64 {
+        /// Roughly what a session, a lock, a message or a key takes beside its body.
+        const ITEM_BYTES: u64 = 64;
         match self {
             Self::Meta(_) => 0,
-            Self::Data(shard) => shard.body_bytes(),
+            Self::Data(shard) => shard.body_bytes() + shard.items() * ITEM_BYTES,
         }
     }
 

@@ -12,6 +12,7 @@ pub use self::chain::{Chain, Checkpoint, Written};
 use crate::{
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader},
     id::{LogIndex, ShardId},
+    live_bodies::LiveBodies,
     machine::Machine,
     meta::Meta,
     shard::Shard,
@@ -38,6 +39,12 @@ impl Point {
     #[must_use]
     pub fn entries_with_bodies(&self) -> Vec<LogIndex> {
         self.0.entries_with_bodies()
+    }
+
+    /// As [`Machine::live_bodies`], at that moment.
+    #[must_use]
+    pub fn live_bodies(&self) -> LiveBodies {
+        self.0.live_bodies()
     }
 }
 

@@ -13,6 +13,7 @@ use lockstep_node::{
     transport::tls::connect_to_self,
     version::Describe,
 };
+use rustix::fs::Mode;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
@@ -81,8 +82,14 @@ fn main() -> ExitCode {
     }
 }
 
+/// Makes all files that the process creates private. RocksDB has no option for the modes of its own.
+fn create_private_files() {
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+}
+
 #[tokio::main]
 async fn serve(flags: &Flags) -> anyhow::Result<()> {
+    create_private_files();
     let config = config::load(flags)?;
     let filter = EnvFilter::try_new(&config.log)
         .with_context(|| format!("log: {:?} is no tracing filter", config.log))?;
@@ -106,6 +113,7 @@ async fn serve(flags: &Flags) -> anyhow::Result<()> {
 
 #[tokio::main]
 async fn recover(asked: &Asked) -> anyhow::Result<()> {
+    create_private_files();
     lockstep_node::recover::run(asked).await
 }
 

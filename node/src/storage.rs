@@ -50,6 +50,7 @@ mod meta_record;
 mod op;
 mod open;
 mod place_record;
+mod private;
 mod purged_record;
 mod reach_record;
 mod recent_entries;
@@ -59,10 +60,12 @@ mod sending;
 mod snapshot_record;
 mod snapshot_store;
 mod space;
+mod stale_tables;
 mod stats;
 mod stored_snapshot;
 mod succession;
 mod tail;
+mod trim;
 mod verify;
 mod version_file;
 mod vote_record;
@@ -71,11 +74,14 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
+use std::{
+    io,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+};
 
 use lockstep_envelope::{KeyId, Keyring};
 use lockstep_model::ShardId;
-use parking_lot::Mutex;
 
 pub use self::{
     beat::Beat,
@@ -109,7 +115,7 @@ pub use self::{
 };
 use self::{
     claim::{Claims, Part},
-    collector::Collector,
+    collector::{Collector, Shards},
     format::Marked,
     kept_entries::KeptEntries,
     log_reader::ShardLog,
@@ -147,8 +153,7 @@ pub(crate) struct Shared {
     space: Arc<Space>,
     stats: Arc<StorageStats>,
     claims: Claims,
-    /// Of each shard that was opened here.
-    kept: Mutex<BTreeMap<ShardId, Arc<KeptEntries>>>,
+    shards: Arc<Shards>,
     /// Where table files are written before the database adopts them.
     scratch: PathBuf,
     marked: Marked,
@@ -157,7 +162,7 @@ pub(crate) struct Shared {
 impl Shared {
     /// Which entries of a shard outlive its log.
     fn kept(&self, shard: ShardId) -> Arc<KeptEntries> {
-        Arc::clone(self.kept.lock().entry(shard).or_default())
+        Arc::clone(self.shards.kept.lock().entry(shard).or_default())
     }
 }
 
@@ -228,6 +233,12 @@ impl Storage {
     /// If they lack the present key, or the disk fails.
     pub fn rotate_key(&self, keys: &Keyring) -> io::Result<()> {
         self.shared.records.cipher.rotate(keys)
+    }
+
+    /// Lets the storage trim log entries that are mostly dead. They are sent to other nodes, so call this only at cluster
+    /// version 3 or later.
+    pub fn allow_trimming(&self) {
+        self.shared.shards.may_trim.store(true, Ordering::Relaxed);
     }
 
     /// The writer's counters.

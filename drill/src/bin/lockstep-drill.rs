@@ -8,10 +8,10 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
-    CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, ModelOptions, Outcome,
-    QueueFault, Service, cache, clock, deadlock, descriptors, disk_full, driver_kill, evict, flood,
-    kill, load, lose_disk, model, overload, partition, pause, queue, recover, removed_voter,
-    restore, roll, rotate, scale, upgrade,
+    CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, ModelOptions, MostlyDead,
+    Outcome, QueueFault, Service, cache, clock, deadlock, descriptors, disk_full, driver_kill,
+    evict, flood, kill, load, lose_disk, model, overload, partition, pause, queue, reclaim,
+    recover, removed_voter, restore, roll, rotate, scale, upgrade,
 };
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},
@@ -76,6 +76,8 @@ enum Drill {
     /// Floods an evicting namespace while locks are taken, and compares its hit ratio with that of the Redis that
     /// LOCKSTEP_REDIS names.
     Evict(AskedEvict),
+    /// Deletes or consumes 99 % of the values and messages, and watches the disks shrink for two minutes.
+    Reclaim(AskedReclaim),
     /// Breaks nothing: puts load on a cluster that is there, and judges what came of it, whatever
     /// happened to the cluster meanwhile. SIGTERM ends it early, with its verdict.
     Load(AskedLoad),
@@ -205,6 +207,43 @@ impl AskedEvict {
 }
 
 #[derive(Args)]
+struct AskedReclaim {
+    /// How many values are cached; one in a hundred stays.
+    #[arg(long, default_value_t = 250_000)]
+    values: usize,
+    /// How many messages are published; one in a hundred is delayed by a day.
+    #[arg(long, default_value_t = 250_000)]
+    messages: usize,
+    /// The size of each value and message.
+    #[arg(long, default_value_t = 4_096)]
+    bytes: usize,
+    /// How many data shards the cluster has.
+    #[arg(long, default_value_t = 8)]
+    shards: u32,
+    /// The nodes' setting of this name, which also sizes the fixed part of their disk use; 0 is their default.
+    #[arg(long, default_value_t = 0)]
+    log_budget_mib: u64,
+    /// Repeats the content of an earlier run [default: random].
+    #[arg(long)]
+    seed: Option<u64>,
+}
+
+impl AskedReclaim {
+    async fn run(&self, cluster: ClusterOptions) -> anyhow::Result<Outcome> {
+        let load = MostlyDead {
+            values: self.values,
+            messages: self.messages,
+            bytes: self.bytes,
+            seed: self.seed.unwrap_or_else(rand::random),
+        };
+        let cluster = cluster
+            .with_shards(self.shards)
+            .with_env("LOCKSTEP_LOG_BUDGET_MIB", self.log_budget_mib);
+        reclaim(load, cluster).await
+    }
+}
+
+#[derive(Args)]
 struct AskedLoad {
     /// Nodes to start from, host:port, separated by commas.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:7400")]
@@ -303,6 +342,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         }) => cache(asked.options(), cluster("cache"), *fault, *policy).await,
         Drill::Model(asked) => model(asked.options(), cluster("model")).await,
         Drill::Evict(asked) => evict(asked.options(), cluster("evict")).await,
+        Drill::Reclaim(asked) => asked.run(cluster("reclaim")).await,
         Drill::Load(asked) => {
             load(ForeignOptions {
                 endpoints: asked.endpoints.clone(),
@@ -333,6 +373,7 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::DriverKill(_)
         | Drill::Descriptors(_)
         | Drill::RemovedVoter(_)
+        | Drill::Reclaim(_)
         | Drill::Recover(_)
         | Drill::Rotate(_)
         | Drill::Flood(_)

@@ -8,6 +8,7 @@ mod cache_sdk;
 mod console;
 mod consumers;
 mod dead_letters;
+mod disk_use;
 mod documents;
 mod expiry;
 mod faults;

@@ -206,6 +206,12 @@ impl Queues {
             .sum()
     }
 
+    /// How many messages there are in all partitions.
+    pub(crate) fn message_count(&self) -> u64 {
+        let partitions = self.partitions.iter();
+        partitions.map(|(_, core)| core.counts.length()).sum()
+    }
+
     /// The first entry of which a body is alive: what all entries before it brought is dead.
     #[must_use]
     pub fn oldest_body(&self) -> Option<LogIndex> {

@@ -198,6 +198,12 @@ impl Shard {
         self.queues.body_bytes() + self.cache.body_bytes()
     }
 
+    /// How many sessions, locks, messages and cached keys there are.
+    pub(crate) fn items(&self) -> u64 {
+        let rows = self.kernel.rows() + self.locks.rows() + self.cache.row_count();
+        rows as u64 + self.queues.message_count()
+    }
+
     /// The first log entry of which a body is alive: no body of an earlier one is needed any more.
     #[must_use]
     pub fn oldest_body(&self) -> Option<LogIndex> {

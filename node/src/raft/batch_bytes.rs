@@ -4,12 +4,17 @@
 //! count u32 | for each body: end u32, checksum u32 | bodies | batch
 //! ```
 //!
-//! Numbers are little-endian; a body's end counts from where the first one begins.
+//! Numbers are little-endian; a body's end counts from where the first one begins. From cluster version 3 on, an entry
+//! that is purged from the log can be *trimmed* to the bodies that are still alive:
+//!
+//! ```text
+//! count u32, with its highest bit set | for each body: end u32, checksum u32 | for each body: ordinal u32 | bodies
+//! ```
 //!
 //! Invariants: whoever applies the batch looks at no body, and whoever reads a body decodes no batch; a body
 //! is given out only if its checksum is right.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt, ops::Range};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use lockstep_model::{Batch, body::Body};
@@ -17,6 +22,11 @@ use lockstep_model::{Batch, body::Body};
 /// Bytes of the count, and of each body's place.
 const COUNT: usize = 4;
 const PLACE: usize = 8;
+/// In the count of a trimmed entry.
+const TRIMMED: u32 = 1 << 31;
+
+/// As a trimmed entry has it.
+type Ordinal = [u8; 4];
 
 /// See the module. Cloning shares the bytes.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -31,6 +41,12 @@ pub enum BadContent {
     /// There are not so many bodies in it.
     #[error("the entry has no body {ordinal}")]
     NoBody {
+        /// The one that was asked for.
+        ordinal: u32,
+    },
+    /// The body has died, and the entry was trimmed since.
+    #[error("the entry's body {ordinal} is not kept any more")]
+    Dropped {
         /// The one that was asked for.
         ordinal: u32,
     },
@@ -69,7 +85,9 @@ impl BatchBytes {
     /// # Errors
     /// If there is none.
     pub fn batch(&self) -> Result<&[u8], BadContent> {
-        let count = self.count()?;
+        let (count, None) = self.count()? else {
+            return Err(BadContent::Truncated);
+        };
         let bodies = match count.checked_sub(1) {
             Some(last) => self.place(last)?.0,
             None => 0,
@@ -84,20 +102,7 @@ impl BatchBytes {
     /// # Errors
     /// If it is not there, or damaged.
     pub fn body(&self, ordinal: u32) -> Result<Bytes, BadContent> {
-        let count = self.count()?;
-        let nth = ordinal as usize;
-        if nth >= count {
-            return Err(BadContent::NoBody { ordinal });
-        }
-        let begin = match nth.checked_sub(1) {
-            Some(before) => self.place(before)?.0,
-            None => 0,
-        };
-        let (end, checksum) = self.place(nth)?;
-        let at = head(count) + begin..head(count) + end;
-        if at.start > at.end || at.end > self.0.len() {
-            return Err(BadContent::Truncated);
-        }
+        let (at, checksum) = self.locate(ordinal)?;
         let body = self.0.slice(at);
         if crc32fast::hash(&body) == checksum {
             Ok(body)
@@ -106,14 +111,76 @@ impl BatchBytes {
         }
     }
 
-    fn count(&self) -> Result<usize, BadContent> {
-        let count = self.0.first_chunk().ok_or(BadContent::Truncated)?;
-        let count = u32::from_le_bytes(*count) as usize;
-        if head(count) <= self.0.len() {
-            Ok(count)
-        } else {
-            Err(BadContent::Truncated)
+    /// True if it was trimmed without this body.
+    #[must_use]
+    pub fn has_dropped(&self, ordinal: u32) -> bool {
+        self.locate(ordinal) == Err(BadContent::Dropped { ordinal })
+    }
+
+    /// With only these bodies, as far as it still has them, and without its batch. They keep their checksums, so
+    /// damage stays visible.
+    ///
+    /// # Errors
+    /// If it never had one of them.
+    pub fn trimmed(&self, ordinals: impl Iterator<Item = u32>) -> Result<Self, BadContent> {
+        let mut kept = BTreeMap::new();
+        for ordinal in ordinals {
+            match self.locate(ordinal) {
+                Err(BadContent::Dropped { .. }) => {}
+                located => drop(kept.insert(ordinal, located?)),
+            }
         }
+        let mut out = BytesMut::new();
+        // Neither can exceed what this entry has.
+        out.put_u32_le(u32::try_from(kept.len()).unwrap_or(u32::MAX) | TRIMMED);
+        let mut end = 0;
+        for (at, checksum) in kept.values() {
+            end += at.len();
+            out.put_u32_le(u32::try_from(end).unwrap_or(u32::MAX));
+            out.put_u32_le(*checksum);
+        }
+        for ordinal in kept.keys() {
+            out.put_u32_le(*ordinal);
+        }
+        for (at, _) in kept.into_values() {
+            out.put_slice(&self.0.slice(at));
+        }
+        Ok(Self(out.freeze()))
+    }
+
+    /// Where a body is, and its checksum.
+    fn locate(&self, ordinal: u32) -> Result<(Range<usize>, u32), BadContent> {
+        let (count, ordinals) = self.count()?;
+        let nth = match ordinals {
+            Some(ordinals) => ordinals
+                .binary_search_by_key(&ordinal, |bytes| u32::from_le_bytes(*bytes))
+                .map_err(|_| BadContent::Dropped { ordinal })?,
+            None if (ordinal as usize) < count => ordinal as usize,
+            None => return Err(BadContent::NoBody { ordinal }),
+        };
+        let begin = match nth.checked_sub(1) {
+            Some(before) => self.place(before)?.0,
+            None => 0,
+        };
+        let (end, checksum) = self.place(nth)?;
+        let bodies = head(count) + ordinals.map_or(0, size_of_val);
+        if begin > end || bodies + end > self.0.len() {
+            return Err(BadContent::Truncated);
+        }
+        Ok((bodies + begin..bodies + end, checksum))
+    }
+
+    /// How many bodies there are, and their ordinals if it is trimmed.
+    fn count(&self) -> Result<(usize, Option<&[Ordinal]>), BadContent> {
+        let word = u32::from_le_bytes(*self.0.first_chunk().ok_or(BadContent::Truncated)?);
+        let count = (word & !TRIMMED) as usize;
+        let rest = self.0.get(head(count)..).ok_or(BadContent::Truncated)?;
+        if word & TRIMMED == 0 {
+            return Ok((count, None));
+        }
+        let (ordinals, _) = rest.as_chunks();
+        let ordinals = ordinals.get(..count).ok_or(BadContent::Truncated)?;
+        Ok((count, Some(ordinals)))
     }
 
     /// The end of a body, and its checksum.
@@ -179,6 +246,35 @@ mod tests {
             let ordinal = u32::try_from(bodies.len()).unwrap();
             assert_eq!(content.body(ordinal), Err(BadContent::NoBody { ordinal }));
         }
+    }
+
+    #[test]
+    fn a_trimmed_entry_keeps_its_ordinals_and_its_layout() {
+        let bodies = [body(b"zero"), body(b"one"), body(b""), body(b"three")];
+        let whole = BatchBytes::new(&batch(), &bodies);
+        let trimmed = whole.trimmed([3, 2, 0, 3].into_iter()).unwrap();
+        let dropped = |ordinal| Err(BadContent::Dropped { ordinal });
+        assert_eq!(
+            [0, 1, 2, 3].map(|ordinal| trimmed.body(ordinal)),
+            [whole.body(0), dropped(1), whole.body(2), whole.body(3)]
+        );
+        assert!(trimmed.has_dropped(1) && !trimmed.has_dropped(2) && !whole.has_dropped(9));
+        assert_eq!(trimmed.batch(), Err(BadContent::Truncated));
+
+        let again = trimmed.trimmed([1, 3].into_iter()).unwrap();
+        let checksum = crc32fast::hash(b"three").to_le_bytes();
+        let expected: [&[u8]; 4] = [
+            &[1, 0, 0, 0x80, 5, 0, 0, 0],
+            &checksum,
+            &[3, 0, 0, 0],
+            b"three",
+        ];
+        assert_eq!(again.0, expected.concat());
+        for at in 0..again.0.len() {
+            assert!(BatchBytes(again.0.slice(..at)).body(3).is_err());
+        }
+        let never = whole.trimmed([4].into_iter());
+        assert_eq!(never, Err(BadContent::NoBody { ordinal: 4 }));
     }
 
     #[test]

@@ -6,6 +6,9 @@
 //! snapshot: see [`crate::raft::log_floor`]. A snapshot is also due when as many bytes of bodies have died: consuming
 //! adds little to the log, and only a new snapshot releases them.
 //!
+//! The share is for bursts. Every [`TURN`], dead data and the log's older part are cut down to a *slack* that follows
+//! the size of the state, so a shard that has fallen idle gives its space back. A leader still keeps what a follower lacks.
+//!
 //! Invariant: what a log has beyond its share is only what is written while a snapshot is made, or cannot be
 //! made.
 
@@ -35,6 +38,12 @@ const KEPT_SHARE: u64 = 2;
 const PURGE_SHARE: u64 = 8;
 /// How long after a snapshot that led to nothing another one is tried: each encodes the whole state.
 const RETRY: Duration = Duration::from_secs(5);
+/// How often a replica is cut down to its slack. Entries are kept for at least this long, which outlasts an election.
+const TURN: Duration = Duration::from_secs(20);
+/// The slack is so many bytes, plus a fraction of the live bytes: sending a snapshot to a follower that has missed more
+/// costs at most that many times as much as sending it the log.
+const MIN_SLACK_BYTES: u64 = 1 << 20;
+const SLACK_SHARE: u64 = 8;
 
 /// See the module.
 pub struct LogKeeper {
@@ -44,6 +53,8 @@ pub struct LogKeeper {
     floor: Arc<LogFloor>,
     snapshot_entries: u64,
     tried: Mutex<Option<Tried>>,
+    /// When the last turn was, and what was applied then.
+    turn: Mutex<(Instant, Option<u64>)>,
     asking: Arc<AtomicBool>,
 }
 
@@ -87,6 +98,17 @@ struct Seen {
     failed: bool,
     /// The log began with the entries of a migration, which no other release can read.
     migrated: bool,
+    /// What is beyond the slack, if it is time for a turn.
+    excess: Excess,
+}
+
+/// What a replica keeps beyond its slack.
+#[derive(Clone, Copy, Debug, Default)]
+struct Excess {
+    /// A new snapshot would free more than the slack.
+    snapshot: bool,
+    /// The last index that is to go.
+    log: Option<u64>,
 }
 
 /// What to do.
@@ -124,10 +146,12 @@ fn decide(limits: Limits, seen: Seen) -> Steps {
             .is_some_and(|_| seen.bytes > limits.share / 2 + limits.share / 2 / PURGE_SHARE);
         (upto > gone && (many || large)).then_some(upto)
     });
+    let excess = seen.excess.log.min(seen.snapshot);
+    let purge = purge.max(excess.filter(|_| excess > seen.purged));
+    let is_large = seen.bytes_since.max(seen.dead_bodies) > limits.share / 2;
     Steps {
         overrule,
-        snapshot: (seen.failed || seen.bytes_since.max(seen.dead_bodies) > limits.share / 2)
-            && seen.applied > seen.snapshot,
+        snapshot: (seen.failed || is_large || seen.excess.snapshot) && seen.applied > seen.snapshot,
         purge,
     }
 }
@@ -147,6 +171,7 @@ impl LogKeeper {
             floor,
             snapshot_entries,
             tried: Mutex::default(),
+            turn: Mutex::new((Instant::now(), None)),
             asking: Arc::default(),
         }
     }
@@ -158,10 +183,11 @@ impl LogKeeper {
             entries: self.snapshot_entries,
         };
         let (mut seen, leads) = self.see(raft, limits);
-        let kept = self.snapshots.body_bytes();
+        let kept = self.snapshots.live_bytes();
         if kept > limits.share / 2 {
-            seen.dead_bodies = kept.saturating_sub(machine.read().body_bytes());
+            seen.dead_bodies = kept.saturating_sub(machine.read().live_bytes());
         }
+        seen.excess = self.excess(raft, machine, &seen).unwrap_or_default();
         let mut steps = decide(limits, seen);
         if steps.snapshot {
             steps.snapshot = self.may_try(seen.snapshot);
@@ -170,6 +196,28 @@ impl LogKeeper {
             self.snapshots.overrule();
         }
         self.ask(raft, steps, leads);
+    }
+
+    /// What is beyond the slack; none between turns.
+    fn excess(&self, raft: &Group, machine: &RwLock<Machine>, seen: &Seen) -> Option<Excess> {
+        let old = {
+            let mut turn = self.turn.lock();
+            if turn.0.elapsed() < TURN {
+                return None;
+            }
+            std::mem::replace(&mut *turn, (Instant::now(), seen.applied)).1
+        };
+        let live = machine.read().live_bytes();
+        let slack = MIN_SLACK_BYTES + live / SLACK_SHARE;
+        let dead = self.snapshots.live_bytes().saturating_sub(live);
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let matched = metrics.replication.iter().flat_map(|all| all.values());
+        let matched = matched.map(|id| id.as_ref().map(|id| id.index));
+        Some(Excess {
+            snapshot: dead > slack || seen.bytes_since > slack + self.snapshots.bytes(),
+            log: matched.fold(old.min(self.log.surplus(slack)), Ord::min),
+        })
     }
 
     /// While the disk is low the log is to take no more than the snapshot that would free it.
@@ -204,6 +252,7 @@ impl LogKeeper {
                 .membership_config
                 .log_id()
                 .is_some_and(|id| first_entries::is_one(&id)),
+            excess: Excess::default(),
         };
         (seen, metrics.state == ServerState::Leader)
     }
@@ -267,7 +316,30 @@ mod tests {
             sending: false,
             failed: false,
             migrated: false,
+            excess: Excess::default(),
         }
+    }
+
+    #[test]
+    fn an_excess_goes_as_far_as_a_snapshot_covers_it() {
+        let steps = |purged, snapshot, sending| {
+            let excess = Excess {
+                snapshot: true,
+                log: Some(20),
+            };
+            let seen = Seen {
+                excess,
+                sending,
+                ..log(purged, snapshot, 30)
+            };
+            let steps = decide(LIMITS, seen);
+            (steps.snapshot, steps.purge)
+        };
+        assert_eq!(steps(0, None, false), (true, None));
+        assert_eq!(steps(0, Some(10), false), (true, Some(10)));
+        assert_eq!(steps(10, Some(30), false), (false, Some(20)));
+        assert_eq!(steps(20, Some(30), false), (false, None));
+        assert_eq!(steps(0, Some(10), true), (false, None));
     }
 
     #[test]
@@ -338,6 +410,7 @@ mod tests {
             sending: false,
             failed: false,
             migrated: false,
+            excess: Excess::default(),
         };
         assert_eq!(decide(LIMITS, small).purge, Some(250));
         let few = Seen {

@@ -13,8 +13,8 @@ use std::{
 };
 
 use lockstep_model::{
-    Answer, Command, Machine, MetaAnswer, MetaQuery, Query, SessionCommand, SessionId, ShardId,
-    ShardTime, session::EndReason,
+    Answer, ClusterVersion, Command, Machine, MetaAnswer, MetaQuery, Query, SessionCommand,
+    SessionId, ShardId, ShardTime, session::EndReason,
 };
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
@@ -75,6 +75,9 @@ pub async fn tend(replica: Arc<Replica>, router: Arc<Router>, stop: Cancellation
             follow_tables(&replica, directory);
         }
         if wake == Wake::Tick {
+            if directory.version() >= ClusterVersion::V3 {
+                router.storage.allow_trimming();
+            }
             let replicas = router.replicas().len();
             replica.keeper.look(
                 &replica.raft,

@@ -49,12 +49,16 @@ impl BodyStore {
         }
     }
 
-    /// The content of the entry that has a body, to be asked for it and its neighbours; none if it is gone.
+    /// The content of the entry that has a body, to be asked for it and its neighbours; none if the body is gone.
     ///
     /// # Errors
     /// If it is damaged, or cannot be read.
     pub async fn content(&self, body: &BodyRef) -> Result<Option<BatchBytes>, io::Error> {
-        let LogIndex(index) = body.index;
+        let content = self.content_of(body.index).await?;
+        Ok(content.filter(|content| !content.has_dropped(body.ordinal)))
+    }
+
+    async fn content_of(&self, LogIndex(index): LogIndex) -> Result<Option<BatchBytes>, io::Error> {
         if let Some(content) = self.recent.get(index) {
             return Ok(Some(content));
         }
@@ -107,6 +111,7 @@ impl Storage {
         if entries.is_empty() {
             return Ok(());
         }
+        self.shared.kept(shard).received();
         let shared = Arc::clone(&self.shared);
         let write = move || -> Result<(), EngineError> {
             let first = entries.first().map_or(0, |entry| entry.log_id.index);

@@ -107,9 +107,10 @@ impl Storage {
         let (from, to) = shard_range(shard);
         let families = [Family::Log, Family::Snapshot, Family::Body];
         ops.extend(families.map(|family| Op::DeleteRange(family, from.clone(), to.clone())));
+        self.shared.kept(shard).close();
         self.shared.writer.write(ops, Durability::Synced).await?;
         self.shared.records.damage.forget(shard);
-        self.shared.kept.lock().remove(&shard);
+        self.shared.shards.kept.lock().remove(&shard);
         let engine = Arc::clone(&self.shared.records.engine);
         let drop_tables = move || engine.drop_tables(Family::Snapshot, &from, &to);
         tokio::task::spawn_blocking(drop_tables)

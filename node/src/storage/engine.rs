@@ -7,6 +7,7 @@
 //! Invariant: the files contain all groups up to [`super::meta_record::GROUP`], and none after it.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     path::Path,
     thread,
@@ -60,6 +61,8 @@ const FLUSH_PAUSE: Duration = Duration::from_secs(2);
 /// RocksDB's own log files, and the size of each: for diagnosis only.
 const INFO_LOGS: usize = 4;
 const INFO_LOG_BYTES: usize = 4 << 20;
+/// RocksDB's list of its tables grows with every snapshot, and starts over at this size. Its default is 1 GiB.
+const MANIFEST_BYTES: usize = 2 << 20;
 
 /// RocksDB could not do what it was asked for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -266,6 +269,12 @@ impl Engine {
                     batch.delete_range_cf(log, from, to);
                     batch.delete_range_cf(placed, from, to);
                 }
+                // Trimming deletes places one by one, and every range that is deleted slows all later reads.
+                Op::DeleteRange(Family::Place, from, to)
+                    if to.strip_suffix(&[0]) == Some(from.as_slice()) =>
+                {
+                    batch.delete_cf(placed, from);
+                }
                 Op::Put(family, key, value) => batch.put_cf(self.handle(*family)?, key, value),
                 Op::DeleteRange(family, from, to) => {
                     batch.delete_range_cf(self.handle(*family)?, from, to);
@@ -289,6 +298,26 @@ impl Engine {
             .db
             .get_approximate_sizes_cf(&self.handle(family)?, &[Range::new(from, to)]);
         Ok(sizes.into_iter().sum())
+    }
+
+    /// The last key of each of a column family's table files, ascending.
+    pub(crate) fn table_ends(&self, family: Family) -> Result<BTreeSet<Vec<u8>>, EngineError> {
+        let tables = self.db.live_files()?.into_iter();
+        let tables = tables.filter(|table| table.column_family_name == family.name());
+        Ok(tables.filter_map(|table| table.end_key).collect())
+    }
+
+    /// Compacts the tables that have keys from one up to and with another. Blocks. RocksDB reports a failure to the
+    /// next write.
+    pub(crate) fn compact_range(
+        &self,
+        family: Family,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<(), EngineError> {
+        self.db
+            .compact_range_cf(self.handle(family)?, Some(from), Some(to));
+        Ok(())
     }
 
     /// Writes a batch behind the journal's back.
@@ -407,6 +436,7 @@ fn database_options() -> Options {
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(INFO_LOGS);
     options.set_max_log_file_size(INFO_LOG_BYTES);
+    options.set_max_manifest_file_size(MANIFEST_BYTES);
     options
 }
 

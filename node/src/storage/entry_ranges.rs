@@ -13,12 +13,12 @@ pub(crate) struct EntryRanges {
 
 impl EntryRanges {
     /// Of ascending indexes.
-    pub(crate) fn of(indexes: &[LogIndex]) -> Self {
+    pub(crate) fn of(indexes: impl IntoIterator<Item = LogIndex>) -> Self {
         let mut runs: Vec<(u64, u64)> = Vec::new();
         for LogIndex(index) in indexes {
             match runs.last_mut() {
-                Some((_, last)) if last.saturating_add(1) >= *index => *last = (*last).max(*index),
-                Some(_) | None => runs.push((*index, *index)),
+                Some((_, last)) if last.saturating_add(1) >= index => *last = (*last).max(index),
+                Some(_) | None => runs.push((index, index)),
             }
         }
         runs.shrink_to_fit();
@@ -44,11 +44,20 @@ impl EntryRanges {
         gaps
     }
 
-    /// What is in this set, not above `last`, and not in the other.
+    /// Ranges that cover what is in this set, not above `last`, and not in the other. Each goes on to the next index of
+    /// the other set: RocksDB deletes few ranges faster, and underestimates the bytes of one that ends at a key.
     pub(crate) fn without(&self, other: &Self, last: u64) -> Vec<(u64, u64)> {
-        let runs = self.runs.iter().take_while(|(from, _)| *from <= last);
-        runs.flat_map(|(from, to)| other.gaps(*from, (*to).min(last)))
-            .collect()
+        let gaps = other.gaps(0, last).into_iter();
+        gaps.filter_map(|(from, to)| {
+            let first = self.iter_from(from).next()?;
+            (first <= to).then_some((first, to))
+        })
+        .collect()
+    }
+
+    /// True if the index is in the set.
+    pub(crate) fn contains(&self, index: u64) -> bool {
+        self.iter_from(index).next() == Some(index)
     }
 
     /// The indexes from `first` on.
@@ -69,8 +78,7 @@ mod tests {
     use super::*;
 
     fn set(indexes: &[u64]) -> EntryRanges {
-        let indexes: Vec<_> = indexes.iter().copied().map(LogIndex).collect();
-        EntryRanges::of(&indexes)
+        EntryRanges::of(indexes.iter().copied().map(LogIndex))
     }
 
     #[test]
@@ -86,7 +94,7 @@ mod tests {
     #[test]
     fn what_is_not_in_another_set_is_found_up_to_a_bound() {
         let before = set(&[1, 2, 3, 4, 7, 8]);
-        assert_eq!(before.without(&set(&[2, 8]), 100), [(1, 1), (3, 4), (7, 7)]);
+        assert_eq!(before.without(&set(&[2, 8]), 100), [(1, 1), (3, 7)]);
         assert_eq!(before.without(&set(&[2, 8]), 3), [(1, 1), (3, 3)]);
         assert_eq!(before.without(&before, 100), []);
     }

@@ -2,25 +2,30 @@
 //!
 //! A message's body is written once, with its log entry, and stays there. When the log is purged, the entries
 //! that the current snapshot refers to are left out; later snapshots say which of them may go too. Raft
-//! knows nothing of it: for Raft they are purged.
+//! knows nothing of it: for Raft they are purged. Those in which much has died are [trimmed](super::trim).
 //!
 //! Invariant: an entry is deleted only if no body in it was alive in the state that the current snapshot
 //! holds. What has died since is dead for good: whoever restores the snapshot has the entries after it
 //! applied before it needs a body.
 
+use lockstep_model::{ShardId, live_bodies::LiveBodies};
 use parking_lot::Mutex;
 
-use super::{entry_ranges::EntryRanges, family::Family, log_entry, op::Op};
-use lockstep_model::{LogIndex, ShardId};
-
-/// Most gaps that are deleted anew at the first snapshot after a start, in case that a crash kept them from
-/// being deleted: more would cost more than what may be left in them.
-const MAX_GAPS: usize = 4_096;
+use super::{
+    entry_ranges::EntryRanges,
+    family::Family,
+    log_entry,
+    op::Op,
+    records::{ReadError, Records},
+    trim::{Referenced, Step, Trimmer},
+};
 
 /// See the module. One for each shard, shared by its log and its machine.
 #[derive(Debug, Default)]
 pub(crate) struct KeptEntries {
     state: Mutex<State>,
+    /// Only the collector locks it, and before the state.
+    trimmer: Mutex<Trimmer>,
 }
 
 #[derive(Debug, Default)]
@@ -31,10 +36,12 @@ struct State {
     covers: Option<u64>,
     /// Up to where the log is purged.
     purged: Option<u64>,
-    /// True once a snapshot was made since the start.
-    swept: bool,
+    /// The bodies of that snapshot, until the trimmer takes them.
+    referenced: Option<Referenced>,
     /// True if some came from another replica, and so are in a family of their own.
     received: bool,
+    /// True once the replica is being deleted: the same keys may soon be those of another.
+    closed: bool,
 }
 
 impl KeptEntries {
@@ -43,43 +50,55 @@ impl KeptEntries {
         self.state.lock().purged = purged;
     }
 
-    /// The machine was restored from the current snapshot, which refers to these entries; `received` if some
+    /// The machine was restored from the current snapshot, which refers to these bodies; `received` if some
     /// came with a snapshot.
-    pub(crate) fn restored(&self, covers: Option<u64>, alive: &[LogIndex], received: bool) {
+    pub(crate) fn restored(&self, covers: Option<u64>, bodies: LiveBodies, received: bool) {
+        let alive = EntryRanges::of(bodies.entries());
         let mut state = self.state.lock();
         state.covers = covers;
-        state.alive = EntryRanges::of(alive);
+        state.alive = alive;
         state.received = received;
+        state.referenced = Some(Referenced {
+            covers,
+            bodies,
+            is_restored: true,
+        });
     }
 
-    /// A new snapshot refers to these entries. Gives the changes that delete what is not needed any more.
+    /// Entries have come for a snapshot, which may never be installed.
+    pub(crate) fn received(&self) {
+        self.state.lock().received = true;
+    }
+
+    /// The replica is about to be deleted: nothing is trimmed any more.
+    pub(crate) fn close(&self) {
+        self.state.lock().closed = true;
+    }
+
+    /// A new snapshot refers to these bodies. Gives the changes that delete what is not needed any more.
     pub(crate) fn snapshot(
         &self,
         shard: ShardId,
         covers: Option<u64>,
-        alive: &[LogIndex],
+        bodies: LiveBodies,
     ) -> Vec<Op> {
-        let alive = EntryRanges::of(alive);
+        let alive = EntryRanges::of(bodies.entries());
         let mut state = self.state.lock();
         if covers < state.covers {
             // A later one was received meanwhile.
             return Vec::new();
         }
         state.covers = covers;
-        let dead = state.purged.map_or_else(Vec::new, |purged| {
-            let all = if state.swept {
-                Vec::new()
-            } else {
-                alive.gaps(0, purged)
-            };
-            if all.is_empty() || all.len() > MAX_GAPS {
-                state.alive.without(&alive, purged)
-            } else {
-                all
-            }
-        });
-        state.swept = true;
+        let dead = state
+            .purged
+            .map_or_else(Vec::new, |purged| state.alive.without(&alive, purged));
         state.alive = alive;
+        let is_restored = state.referenced.as_ref().is_some_and(|it| it.is_restored);
+        state.referenced = Some(Referenced {
+            covers,
+            bodies,
+            is_restored,
+        });
         let families = match state.received {
             true => [Family::Log, Family::Body].as_slice(),
             false => &[Family::Log],
@@ -95,6 +114,38 @@ impl KeptEntries {
         state.purged = Some(last);
         let gaps = state.alive.gaps(first, last).into_iter();
         gaps.map(|run| delete(Family::Log, shard, run)).collect()
+    }
+
+    /// Examines the next entries for trimming. Blocks.
+    ///
+    /// # Errors
+    /// As [`Trimmer::step`].
+    pub(super) fn trim(
+        &self,
+        records: &Records,
+        shard: ShardId,
+        step: &mut Step,
+    ) -> Result<(), ReadError> {
+        let mut trimmer = self.trimmer.lock();
+        let referenced = self.state.lock().referenced.take();
+        if let Some(referenced) = referenced {
+            trimmer.follow(referenced);
+        }
+        trimmer.step(records, shard, step)
+    }
+
+    /// Has `submit` hand the changes of a step to the writer, without those that would bring back a deleted entry. No
+    /// snapshot comes in between, so whatever one deletes later is deleted after them.
+    pub(super) fn submit<T>(&self, mut ops: Vec<Op>, submit: impl FnOnce(Vec<Op>) -> T) -> T {
+        let state = self.state.lock();
+        ops.retain(|op| match op {
+            _ if state.closed => false,
+            Op::Put(_, key, _) => {
+                log_entry::index_of(key).is_ok_and(|index| state.alive.contains(index))
+            }
+            Op::DeleteRange(..) => true,
+        });
+        submit(ops)
     }
 
     /// The entries after one that a snapshot up to `last` needs. None while only an older snapshot's are known.
@@ -114,20 +165,31 @@ fn delete(family: Family, shard: ShardId, (from, to): (u64, u64)) -> Op {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
+    use lockstep_model::{LogIndex, body::BodyRef};
+
     use super::*;
+
+    /// The first body of each of these entries.
+    pub(in crate::storage) fn bodies_in(entries: &[u64]) -> LiveBodies {
+        let body = |index: &u64| BodyRef {
+            index: LogIndex(*index),
+            ..BodyRef::default()
+        };
+        entries.iter().map(body).collect()
+    }
 
     #[test]
     fn a_snapshot_is_never_sent_with_the_entries_of_an_older_one() {
         let (kept, shard) = (KeptEntries::default(), ShardId(1));
-        kept.restored(Some(10), &[LogIndex(5)], false);
+        kept.restored(Some(10), bodies_in(&[5]), false);
         assert_eq!(kept.after(0, 20), None);
-        kept.snapshot(shard, Some(20), &[LogIndex(5), LogIndex(15)]);
+        kept.snapshot(shard, Some(20), bodies_in(&[5, 15]));
         assert_eq!(kept.after(0, 20), Some(vec![5, 15]));
         assert_eq!(kept.after(0, 10), Some(vec![5]));
 
-        kept.restored(Some(40), &[LogIndex(35)], true);
-        kept.snapshot(shard, Some(30), &[]);
+        kept.restored(Some(40), bodies_in(&[35]), true);
+        kept.snapshot(shard, Some(30), bodies_in(&[]));
         assert_eq!(kept.after(0, 40), Some(vec![35]));
     }
 }

@@ -14,7 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{high_water, open::OpenError};
+use super::{high_water, open::OpenError, private};
 
 /// Held by the process that uses the directory.
 const LOCK_FILE: &str = "lock";
@@ -36,7 +36,7 @@ pub(super) struct Layout {
 }
 
 /// Locks a data directory, and creates what is missing. Existing files stay as they are, except for
-/// remains in the scratch directory. `accept` is given the database's path once the directory is locked, and may
+/// their modes and remains in the scratch directory. `accept` is given the database's path once the directory is locked, and may
 /// refuse it before anything else changes.
 ///
 /// # Errors
@@ -69,6 +69,7 @@ fn make_with<T>(
         make_one(inner)?;
     }
     high_water::create(dir).map_err(refused(&high_water::path(dir)))?;
+    private::restrict(dir);
     sync(dir).map_err(refused(dir))?;
     let layout = Layout {
         lock,

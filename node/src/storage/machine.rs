@@ -224,7 +224,7 @@ impl Core {
     }
 
     fn replace(&self, restored: Machine, meta: &SnapshotMeta) {
-        self.snapshots.refers_to(restored.body_bytes());
+        self.snapshots.refers_to(restored.live_bytes());
         let mut machine = self.machine.write();
         *machine = restored;
         *self.written.lock() = None;
@@ -277,17 +277,14 @@ impl MachineStore {
             }
             None => (empty(shard), Applied::default()),
         };
-        snapshots.refers_to(machine.body_bytes());
+        snapshots.refers_to(machine.live_bytes());
         sink.time(times(&machine));
         sink.restored(revision(&machine));
         let kept = storage.shared.kept(shard);
-        let (records, alive) = (
-            storage.shared.records.clone(),
-            machine.entries_with_bodies(),
-        );
+        let (records, alive) = (storage.shared.records.clone(), machine.live_bodies());
         let received = spawn_blocking(move || has_received_entries(&records, shard)).await;
         let covers = applied.last.map(|last| last.index);
-        kept.restored(covers, &alive, received.map_err(io::Error::other)??);
+        kept.restored(covers, alive, received.map_err(io::Error::other)??);
         let core = Core {
             shard,
             machine: Arc::new(RwLock::new(machine)),
@@ -428,9 +425,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             Kept::Yes => {
                 metrics::get().snapshots.kept(shard, size);
                 let covers = meta.last_log_id.map(|last| last.index);
-                self.core
-                    .kept
-                    .restored(covers, &machine.entries_with_bodies(), true);
+                self.core.kept.restored(covers, machine.live_bodies(), true);
                 let (revision, now) = (revision(&machine), times(&machine));
                 self.core.replace(machine, meta);
                 self.sink.time(now);

@@ -185,7 +185,7 @@ impl Storage {
         let marked = Marked::open(dir, in_file, of_layout).map_err(refused(dir))?;
         journal.set_segment_bytes(segment);
         let stats = Arc::new(StorageStats::default());
-        let garbage = Arc::default();
+        let (garbage, shards) = (Arc::default(), Arc::default());
         let writer = Writer::start(
             &records,
             Arc::clone(&space),
@@ -200,6 +200,8 @@ impl Storage {
             Arc::clone(&space),
             garbage,
             writer.relocator(),
+            Arc::clone(&stats),
+            Arc::clone(&shards),
         )
         .map_err(refused(dir))?;
         let claims = Claims::default();
@@ -210,7 +212,7 @@ impl Storage {
             space,
             stats,
             claims,
-            kept: Default::default(),
+            shards,
             scratch: layout.scratch,
             marked,
         };

@@ -1,7 +1,8 @@
 //! The log entries that were last read for their bodies. Consumers of a backlog want an entry's messages one
 //! after another, so reading it once reads ahead for all of them.
 //!
-//! Invariant: only committed entries are here, so an index never changes its content.
+//! Invariant: only committed entries are here, so a body never changes. An entry may still have bodies that were
+//! trimmed from it on disk.
 
 use std::collections::VecDeque;
 

@@ -105,8 +105,8 @@ pub(crate) struct SnapshotStore {
     sending: Arc<Sending>,
     /// The size of the current one.
     bytes: Arc<AtomicU64>,
-    /// The size of the bodies that it refers to.
-    body_bytes: Arc<AtomicU64>,
+    /// What its state needs on disk, with the bodies that it refers to.
+    live_bytes: Arc<AtomicU64>,
     /// Whether the last one could not be written.
     failed: Arc<AtomicBool>,
     /// One snapshot is written at a time: a built one and an installed one may meet.
@@ -122,7 +122,7 @@ impl SnapshotStore {
             claim: Arc::new(claim),
             sending: Arc::default(),
             bytes: Arc::default(),
-            body_bytes: Arc::default(),
+            live_bytes: Arc::default(),
             failed: Arc::default(),
             writing: Mutex::new(()),
         }
@@ -227,12 +227,12 @@ impl SnapshotStore {
         Ok(Kept::Yes)
     }
 
-    /// The current snapshot refers to so many bytes of bodies.
+    /// The state of the current snapshot needs so many bytes, with its bodies.
     pub(crate) fn refers_to(&self, bytes: u64) {
-        self.body_bytes.store(bytes, Ordering::Relaxed);
+        self.live_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Deletes what a snapshot does not refer to any more. If a crash comes first, a later snapshot does it.
+    /// Deletes what a snapshot does not refer to any more. If a crash comes first, the trimmer does it.
     pub(crate) async fn delete(&self, ops: Vec<Op>) -> Result<(), io::Error> {
         if ops.is_empty() {
             return Ok(());
@@ -245,7 +245,7 @@ impl SnapshotStore {
         SnapshotUse {
             sending: Arc::clone(&self.sending),
             bytes: Arc::clone(&self.bytes),
-            body_bytes: Arc::clone(&self.body_bytes),
+            live_bytes: Arc::clone(&self.live_bytes),
             failed: Arc::clone(&self.failed),
         }
     }
@@ -341,7 +341,7 @@ fn forget_log(shard: ShardId, last: &LogId) -> [Op; 2] {
 pub struct SnapshotUse {
     sending: Arc<Sending>,
     bytes: Arc<AtomicU64>,
-    body_bytes: Arc<AtomicU64>,
+    live_bytes: Arc<AtomicU64>,
     failed: Arc<AtomicBool>,
 }
 
@@ -358,10 +358,10 @@ impl SnapshotUse {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The size of the bodies that the current one keeps on disk.
+    /// What the state of the current one needs on disk, with its bodies.
     #[must_use]
-    pub fn body_bytes(&self) -> u64 {
-        self.body_bytes.load(Ordering::Relaxed)
+    pub fn live_bytes(&self) -> u64 {
+        self.live_bytes.load(Ordering::Relaxed)
     }
 
     /// True while no new one should be made, because one is on its way to a follower.

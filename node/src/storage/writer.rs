@@ -119,11 +119,38 @@ impl Relocator {
             .recv_timeout(RELOCATION_LIMIT)
             .map_err(io::Error::other)??)
     }
+
+    /// Reserves a slot in the writer's queue; none if that is full or closed.
+    pub(crate) fn reserve(&self) -> Option<Slot> {
+        self.0.upgrade()?.try_reserve_owned().ok().map(Slot)
+    }
+}
+
+/// The right to hand in changes without waiting or failing. The writer does not end while it exists.
+pub(crate) struct Slot(mpsc::OwnedPermit<Message>);
+
+impl Slot {
+    /// Hands in changes whose values are sealed. The result waits until they are applied, or fails after
+    /// [`RELOCATION_LIMIT`]; they are then still written.
+    pub(crate) fn submit(self, ops: Vec<Op>) -> impl FnOnce() -> io::Result<()> {
+        let (tell, told) = std::sync::mpsc::sync_channel(1);
+        let done: Done = Box::new(move |result| {
+            // The collector may have given up.
+            let _ = tell.send(result);
+        });
+        self.0.send(Message::Rewrite(ops, done));
+        move || {
+            let result = told.recv_timeout(RELOCATION_LIMIT);
+            Ok(result.map_err(io::Error::other)??)
+        }
+    }
 }
 
 enum Message {
     Write(Request),
     Relocate(Vec<Relocated>, Done),
+    /// Changes of the collector, which do not count as log entries.
+    Rewrite(Vec<Op>, Done),
     Stop,
 }
 
@@ -295,6 +322,10 @@ impl Writing {
                         self.commit(std::mem::take(&mut group), std::mem::take(&mut size));
                         self.relocate(entries, done);
                     }
+                    Message::Rewrite(ops, done) => {
+                        self.commit(std::mem::take(&mut group), std::mem::take(&mut size));
+                        self.rewrite(ops, done);
+                    }
                     Message::Stop => waiting.close(),
                 }
             }
@@ -321,12 +352,17 @@ impl Writing {
                 Err(error) => return done(Err(error.into())),
             }
         }
+        self.rewrite(ops, done);
+    }
+
+    /// Changes of the log are always synced, and others may be lost.
+    fn rewrite(&mut self, ops: Vec<Op>, done: Done) {
         let size = GroupSize {
             requests: 1,
             entries: 0,
             bytes: ops.iter().map(Op::bytes).sum(),
         };
-        let durability = Durability::Synced;
+        let durability = Durability::Ordered;
         self.commit(
             vec![Request {
                 ops,

@@ -44,7 +44,7 @@ const MODEL: Crate = Crate {
             "locks/mode",
             "meta/record",
         ],
-        &["session", "locks/deadlock", "ring"],
+        &["session", "locks/deadlock", "ring", "live_bodies"],
         // Need nothing of sessions, and so not the kernel.
         &["queue", "cache"],
         &["meta/reply"],

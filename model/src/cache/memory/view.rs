@@ -126,6 +126,11 @@ impl Memory {
         self.index.usage.values().map(|usage| usage.bytes).sum()
     }
 
+    /// How many keys have a value, or answers that are still remembered.
+    pub(crate) fn row_count(&self) -> usize {
+        self.rows.len()
+    }
+
     /// The first entry of which a value is alive: what all entries before it brought is dead.
     #[must_use]
     pub fn oldest_body(&self) -> Option<LogIndex> {

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    LogIndex,
+    live_bodies::LiveBodies,
     snapshot::{self, Chain},
 };
 use openraft::RaftSnapshotBuilder;
@@ -47,9 +47,9 @@ struct Encoded {
     before: Option<Written>,
     content: snapshot::Written,
     chain: Option<Chain>,
-    /// The log entries that it refers to, and the bytes of their bodies.
-    alive: Vec<LogIndex>,
-    body_bytes: u64,
+    /// The bodies that it refers to, and the bytes that its state needs with them.
+    alive: LiveBodies,
+    live_bytes: u64,
 }
 
 /// Takes and keeps a snapshot while the machine goes on.
@@ -72,7 +72,7 @@ impl Core {
         let mut machine = self.machine.write();
         let (meta, before) = (self.applied.lock().meta(), self.written.lock().take());
         self.grown.store(0, Ordering::Relaxed);
-        let (body_bytes, checkpoint) = (machine.body_bytes(), machine.checkpoint(MIN_ROWS));
+        let (live_bytes, checkpoint) = (machine.live_bytes(), machine.checkpoint(MIN_ROWS));
         drop(machine);
         let (content, chain) = checkpoint.encode(before.map(|before| before.chain), CHUNK_BYTES);
         Encoded {
@@ -80,8 +80,8 @@ impl Core {
             before,
             content,
             chain,
-            alive: checkpoint.point.entries_with_bodies(),
-            body_bytes,
+            alive: checkpoint.point.live_bodies(),
+            live_bytes,
         }
     }
 }
@@ -131,9 +131,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                     core.shard,
                     usize::try_from(core.snapshots.usage().bytes()).unwrap_or(usize::MAX),
                 );
-                core.snapshots.refers_to(encoded.body_bytes);
+                core.snapshots.refers_to(encoded.live_bytes);
                 let covers = meta.last_log_id.map(|last| last.index);
-                let dead = core.kept.snapshot(core.shard, covers, &encoded.alive);
+                let dead = core.kept.snapshot(core.shard, covers, encoded.alive);
                 core.snapshots.delete(dead).await?;
             }
             // One that was received meanwhile stays the current one. Raft must purge nothing for this one.

@@ -1,9 +1,9 @@
 //! Entries that outlive their log, because bodies in them are alive.
 
-use lockstep_model::LogIndex;
 use openraft::storage::RaftLogStorage;
 
 use super::{SHARD, append, batch, blank, id, open};
+use crate::storage::kept_entries::tests::bodies_in;
 
 /// A follower has an entry of a leader that was deposed, and gets a snapshot of a later one instead of the log.
 /// Raft leaves the entry in the log then, and purges it after the snapshot was installed.
@@ -17,7 +17,7 @@ async fn what_came_with_a_snapshot_replaces_what_was_never_committed() {
     let came = storage.keep_entries(SHARD, vec![committed.clone()]);
     came.await.unwrap();
     let kept = storage.shared.kept(SHARD);
-    kept.restored(Some(1), &[LogIndex(1)], true);
+    kept.restored(Some(1), bodies_in(&[1]), true);
     log.purge(id(2, 9)).await.unwrap();
     storage.shared.writer.barrier().await.unwrap();
     let found = log.bodies().entry(1).await.unwrap();

@@ -1,5 +1,5 @@
 //! A snapshot and the log after it are the whole log, wherever it is cut: the state is the same, and every body
-//! that is alive can be read. That holds after a restart, and for a replica that takes another's place.
+//! that is alive can be read. That holds after trimming, after a restart, and for a replica that takes another's place.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     raft::types::{BatchBytes, Entry, LogId, Payload},
-    storage::{LogStore, MachineStore, Storage},
+    storage::{LogStore, MachineStore, Storage, family::Family, log_entry, place_record, trim},
 };
 
 const NAMESPACE: NamespaceId = NamespaceId(1);
@@ -44,18 +44,22 @@ enum Step {
     Purge {
         kept: u64,
     },
+    /// All that is due is trimmed.
+    Trim,
     Restart,
     /// A new replica takes its place: it gets the snapshot, and the log after it.
     Move,
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let write = (0..6_u8, 0..300_usize);
+    // Some entries stay in the journal, and some of these are small once they are trimmed.
+    let write = (0..6_u8, prop_oneof![0..300_usize, 2_000..6_000_usize]);
     let step = prop_oneof![
         8 => prop::collection::vec(write, 1..4).prop_map(Step::Write),
         2 => Just(Step::Open),
         3 => Just(Step::Snapshot),
         3 => (0..4_u64).prop_map(|kept| Step::Purge { kept }),
+        3 => Just(Step::Trim),
         1 => Just(Step::Restart),
         1 => Just(Step::Move),
     ];
@@ -169,6 +173,43 @@ impl Replica {
         }
     }
 
+    /// Does the collector's work, which leaves nothing below the purge mark but entries that are mostly alive.
+    async fn trim(&mut self) {
+        self.storage.settle().await.unwrap();
+        let shared = &self.storage.shared;
+        let kept = shared.kept(SHARD);
+        let mut is_idle = false;
+        while !is_idle {
+            let mut step = trim::Step::default();
+            kept.trim(&shared.records, SHARD, &mut step).unwrap();
+            is_idle = step.is_idle();
+            let slot = shared.writer.relocator().reserve().unwrap();
+            kept.submit(step.ops, |ops| slot.submit(ops))().unwrap();
+        }
+        let Some(purged) = self.log.get_log_state().await.unwrap().last_purged_log_id else {
+            return;
+        };
+        let snapshot = self.machine.get_current_snapshot().await.unwrap().unwrap();
+        let bytes = snapshot.snapshot.read_to_end(0).await.unwrap();
+        let live = Machine::restore(&bytes).unwrap().live_bodies();
+        for index in 0..=purged.index {
+            let entry = self.log.bodies().entry(index).await.unwrap();
+            let size = entry.map(|entry| log_entry::encode(&log_entry::key(SHARD, index), &entry));
+            let size = size.map(|record| record.len() as u64);
+            let most = live.of(LogIndex(index));
+            let most = most.map(|live| live.bytes() * 3 / 2 + 96 * live.count() + 192);
+            assert!(
+                size <= most,
+                "entry {index} has {size:?} bytes, not {most:?}"
+            );
+            let key = log_entry::key(SHARD, index);
+            let get = |family| shared.records.engine.get(family, &key).unwrap();
+            let is_placed = get(Family::Log)
+                .is_some_and(|record| place_record::find(&key, &record).unwrap().is_some());
+            assert_eq!(get(Family::Place).is_some(), is_placed, "entry {index}");
+        }
+    }
+
     async fn restarted(self) -> Self {
         let Self {
             machine,
@@ -254,6 +295,10 @@ async fn run(steps: &[Step]) {
                 replica.purge(*kept).await;
                 None
             }
+            Step::Trim => {
+                replica.trim().await;
+                None
+            }
             Step::Restart => {
                 replica = replica.restarted().await;
                 None
@@ -269,6 +314,9 @@ async fn run(steps: &[Step]) {
         }
         replica.check(&whole).await;
     }
+    build(&mut replica.machine).await;
+    replica.purge(0).await;
+    replica.trim().await;
     replica.restarted().await.check(&whole).await;
 }
 
