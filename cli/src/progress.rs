@@ -52,6 +52,13 @@ impl Progress {
         }
     }
 
+    /// Makes room for a line of text.
+    pub(crate) fn clear(&mut self) {
+        if std::mem::take(&mut self.drawn) {
+            self.draw("");
+        }
+    }
+
     fn draw(&self, text: &str) {
         // From the line's start, over what was there.
         let mut error = io::stderr().lock();
@@ -62,9 +69,7 @@ impl Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.drawn {
-            self.draw("");
-        }
+        self.clear();
     }
 }
 

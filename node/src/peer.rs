@@ -121,6 +121,7 @@ impl Peers {
             node,
             address: address.to_owned(),
             heartbeats: heartbeat::Lane::open(
+                node,
                 self.apart(node, address)?,
                 client.clone(),
                 Arc::clone(&liveness),

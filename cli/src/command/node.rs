@@ -2,7 +2,7 @@
 //!
 //! Invariant: a command that waits reports its progress, and what holds it up.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use lockstep_client::{Client, ClusterStatus, Lifecycle, NodeId, RequestError};
 use tokio::time::{Instant, sleep};
@@ -18,6 +18,8 @@ use crate::{
 
 /// Time between two looks while a command waits.
 const LOOK: Duration = Duration::from_millis(500);
+/// After so long without progress, a command says what it waits for, also where there is no terminal.
+const STALLED: Duration = Duration::from_secs(3);
 
 /// Does what was asked for.
 pub(crate) async fn act(
@@ -109,8 +111,8 @@ async fn emptied(
     output: &Output,
 ) -> Result<u32, Failure> {
     let began = Instant::now();
-    let mut said = String::new();
     let mut bar = Progress::new();
+    let (mut least, mut moved, mut reported) = (u32::MAX, began, BTreeSet::new());
     loop {
         let (left, words) = match client.status().await {
             Ok(status) => progress(&status, node),
@@ -121,15 +123,19 @@ async fn emptied(
         if left == 0 || (change.no_wait && left != u32::MAX) {
             return Ok(left);
         }
+        if left < least {
+            (least, moved) = (left, Instant::now());
+        }
+        if moved.elapsed() >= STALLED && reported.insert(words.clone()) {
+            bar.clear();
+            output.hint(format_args!("waiting: {words}"));
+        }
         if left != u32::MAX {
             bar.left(left, &words);
-        } else if words != said {
-            output.progress(&words);
         }
-        said = words;
         if began.elapsed() > change.timeout {
             return Err(Failure::Other(format!(
-                "gave up waiting after {:?}; the cluster continues on its own. Last: {said}",
+                "gave up waiting after {:?}; the cluster continues on its own. Last: {words}",
                 change.timeout
             )));
         }

@@ -13,6 +13,7 @@ mod documents;
 mod expiry;
 mod faults;
 mod lanes;
+mod missing_nodes;
 mod near_cache;
 mod parts;
 mod protocols;

@@ -7,6 +7,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use lockstep_model::NodeId;
 use lockstep_proto::raft::v1 as pb;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -38,6 +39,7 @@ pub struct Lane {
 
 impl Lane {
     pub(super) fn open(
+        node: NodeId,
         own: PeerClient,
         shared: PeerClient,
         liveness: Arc<Liveness>,
@@ -46,7 +48,7 @@ impl Lane {
         let (beats, waiting) = mpsc::channel(MAX_WAITING);
         tokio::spawn(async move {
             let _ = stop
-                .run_until_cancelled_owned(run(own, shared, liveness, waiting))
+                .run_until_cancelled_owned(run(node, own, shared, liveness, waiting))
                 .await;
         });
         Self { beats }
@@ -95,13 +97,21 @@ fn hand_out(
 }
 
 async fn run(
+    node: NodeId,
     own: PeerClient,
     shared: PeerClient,
     liveness: Arc<Liveness>,
     mut waiting: mpsc::Receiver<Beat>,
 ) {
-    let mut beats = Vec::new();
+    let (mut beats, mut was_silent) = (Vec::new(), false);
     while waiting.recv_many(&mut beats, MAX_WAITING).await > 0 {
+        // openraft's own warnings are thinned out, and may all be spent on another peer.
+        let is_silent = liveness.is_silent();
+        match (std::mem::replace(&mut was_silent, is_silent), is_silent) {
+            (false, true) => tracing::warn!(%node, "a peer does not answer heartbeats"),
+            (true, false) => tracing::info!(%node, "a peer answers heartbeats again"),
+            (false, false) | (true, true) => {}
+        }
         let (heartbeats, answers) = message(&mut beats, &liveness);
         let mut client = if liveness.entries_fail() {
             &shared
