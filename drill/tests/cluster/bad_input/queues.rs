@@ -129,7 +129,7 @@ fn open(queue: &str, credit: u32) -> Option<Request> {
 
 async fn names(endpoint: &str, client: &mut Client, findings: &mut Findings) -> anyhow::Result<()> {
     /// A name is field 1 of their requests, and all that they need.
-    const BY_NAME: [&str; 7] = [
+    const BY_NAME: [&str; 10] = [
         "/UpdateQueue",
         "/DeleteQueue",
         "/GetQueue",
