@@ -155,76 +155,37 @@ impl Queues {
     ///
     /// # Errors
     /// If it is refused; it has then changed nothing.
+    // A table: rustfmt would give every field a line.
+    #[rustfmt::skip]
     pub fn execute(&mut self, command: QueueCommand) -> Result<QueueReply, QueueRefusal> {
         match command {
-            QueueCommand::Set {
-                queue,
-                revision,
-                definition,
-            } => self.set(queue, revision, definition),
+            QueueCommand::Set { queue, revision, definition } => self.set(queue, revision, definition),
             QueueCommand::Remove { queue } => Ok(self.remove(queue)),
-            QueueCommand::Publish {
-                partition,
-                producer,
-                messages,
-            } => self.publish(partition, producer, messages),
-            QueueCommand::OpenProducer {
-                partition,
-                producer,
-            } => self.open_producer(partition, producer),
+            QueueCommand::Publish { partition, producer, messages } => self.publish(partition, producer, messages),
+            QueueCommand::OpenProducer { partition, producer } => self.open_producer(partition, producer),
             QueueCommand::CloseProducer { queue, producer } => {
                 Ok(self.close_producer(queue, producer))
             }
             QueueCommand::InOrder(command) => self.in_order(*command),
-            QueueCommand::Attach {
-                partition,
-                consumer,
-                received,
-            } => self.attach(partition, consumer, received),
-            QueueCommand::Detach {
-                partition,
-                consumer,
-            } => self.detach(partition, consumer),
+            QueueCommand::Attach { partition, consumer, received } => self.attach(partition, consumer, received),
+            QueueCommand::Detach { partition, consumer } => self.detach(partition, consumer),
             QueueCommand::Offer { partition, offers } => {
                 self.offer(partition, Head::Plain, &offers)
             }
-            QueueCommand::OfferFor {
-                partition,
-                head,
-                offers,
-            } => self.offer(partition, head, &offers),
-            QueueCommand::MarkOldest {
-                partition,
-                consumer,
-                number,
-                oldest,
-            } => self.mark_oldest(partition, consumer, number, oldest),
-            QueueCommand::SettleWithErrors {
-                partition,
-                consumer,
-                verdicts,
-                errors,
-            } => self.settle_with_errors(partition, consumer, &verdicts, errors),
-            QueueCommand::RedriveEach {
-                partition,
-                sequences,
-            } => self.redrive_each(partition, &sequences),
-            QueueCommand::DropEach {
-                partition,
-                sequences,
-            } => self.drop_each(partition, &sequences),
-            QueueCommand::Settle {
-                partition,
-                consumer,
-                verdicts,
-            } => self.settle(partition, consumer, &verdicts),
+            QueueCommand::OfferFor { partition, head, offers } => self.offer(partition, head, &offers),
+            QueueCommand::MarkOldest { partition, consumer, number, oldest } => {
+                self.mark_oldest(partition, consumer, number, oldest)
+            }
+            QueueCommand::SettleWithErrors { partition, consumer, verdicts, errors } => {
+                self.settle_with_errors(partition, consumer, &verdicts, errors)
+            }
+            QueueCommand::RedriveEach { partition, sequences } => self.redrive_each(partition, &sequences),
+            QueueCommand::DropEach { partition, sequences } => self.drop_each(partition, &sequences),
+            QueueCommand::Settle { partition, consumer, verdicts } => self.settle(partition, consumer, &verdicts),
             QueueCommand::ExpireDue => Ok(self.expire_due()),
-            QueueCommand::ReceiveMoved {
-                partition,
-                source,
-                confirmed_below,
-                messages,
-            } => self.receive_moved(partition, source, confirmed_below, messages),
+            QueueCommand::ReceiveMoved { partition, source, confirmed_below, messages } => {
+                self.receive_moved(partition, source, confirmed_below, messages)
+            }
             QueueCommand::ConfirmMoves { partition, moves } => {
                 self.confirm_moves(partition, &moves)
             }

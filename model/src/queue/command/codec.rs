@@ -37,86 +37,35 @@ mod tag {
 }
 
 impl Encode for QueueCommand {
+    // A table: rustfmt would give every field a line.
+    #[rustfmt::skip]
     fn encode_into(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Set {
-                queue,
-                revision,
-                definition,
-            } => put(out, tag::SET, &[queue, revision, definition]),
+            Self::Set { queue, revision, definition } => put(out, tag::SET, &[queue, revision, definition]),
             Self::Remove { queue } => put(out, tag::REMOVE, &[queue]),
-            Self::Publish {
-                partition,
-                producer,
-                messages,
-            } => put(out, tag::PUBLISH, &[partition, producer, messages]),
-            Self::OpenProducer {
-                partition,
-                producer,
-            } => put(out, tag::OPEN_PRODUCER, &[partition, producer]),
+            Self::Publish { partition, producer, messages } => put(out, tag::PUBLISH, &[partition, producer, messages]),
+            Self::OpenProducer { partition, producer } => put(out, tag::OPEN_PRODUCER, &[partition, producer]),
             Self::CloseProducer { queue, producer } => {
                 put(out, tag::CLOSE_PRODUCER, &[queue, producer]);
             }
             Self::InOrder(command) => put(out, tag::IN_ORDER, &[&**command]),
-            Self::Attach {
-                partition,
-                consumer,
-                received,
-            } => put(out, tag::ATTACH, &[partition, consumer, received]),
-            Self::Detach {
-                partition,
-                consumer,
-            } => put(out, tag::DETACH, &[partition, consumer]),
+            Self::Attach { partition, consumer, received } => put(out, tag::ATTACH, &[partition, consumer, received]),
+            Self::Detach { partition, consumer } => put(out, tag::DETACH, &[partition, consumer]),
             Self::Offer { partition, offers } => put(out, tag::OFFER, &[partition, offers]),
-            Self::Settle {
-                partition,
-                consumer,
-                verdicts,
-            } => put(out, tag::SETTLE, &[partition, consumer, verdicts]),
-            Self::OfferFor {
-                partition,
-                head,
-                offers,
-            } => put(out, tag::OFFER_FOR, &[partition, head, offers]),
-            Self::MarkOldest {
-                partition,
-                consumer,
-                number,
-                oldest,
-            } => put(
-                out,
-                tag::MARK_OLDEST,
-                &[partition, consumer, number, oldest],
-            ),
-            Self::SettleWithErrors {
-                partition,
-                consumer,
-                verdicts,
-                errors,
-            } => put(
-                out,
-                tag::SETTLE_WITH_ERRORS,
-                &[partition, consumer, verdicts, errors],
-            ),
-            Self::RedriveEach {
-                partition,
-                sequences,
-            } => put(out, tag::REDRIVE_EACH, &[partition, sequences]),
-            Self::DropEach {
-                partition,
-                sequences,
-            } => put(out, tag::DROP_EACH, &[partition, sequences]),
+            Self::Settle { partition, consumer, verdicts } => put(out, tag::SETTLE, &[partition, consumer, verdicts]),
+            Self::OfferFor { partition, head, offers } => put(out, tag::OFFER_FOR, &[partition, head, offers]),
+            Self::MarkOldest { partition, consumer, number, oldest } => {
+                put(out, tag::MARK_OLDEST, &[partition, consumer, number, oldest]);
+            }
+            Self::SettleWithErrors { partition, consumer, verdicts, errors } => {
+                put(out, tag::SETTLE_WITH_ERRORS, &[partition, consumer, verdicts, errors]);
+            }
+            Self::RedriveEach { partition, sequences } => put(out, tag::REDRIVE_EACH, &[partition, sequences]),
+            Self::DropEach { partition, sequences } => put(out, tag::DROP_EACH, &[partition, sequences]),
             Self::ExpireDue => out.push(tag::EXPIRE_DUE),
-            Self::ReceiveMoved {
-                partition,
-                source,
-                confirmed_below,
-                messages,
-            } => put(
-                out,
-                tag::RECEIVE_MOVED,
-                &[partition, source, confirmed_below, messages],
-            ),
+            Self::ReceiveMoved { partition, source, confirmed_below, messages } => {
+                put(out, tag::RECEIVE_MOVED, &[partition, source, confirmed_below, messages]);
+            }
             Self::ConfirmMoves { partition, moves } => {
                 put(out, tag::CONFIRM_MOVES, &[partition, moves]);
             }
@@ -162,10 +111,6 @@ impl QueueCommand {
                 partition: Decode::decode_from(input)?,
                 producer: Decode::decode_from(input)?,
             },
-            tag::CLOSE_PRODUCER => Self::CloseProducer {
-                queue: Decode::decode_from(input)?,
-                producer: Decode::decode_from(input)?,
-            },
             tag::ATTACH => Self::Attach {
                 partition: Decode::decode_from(input)?,
                 consumer: Decode::decode_from(input)?,
@@ -184,6 +129,36 @@ impl QueueCommand {
                 consumer: Decode::decode_from(input)?,
                 verdicts: bounded_list(input, "number of verdicts", 1, MAX_VERDICTS)?,
             },
+            tag::EXPIRE_DUE => Self::ExpireDue,
+            tag::RECEIVE_MOVED => Self::ReceiveMoved {
+                partition: Decode::decode_from(input)?,
+                source: Decode::decode_from(input)?,
+                confirmed_below: Decode::decode_from(input)?,
+                messages: bounded_list(input, "number of messages", 1, MAX_MESSAGES)?,
+            },
+            tag::CONFIRM_MOVES => Self::ConfirmMoves {
+                partition: Decode::decode_from(input)?,
+                moves: bounded_list(input, "number of moves", 1, MAX_MESSAGES)?,
+            },
+            tag::ABANDON_MOVES => Self::AbandonMoves {
+                partition: Decode::decode_from(input)?,
+                moves: bounded_list(input, "number of moves", 1, MAX_MESSAGES)?,
+            },
+            tag::REDRIVE => Self::Redrive {
+                partition: Decode::decode_from(input)?,
+                below: Decode::decode_from(input)?,
+            },
+            tag::PURGE => Self::Purge {
+                partition: Decode::decode_from(input)?,
+                below: Decode::decode_from(input)?,
+            },
+            tag => return Self::decode_since_v3(tag, input),
+        })
+    }
+
+    /// Those that cluster version 3 has brought.
+    fn decode_since_v3(tag: u8, input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(match tag {
             tag::OFFER_FOR => Self::OfferFor {
                 partition: Decode::decode_from(input)?,
                 head: Decode::decode_from(input)?,
@@ -209,28 +184,9 @@ impl QueueCommand {
                 partition: Decode::decode_from(input)?,
                 sequences: bounded_list(input, "number of messages", 1, MAX_MESSAGES)?,
             },
-            tag::EXPIRE_DUE => Self::ExpireDue,
-            tag::RECEIVE_MOVED => Self::ReceiveMoved {
-                partition: Decode::decode_from(input)?,
-                source: Decode::decode_from(input)?,
-                confirmed_below: Decode::decode_from(input)?,
-                messages: bounded_list(input, "number of messages", 1, MAX_MESSAGES)?,
-            },
-            tag::CONFIRM_MOVES => Self::ConfirmMoves {
-                partition: Decode::decode_from(input)?,
-                moves: bounded_list(input, "number of moves", 1, MAX_MESSAGES)?,
-            },
-            tag::ABANDON_MOVES => Self::AbandonMoves {
-                partition: Decode::decode_from(input)?,
-                moves: bounded_list(input, "number of moves", 1, MAX_MESSAGES)?,
-            },
-            tag::REDRIVE => Self::Redrive {
-                partition: Decode::decode_from(input)?,
-                below: Decode::decode_from(input)?,
-            },
-            tag::PURGE => Self::Purge {
-                partition: Decode::decode_from(input)?,
-                below: Decode::decode_from(input)?,
+            tag::CLOSE_PRODUCER => Self::CloseProducer {
+                queue: Decode::decode_from(input)?,
+                producer: Decode::decode_from(input)?,
             },
             tag => {
                 let what = "queue command";
