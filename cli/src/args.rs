@@ -38,6 +38,9 @@ pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("L
 /// Most rows of a listing without `--limit`: a screenful is far less, a script asks for more.
 const DEFAULT_ROWS: u32 = 1_000;
 
+/// Where the help lists the options of all commands, apart from a command's own.
+const GLOBAL: &str = "Global options";
+
 /// Locks, queues and a cache on a Lockstep cluster.
 #[derive(Debug, Parser)]
 #[command(name = "lockstepctl", version = VERSION, after_long_help = exit::HELP)]
@@ -47,6 +50,7 @@ pub(crate) struct Args {
     #[arg(
         long,
         global = true,
+        help_heading = GLOBAL,
         env = "LOCKSTEP_ENDPOINTS",
         value_name = "HOST:PORT,...",
         value_delimiter = ',',
@@ -58,25 +62,26 @@ pub(crate) struct Args {
     #[arg(
         long,
         global = true,
+        help_heading = GLOBAL,
         env = "LOCKSTEP_ONLY_ENDPOINTS",
         value_parser = clap::builder::FalseyValueParser::new()
     )]
     pub(crate) only_endpoints: bool,
 
     /// Use TLS, and believe nodes whose certificates are of an authority in this file
-    #[arg(long, global = true, env = "LOCKSTEP_CA", value_name = "FILE", value_parser = file)]
+    #[arg(long, global = true, help_heading = GLOBAL, env = "LOCKSTEP_CA", value_name = "FILE", value_parser = file)]
     pub(crate) ca: Option<PathBuf>,
 
     /// Show the certificate in this file to the nodes
-    #[arg(long, global = true, env = "LOCKSTEP_CERT", value_name = "FILE", value_parser = file)]
+    #[arg(long, global = true, help_heading = GLOBAL, env = "LOCKSTEP_CERT", value_name = "FILE", value_parser = file)]
     pub(crate) cert: Option<PathBuf>,
 
-    /// The private key of --cert
-    #[arg(long, global = true, env = "LOCKSTEP_KEY", value_name = "FILE", value_parser = file)]
+    /// The private key of --cert; also LOCKSTEP_CERT_KEY
+    #[arg(long, global = true, help_heading = GLOBAL, env = "LOCKSTEP_KEY", value_name = "FILE", value_parser = file)]
     pub(crate) cert_key: Option<PathBuf>,
 
     /// Show the token in this file to the nodes
-    #[arg(long, global = true, env = "LOCKSTEP_TOKEN_FILE", value_name = "FILE", value_parser = file)]
+    #[arg(long, global = true, help_heading = GLOBAL, env = "LOCKSTEP_TOKEN_FILE", value_name = "FILE", value_parser = file)]
     pub(crate) token_file: Option<PathBuf>,
 
     /// Output format; the names of JSON fields are stable
@@ -84,6 +89,7 @@ pub(crate) struct Args {
         long,
         short,
         global = true,
+        help_heading = GLOBAL,
         value_name = "FORMAT",
         default_value = "table"
     )]

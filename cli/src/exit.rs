@@ -3,7 +3,9 @@
 //!
 //! Invariant: a code means one thing, and `--help` lists it.
 
-use lockstep_client::{AcquireError, CacheError, ConnectError, ContentError, Reason, RequestError};
+use lockstep_client::{
+    AcquireError, CacheError, ConnectError, ContentError, Reason, RequestError, SecurityError,
+};
 
 /// It was done.
 pub(crate) const OK: u8 = 0;
@@ -75,6 +77,14 @@ pub(crate) enum Failure {
     /// Nobody reads the output any longer; that is no error.
     #[error("the output is closed")]
     OutputClosed,
+    /// The cluster refused.
+    #[error("{words}")]
+    Refused {
+        /// Why, for programs.
+        reason: Reason,
+        /// Why, for people.
+        words: String,
+    },
     /// Anything else.
     #[error("{0}")]
     Other(String),
@@ -94,8 +104,17 @@ impl Failure {
             Self::CannotStart { .. } => NOT_EXECUTABLE,
             Self::Interrupted { signal } => SIGNAL_BASE.saturating_add(*signal),
             Self::OutputClosed => OK,
-            Self::Other(_) => FAILED,
+            Self::Refused { reason, .. } if *reason == Reason::InvalidArgument => USAGE,
+            Self::Refused { .. } | Self::Other(_) => FAILED,
         }
+    }
+
+    /// The stable reason that the cluster gave, if it gave one.
+    pub(crate) fn reason(&self) -> Option<&str> {
+        let Self::Refused { reason, .. } = self else {
+            return None;
+        };
+        Some(reason.as_str()).filter(|reason| !reason.is_empty())
     }
 
     /// What to tell, if anything.
@@ -108,6 +127,7 @@ impl Failure {
             | Self::LockLost(_)
             | Self::CannotStart { .. }
             | Self::Interrupted { .. }
+            | Self::Refused { .. }
             | Self::Other(_) => Some(self.to_string()),
         }
     }
@@ -119,6 +139,7 @@ impl From<ConnectError> for Failure {
             ConnectError::NoEndpoints | ConnectError::Endpoint(_) => Self::Usage(format!(
                 "{error} (--endpoints, or LOCKSTEP_ENDPOINTS in the environment)"
             )),
+            ConnectError::Security(SecurityError::Handshake(words)) => Self::Other(words),
             ConnectError::Security(_) => Self::Usage(error.to_string()),
             ConnectError::Unreachable { .. } => Self::Unreachable(format!(
                 "{error} (--endpoints, or LOCKSTEP_ENDPOINTS in the environment)"
@@ -132,10 +153,11 @@ impl From<RequestError> for Failure {
         match error {
             RequestError::Unreachable { .. } => Self::Unreachable(error.to_string()),
             RequestError::InvalidName(_) => Self::Usage(error.to_string()),
-            RequestError::Refused(ref refusal) if refusal.reason == Reason::InvalidArgument => {
-                Self::Usage(error.to_string())
-            }
-            RequestError::Refused(_) | RequestError::Backup(_) => Self::Other(error.to_string()),
+            RequestError::Refused(refusal) => Self::Refused {
+                words: refusal.to_string(),
+                reason: refusal.reason,
+            },
+            RequestError::Backup(_) => Self::Other(error.to_string()),
         }
     }
 }
@@ -181,8 +203,11 @@ impl From<AcquireError> for Failure {
             | AcquireError::OtherUsage { .. }
             | AcquireError::OtherPermits { .. }
             | AcquireError::UpgradePending { .. }
-            | AcquireError::TooManyHolds { .. }
-            | AcquireError::Other(_) => Self::Other(words),
+            | AcquireError::TooManyHolds { .. } => Self::Other(words),
+            AcquireError::Other(refusal) => Self::Refused {
+                reason: refusal.reason,
+                words,
+            },
         }
     }
 }

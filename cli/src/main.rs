@@ -8,6 +8,7 @@ mod backup_file;
 mod boot_time;
 mod child;
 mod command;
+mod environment;
 mod exit;
 mod new_file;
 mod output;
@@ -17,16 +18,17 @@ mod row;
 mod span;
 mod supervisor;
 mod table;
+mod text_file;
 
 use std::{ffi::OsStr, path::PathBuf, process::ExitCode};
 
-use clap::{CommandFactory as _, FromArgMatches as _, error::ErrorKind};
+use clap::{CommandFactory as _, FromArgMatches as _, error::ErrorKind, parser::ValueSource};
 use lockstep_client::{Client, ClientConfig, Release};
 
 use self::{
     args::{
-        Action, Args, BarrierAction, ElectAction, EncryptionAction, LeaderAction, LockAction,
-        SemaphoreAction, SessionAction, ShardAction, TokenAction,
+        Action, Args, BarrierAction, ElectAction, EncryptionAction, Format, LeaderAction,
+        LockAction, SemaphoreAction, SessionAction, ShardAction, TokenAction,
     },
     exit::Failure,
     output::Output,
@@ -46,8 +48,14 @@ fn main() -> ExitCode {
                 error.kind(),
                 ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
             );
-            // Nothing can be done about a standard error that is closed.
-            let _unwritten = error.print();
+            if !asked_for && wants_json() {
+                let words = error.to_string();
+                let words = words.trim_start_matches("error: ").trim_end();
+                Output::new(Format::Json).error(&Failure::Usage(words.to_owned()));
+            } else {
+                // Nothing can be done about a standard error that is closed.
+                let _unwritten = error.print();
+            }
             return if asked_for {
                 ExitCode::SUCCESS
             } else {
@@ -59,9 +67,7 @@ fn main() -> ExitCode {
     match run(args, &output) {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
-            if let Some(words) = failure.words() {
-                output.error(&words);
-            }
+            output.error(&failure);
             ExitCode::from(failure.code())
         }
     }
@@ -76,7 +82,23 @@ fn parse() -> Result<Args, clap::Error> {
     if is_plugin {
         command = command.bin_name("kubectl lockstep");
     }
-    Args::from_arg_matches(&command.try_get_matches()?)
+    let matches = command.try_get_matches()?;
+    let mut args = Args::from_arg_matches(&matches)?;
+    if matches.value_source("cert_key") != Some(ValueSource::CommandLine) {
+        args.cert_key = environment::private_key();
+    }
+    Ok(args)
+}
+
+/// Whether a command line that cannot be parsed asks for JSON.
+fn wants_json() -> bool {
+    let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+    let words: Vec<String> = words.take_while(|word| word != "--").collect();
+    let pairs = words.windows(2).map(<[String]>::concat);
+    let forms = ["-ojson", "-o=json", "--outputjson", "--output=json"];
+    pairs
+        .chain(words.iter().cloned())
+        .any(|word| forms.contains(&word.as_str()))
 }
 
 fn run(args: Args, output: &Output) -> Result<u8, Failure> {

@@ -1,14 +1,17 @@
 //! Where results and hints are written.
 //!
 //! Invariant: nothing else writes to standard output or standard error, apart from the argument
-//! parser. If the reader goes away, that ends the output and is not an error.
+//! parser. If the reader goes away, that ends the output and is not an error. Hints, errors, JSON and
+//! data on a terminal have their control characters escaped: they quote what other users wrote.
 
 use std::{
     fmt::Display,
     io::{self, IsTerminal as _, Write as _},
 };
 
+use lockstep_model::text::{is_control, printable};
 use serde::Serialize;
+use serde_json::json;
 
 use crate::{args::Format, exit::Failure};
 
@@ -61,8 +64,16 @@ impl Output {
         self.write_bytes(text.as_bytes())
     }
 
-    /// Writes what need not be text.
-    pub(crate) fn write_bytes(&self, bytes: &[u8]) -> Result<(), Failure> {
+    /// Writes a value or a message: byte for byte, except to a terminal.
+    pub(crate) fn write_data(&self, data: &[u8]) -> Result<(), Failure> {
+        if !self.terminal {
+            return self.write_bytes(data);
+        }
+        let text = String::from_utf8_lossy(data).replace("\r\n", "\n");
+        self.write(&escape(&text, |c| c.escape_default().to_string()))
+    }
+
+    fn write_bytes(&self, bytes: &[u8]) -> Result<(), Failure> {
         let mut out = io::stdout().lock();
         let written = out.write_all(bytes).and_then(|()| out.flush());
         written.map_err(|error| {
@@ -83,20 +94,20 @@ impl Output {
     pub(crate) fn json(&self, document: &impl Serialize) -> Result<(), Failure> {
         let text = serde_json::to_string_pretty(document)
             .map_err(|error| Failure::Other(format!("cannot write JSON: {error}")))?;
-        self.write(&(text + "\n"))
+        self.write(&json_text(&text))
     }
 
     /// Writes a JSON document on one line, so that a stream of them can be read line by line.
     pub(crate) fn json_line(&self, document: &impl Serialize) -> Result<(), Failure> {
         let text = serde_json::to_string(document)
             .map_err(|error| Failure::Other(format!("cannot write JSON: {error}")))?;
-        self.write(&(text + "\n"))
+        self.write(&json_text(&text))
     }
 
     /// Tells something by the way.
     pub(crate) fn hint(&self, words: impl Display) {
-        // Nothing can be done about a standard error that is closed.
-        let _unwritten = writeln!(io::stderr().lock(), "lockstepctl: {words}");
+        let words = words.to_string();
+        self.tell(&words, &json!({"hint": words}));
     }
 
     /// Tells something by the way, if there is somebody at a terminal.
@@ -107,9 +118,42 @@ impl Output {
     }
 
     /// Tells why there is no result.
-    pub(crate) fn error(&self, words: &str) {
-        let _unwritten = writeln!(io::stderr().lock(), "lockstepctl: error: {words}");
+    pub(crate) fn error(&self, failure: &Failure) {
+        let Some(words) = failure.words() else {
+            return;
+        };
+        let error =
+            json!({"message": words, "reason": failure.reason(), "exit_code": failure.code()});
+        self.tell(&format!("error: {words}"), &json!({"error": error}));
     }
+
+    /// Writes one line to standard error.
+    fn tell(&self, words: &str, document: &serde_json::Value) {
+        let line = match self.format {
+            Format::Table => format!("lockstepctl: {}\n", printable(words)),
+            Format::Json => json_text(&document.to_string()),
+        };
+        // Nothing can be done about a standard error that is closed.
+        let _unwritten = io::stderr().lock().write_all(line.as_bytes());
+    }
+}
+
+/// The same JSON with a final newline, and with the control characters escaped that JSON allows as they are.
+fn json_text(json: &str) -> String {
+    escape(json, |c| format!("\\u{:04x}", u32::from(c))) + "\n"
+}
+
+/// Escapes control characters other than newline and tab.
+fn escape(text: &str, escaped: fn(char) -> String) -> String {
+    let mut safe = String::with_capacity(text.len() + 1);
+    for c in text.chars() {
+        if is_control(c) && !matches!(c, '\n' | '\t') {
+            safe.push_str(&escaped(c));
+        } else {
+            safe.push(c);
+        }
+    }
+    safe
 }
 
 impl Style {

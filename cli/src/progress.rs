@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use lockstep_model::text::printable;
 use tokio::time::timeout;
 
 /// Cells of the bar.
@@ -61,7 +62,7 @@ impl Progress {
 
     fn draw(&self, text: &str) {
         // From the line's start, over what was there.
-        let mut error = io::stderr().lock();
+        let (mut error, text) = (io::stderr().lock(), printable(text));
         // Nothing can be done about a standard error that is closed.
         let _unwritten = write!(error, "\r\x1b[2K{text}").and_then(|()| error.flush());
     }

@@ -4,6 +4,7 @@
 
 use std::{fmt::Display, time::Duration};
 
+use lockstep_model::text::printable;
 use serde::Serialize;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -43,7 +44,7 @@ pub(crate) async fn refresh<T, E: Display, R: Serialize>(
             }
             // It may come back: that is what one watches for.
             (Err(error), Format::Table) if in_place => {
-                output.write(&over(&format!("{error}\n")))?;
+                output.write(&over(&(printable(&error.to_string()) + "\n")))?;
             }
             (Err(error), Format::Json | Format::Table) => output.hint(error),
         }

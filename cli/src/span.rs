@@ -4,24 +4,39 @@
 
 use std::time::{Duration, SystemTime};
 
-/// Reads `500ms`, `10s`, `2m`, `1h`; more than zero.
+/// The units and their milliseconds, the largest first.
+const UNITS: [(&str, u64); 5] = [
+    ("d", 86_400_000),
+    ("h", 3_600_000),
+    ("m", 60_000),
+    ("s", 1_000),
+    ("ms", 1),
+];
+
+/// Reads `500ms`, `10s`, `2m`, `1h`, `30d`, or several with the largest unit first, as in `1h30m`; more than zero.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let help = || format!("{text:?} is not a span of time: write 500ms, 10s, 2m or 1h");
-    let digits = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(help)?;
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().map_err(|_| help())?;
-    let millis = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err(help()),
-    };
-    let millis = number.checked_mul(millis).ok_or_else(help)?;
-    if millis == 0 {
-        return Err(help());
+    match millis(text) {
+        Some(0) => Err(format!("{text:?} is too short: it takes at least 1ms")),
+        Some(millis) => Ok(Duration::from_millis(millis)),
+        None => Err(format!(
+            "{text:?} is not a span of time: write 500ms, 10s, 2m, 1h30m or 30d"
+        )),
     }
-    Ok(Duration::from_millis(millis))
+}
+
+fn millis(mut text: &str) -> Option<u64> {
+    let (mut units, mut sum) = (UNITS.iter(), 0_u64);
+    loop {
+        let (number, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+        let next = rest.find(|c: char| c.is_ascii_digit());
+        let (unit, rest) = rest.split_at(next.unwrap_or(rest.len()));
+        let (_, millis) = units.find(|(name, _)| *name == unit)?;
+        sum = sum.checked_add(number.parse::<u64>().ok()?.checked_mul(*millis)?)?;
+        if rest.is_empty() {
+            return Some(sum);
+        }
+        text = rest;
+    }
 }
 
 /// Reads how long a session may live without contact: 1 s to 1 h.
@@ -62,6 +77,10 @@ mod tests {
             ("10s", 10_000),
             ("2m", 120_000),
             ("1h", 3_600_000),
+            ("30d", 2_592_000_000),
+            ("1h30m", 5_400_000),
+            ("5m00s", 300_000),
+            ("1m1ms", 60_001),
         ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");
         }
@@ -74,7 +93,11 @@ mod tests {
             "-1s",
             "10 s",
             "99999999999999999999s",
-            "1d",
+            "1y",
+            "1h30",
+            "30m1h",
+            "1s1s",
+            "999999999999d",
         ] {
             assert!(parse(text).is_err(), "{text:?}");
         }
@@ -105,6 +128,7 @@ mod tests {
             (356_400_000, "4d03h"),
         ] {
             assert_eq!(show(Duration::from_millis(millis)), text);
+            assert_eq!(parse(text).is_ok(), millis > 0, "{text}");
         }
     }
 }

@@ -48,7 +48,12 @@ use self::{
     terminal::Terminal,
     tree::Tree,
 };
-use crate::{args::Format, boot_time::BootTime, exit, output::Output};
+use crate::{
+    args::Format,
+    boot_time::BootTime,
+    exit::{self, Failure},
+    output::Output,
+};
 
 /// The name that this program is called by to be this: not its own, so that what is meant for the
 /// holder by its name spares the one who ends the command then.
@@ -129,7 +134,7 @@ pub(crate) fn run(command: impl Iterator<Item = OsString>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let words = format!("cannot supervise a command: {error}");
-            Output::new(Format::Table).error(&words);
+            Output::new(Format::Table).error(&Failure::Other(words));
             ExitCode::from(exit::FAILED)
         }
     }

@@ -3,6 +3,8 @@
 //! Invariant: text that came from elsewhere cannot steer the terminal: control characters are
 //! shown escaped.
 
+pub(crate) use lockstep_model::text::printable;
+
 use crate::output::Style;
 
 /// Between two columns.
@@ -110,19 +112,6 @@ impl Table {
         }
         text
     }
-}
-
-/// Text with its control characters escaped.
-pub(crate) fn printable(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() {
-            safe.extend(c.escape_default());
-        } else {
-            safe.push(c);
-        }
-    }
-    safe
 }
 
 #[cfg(test)]

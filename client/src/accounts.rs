@@ -146,9 +146,25 @@ impl Accounts {
     /// # Errors
     /// If the cluster refuses or does not answer.
     pub async fn delete_user(&self, name: &str) -> Result<(), RequestError> {
+        self.delete_user_as(name, String::new()).await
+    }
+
+    /// Deletes a user and its tokens, even if something else manages it. A manager that still runs may create it again.
+    ///
+    /// # Errors
+    /// If the cluster refuses or does not answer.
+    pub async fn force_delete_user(&self, name: &str) -> Result<(), RequestError> {
+        let refused = self.delete_user(name).await;
+        match refused.as_ref().err().and_then(RequestError::manager) {
+            Some(manager) => self.delete_user_as(name, manager).await,
+            None => refused,
+        }
+    }
+
+    async fn delete_user_as(&self, name: &str, manager: String) -> Result<(), RequestError> {
         let request = wire::DeleteUserRequest {
             name: name.to_owned(),
-            manager: String::new(),
+            manager,
         };
         self.call(request, |mut service, request| async move {
             service.delete_user(request).await

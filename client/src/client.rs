@@ -56,16 +56,13 @@ impl Client {
     /// is still being founded, but not for nodes that are not there.
     ///
     /// # Errors
-    /// If an endpoint is not an address, if a file for TLS or a token is missing, if all endpoints refuse the
-    /// connection, or if none became ready within the request timeout.
+    /// If an endpoint is not an address, if a file for TLS or a token is missing or is refused, if all endpoints refuse
+    /// the connection, or if none became ready within the request timeout.
     pub async fn connect(config: ClientConfig) -> Result<Self, ConnectError> {
         let endpoints = addresses(&config.endpoints)?;
         let channels = Arc::new(Channels::new(&config)?);
         let follower = Follower::start(endpoints, Arc::clone(&channels), &config);
-        follower
-            .first_contact(config.request_timeout)
-            .await
-            .map_err(|last| ConnectError::Unreachable { last })?;
+        follower.first_contact(config.request_timeout).await?;
         Ok(Self {
             inner: Arc::new(Inner {
                 config,

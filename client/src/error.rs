@@ -37,7 +37,7 @@ pub enum ConnectError {
     /// An endpoint is not an address.
     #[error(transparent)]
     Endpoint(#[from] AddressError),
-    /// A certificate, key or token cannot be used.
+    /// A certificate, key or token cannot be used, or is refused.
     #[error(transparent)]
     Security(#[from] SecurityError),
     /// No endpoint answered.
@@ -72,6 +72,16 @@ pub enum RequestError {
     /// The backup is damaged or incomplete.
     #[error(transparent)]
     Backup(#[from] BackupError),
+}
+
+impl RequestError {
+    /// The manager that a refusal names as the only one that may make the change.
+    pub(crate) fn manager(&self) -> Option<String> {
+        let Self::Refused(refusal) = self else {
+            return None;
+        };
+        refusal.metadata.get("manager").cloned()
+    }
 }
 
 /// Why [`crate::Session::close`] failed. The session's locks are released in any case, at the

@@ -165,7 +165,7 @@ impl Queues {
     /// If there is no such queue, if it is another queue's dead-letter queue, or if the cluster does
     /// not answer.
     pub async fn delete(&self, name: &str) -> Result<(), RequestError> {
-        self.delete_if(name, false).await
+        self.delete_if(name, String::new(), false).await
     }
 
     /// Deletes a queue if it holds no message, dead ones and those with consumers among them. Messages that are
@@ -174,13 +174,31 @@ impl Queues {
     /// # Errors
     /// As [`Self::delete`], and if it holds any ([`Reason::QueueNotEmpty`]).
     pub async fn delete_if_empty(&self, name: &str) -> Result<(), RequestError> {
-        self.delete_if(name, true).await
+        self.delete_if(name, String::new(), true).await
     }
 
-    async fn delete_if(&self, name: &str, if_empty: bool) -> Result<(), RequestError> {
+    /// Deletes a queue with all its messages, even if something else manages it. A manager that still runs may create
+    /// it again.
+    ///
+    /// # Errors
+    /// If there is no such queue, if it is another's dead-letter queue, or if the cluster does not answer.
+    pub async fn force_delete(&self, name: &str) -> Result<(), RequestError> {
+        let refused = self.delete(name).await;
+        match refused.as_ref().err().and_then(RequestError::manager) {
+            Some(manager) => self.delete_if(name, manager, false).await,
+            None => refused,
+        }
+    }
+
+    async fn delete_if(
+        &self,
+        name: &str,
+        manager: String,
+        if_empty: bool,
+    ) -> Result<(), RequestError> {
         let request = DeleteQueueRequest {
             name: name.to_owned(),
-            manager: String::new(),
+            manager,
             if_empty,
         };
         self.call(|mut service| {

@@ -10,6 +10,7 @@ use std::{
 };
 
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
+use lockstep_model::text::{self, NotText};
 use parking_lot::Mutex;
 use rustls::{
     CertificateError, RootCertStore,
@@ -55,7 +56,7 @@ pub enum SecurityError {
     },
     /// A certificate without its key, or the other way round, or without an authority.
     #[error(
-        "a client's certificate needs its key and the cluster's authority: give all three (LOCKSTEP_CERT, LOCKSTEP_KEY, LOCKSTEP_CA)"
+        "a client's certificate needs its key and the cluster's authority: give all three (for lockstepctl: --cert, --cert-key and --ca)"
     )]
     Incomplete,
     /// The certificate is another key's.
@@ -66,7 +67,7 @@ pub enum SecurityError {
         /// The reason.
         why: String,
     },
-    /// No connection came about.
+    /// The node does not accept this client's credentials, or this client not the node's. Retrying does not help.
     #[error("{0}")]
     Handshake(String),
 }
@@ -112,7 +113,7 @@ impl Security {
         let mut config = match &self.own {
             None => builder.with_no_client_auth(),
             Some((path, key)) => {
-                let secret = PrivateKeyDer::from_pem_slice(&read(key)?);
+                let secret = PrivateKeyDer::from_pem_slice(read(key, text::decode_pem)?.as_bytes());
                 let secret = secret.map_err(|_| SecurityError::Lacks {
                     path: key.clone(),
                     what: "private key in PEM",
@@ -155,14 +156,14 @@ impl Security {
                 let stream = tcp.oneshot(to).await?.into_inner();
                 match connector.connect(name, stream).await {
                     Ok(stream) => Ok::<_, StdError>(TokioIo::new(stream)),
-                    Err(error) => Err(security.explain(&error).into()),
+                    Err(error) => Err(security.explain(&error)),
                 }
             }
         })
     }
 
-    /// What to do about a handshake that failed.
-    fn explain(&self, error: &io::Error) -> SecurityError {
+    /// What to do about a handshake that failed. A connection that merely broke is no [`SecurityError`].
+    fn explain(&self, error: &io::Error) -> StdError {
         let authority = self.authority.display();
         let inner = error
             .get_ref()
@@ -183,21 +184,28 @@ impl Security {
                 "the node does not speak TLS: connect without an authority, or set tls_dir there"
                     .to_owned()
             }
-            Some(_) | None => format!("no TLS connection: {error}"),
+            Some(_) => format!("no TLS connection: {error}"),
+            None => return format!("no TLS connection: {error}").into(),
         };
-        SecurityError::Handshake(words)
+        SecurityError::Handshake(words).into()
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, SecurityError> {
-    fs::read(path).map_err(|error| SecurityError::Unreadable {
+/// The text of a file, however an editor has saved it.
+fn read(
+    path: &Path,
+    decode: fn(&[u8]) -> Result<String, NotText>,
+) -> Result<String, SecurityError> {
+    let text = fs::read(path).and_then(|bytes| decode(&bytes).map_err(io::Error::other));
+    text.map_err(|error| SecurityError::Unreadable {
         path: path.to_owned(),
         why: error.to_string(),
     })
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
-    let found = CertificateDer::pem_slice_iter(&read(path)?).collect::<Result<Vec<_>, _>>();
+    let pem = read(path, text::decode_pem)?;
+    let found = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     found
         .ok()
         .filter(|found| !found.is_empty())
@@ -263,14 +271,18 @@ impl Interceptor for Bearer {
 }
 
 fn token(file: &Path) -> Result<MetadataValue<Ascii>, SecurityError> {
-    let text = String::from_utf8(read(file)?).unwrap_or_default();
+    let text = read(file, text::decode)?;
     let value = format!("Bearer {}", text.trim()).parse::<MetadataValue<Ascii>>();
     let mut value = value
         .ok()
         .filter(|_| !text.trim().is_empty())
         .ok_or_else(|| SecurityError::Lacks {
             path: file.to_owned(),
-            what: "token",
+            what: if text.trim().contains('\n') {
+                "single token: it has several lines"
+            } else {
+                "token"
+            },
         })?;
     value.set_sensitive(true);
     Ok(value)

@@ -4,7 +4,7 @@ import { html } from './view.js';
 import { Act, Actions } from './act.js';
 import { cluster, isSignedIn } from './calls.js';
 import { Nothing, Table } from './elements.js';
-import { moves, nameOf, quoted, shardName } from './health.js';
+import { moves, nameOf, operand, shardName } from './health.js';
 import { Certificates, Users } from './security.js';
 import { count, several } from './words.js';
 
@@ -50,7 +50,7 @@ const transfer = ({ name, nodeId }) => ({
   label: `Transfer leads of ${name}`,
   title: `Let other nodes lead the shards of ${name}`,
   words: 'The leads come back in time, unless you drain or stop the node.',
-  line: `lockstepctl leader transfer ${quoted(name)}`,
+  line: `lockstepctl leader transfer ${operand(name)}`,
   run: async () => {
     const { transferred, kept } = await cluster('TransferLeaders', { nodeId });
     const rest = kept.length > 0 ? ` It still leads ${several(kept.length, 'shard')}: nobody took over in time.` : '';
@@ -68,13 +68,13 @@ const Changes = ({ status }) => html`<${Actions}>
       title: `Move everything away from ${name}`,
       words: 'It goes on serving meanwhile. Once it is empty, it can be stopped and removed.',
       name,
-      line: `lockstepctl node drain ${quoted(name)}`,
+      line: `lockstepctl node drain ${operand(name)}`,
       run: async () => void (await cluster('DrainNode', asked)),
     };
     const activate = {
       label: `Activate ${name}`,
       title: `Give ${name} its share again`,
-      line: `lockstepctl node activate ${quoted(name)}`,
+      line: `lockstepctl node activate ${operand(name)}`,
       run: async () => void (await cluster('ActivateNode', asked)),
     };
     return html`<${Act} key=${nodeId} act=${lifecycle === 'NODE_LIFECYCLE_ACTIVE' ? drain : activate} />`;

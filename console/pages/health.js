@@ -66,7 +66,7 @@ function missing(status, away) {
     level: 'warning',
     words: `${list(away)} ${one ? 'does' : 'do'} not answer. All shards are served.${next}`,
     advice: one ? 'Start it again. If it will not come back, have its replicas replaced:' : 'Start them again.',
-    command: one ? `lockstepctl node replace ${quoted(away[0])}` : undefined,
+    command: one ? `lockstepctl node replace ${operand(away[0])}` : undefined,
   };
 }
 
@@ -90,7 +90,7 @@ function ofNode(node) {
             level: 'busy',
             words: `${node.name} is empty.`,
             advice: 'Stop it, and take it out of the cluster:',
-            command: `lockstepctl node remove ${quoted(node.name)}`,
+            command: `lockstepctl node remove ${operand(node.name)}`,
           },
     );
   }
@@ -103,8 +103,18 @@ export const moves = (status) =>
     shard.replicas.filter((one) => !one.voter).map((one) => ({ shard: shard.shard, node: one.nodeId, lag: Number(one.lag) })),
   );
 
-/** A name as a shell takes it. */
-export const quoted = (name) => (/^[\w./:@%+-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`);
+const CONTROL = /(?!\n)[\p{Cc}\u202a-\u202e\u2066-\u2069]/u;
+const escaped = (sign) => Array.from(new TextEncoder().encode(sign), (byte) => `\\${byte.toString(8).padStart(3, '0')}`).join('');
+
+/** A text as a shell takes it. Control characters are spelt out: a terminal would obey them when the line is pasted. */
+export function quoted(text) {
+  if (/^[\w./:@%+-]+$/.test(text)) return text;
+  if (!CONTROL.test(text)) return `'${text.replaceAll("'", "'\\''")}'`;
+  return `$'${Array.from(text, (sign) => (CONTROL.test(sign) || "'\\".includes(sign) ? escaped(sign) : sign)).join('')}'`;
+}
+
+/** A name as the last argument of `lockstepctl`, which must not take it for an option. */
+export const operand = (name) => `${name.startsWith('-') ? '-- ' : ''}${quoted(name)}`;
 
 /** All that is to be said of a cluster, the worst first; never empty. */
 export function health(status) {

@@ -5,7 +5,7 @@ import { Act, Actions } from './act.js';
 import { holdings, isSignedIn, queues } from './calls.js';
 import { Chart } from './chart.js';
 import { Details, Figure, Nothing, Prefix, Problem, Table } from './elements.js';
-import { quoted } from './health.js';
+import { operand, quoted } from './health.js';
 import { useLive } from './live.js';
 import { replace, to } from './route.js';
 import { beginning, bytes, constant, count, several, span, text, toBytes } from './words.js';
@@ -94,7 +94,7 @@ function Messages({ name, at }) {
 /** What can be done with a queue. */
 function Changes({ queue }) {
   const { name, settings, revision } = queue;
-  const ctl = (verb) => `lockstepctl queue ${verb} ${quoted(name)}`;
+  const ctl = (verb) => `lockstepctl queue ${verb} ${operand(name)}`;
   const { paused } = settings;
   const messages = (sum, what) => `${several(Number(sum), 'message')} ${what}.`;
   return html`<${Actions}>
@@ -103,7 +103,7 @@ function Changes({ queue }) {
         label: 'Publish',
         title: `Publish a message to ${name}`,
         input: 'Message',
-        line: (text) => `printf %s ${quoted(text)} | ${ctl('publish')}`,
+        line: (text) => `printf %s ${quoted(text)} | ${ctl('publish --null')}`,
         run: async (form) => {
           const data = toBytes(form.get('input'));
           const { results } = await queues('Publish', { queue: name, messages: [{ data }] });

@@ -1,10 +1,11 @@
 // What is said of a cluster, without a browser.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 
 import { differences } from '../pages/changes.js';
-import { health } from '../pages/health.js';
+import { health, operand, quoted } from '../pages/health.js';
 import { fixtures } from './fixtures.js';
 
 const status = (name) => fixtures[name]['lockstep.cluster.v1.ClusterService/GetStatus'];
@@ -46,4 +47,12 @@ test('a name is quoted for the shell', () => {
 test('changes are told in words', () => {
   assert.deepEqual(differences(status('healthy'), status('healthy')), []);
   assert.deepEqual(differences(status('healthy'), status('degraded')), ['node-3 is away', 'node-1 leads shards 2, 5 and 8']);
+});
+
+test('a shell reads back what was quoted, and a name is never an option', () => {
+  for (const text of ['one\ntwo\nthree', "it's \\ \u001b[2J\r\u009b\u202e é", '$(false) *']) {
+    assert.doesNotMatch(quoted(text), /(?!\n)\p{Cc}/u);
+    assert.equal(execFileSync('bash', ['-c', `printf %s ${quoted(text)}`], { encoding: 'utf8' }), text);
+  }
+  assert.deepEqual(['a', '--help'].map(operand), ['a', '-- --help']);
 });

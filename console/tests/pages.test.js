@@ -166,7 +166,7 @@ test('a change shows its line for the shell, and asks for the name where somethi
     await question.getByRole('button', { name: 'Close' }).click();
     await page.getByRole('button', { name: 'Publish…' }).click();
     await question.getByLabel('Message').fill("it's $HOME");
-    await question.getByText("printf %s 'it'\\''s $HOME' | lockstepctl queue publish mails").waitFor();
+    await question.getByText("printf %s 'it'\\''s $HOME' | lockstepctl queue publish --null mails").waitFor();
     await question.getByRole('button', { name: 'Publish' }).click();
     await question.getByText('stored in partition 2').waitFor();
     await page.keyboard.press('Escape');

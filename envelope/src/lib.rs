@@ -14,6 +14,7 @@ use std::{
     str::FromStr,
 };
 
+use lockstep_model::text;
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, Nonce},
     digest::{SHA256, digest},
@@ -129,7 +130,8 @@ impl Keyring {
     /// # Errors
     /// If it is missing or malformed.
     pub fn read(path: &Path) -> Result<Self, KeyFileError> {
-        let text = fs::read_to_string(path);
+        let decode = |bytes: Vec<u8>| text::decode(&bytes).map_err(io::Error::other);
+        let text = fs::read(path).and_then(decode);
         text.map_err(|source| KeyFileError::Unreadable {
             path: path.to_owned(),
             source,

@@ -37,6 +37,7 @@ pub mod session;
 pub mod shard;
 pub mod snapshot;
 pub mod subject;
+pub mod text;
 pub mod value;
 
 pub use applied::Applied;

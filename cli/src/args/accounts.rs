@@ -32,6 +32,9 @@ pub(crate) enum UserAction {
     Rm {
         /// The user's name
         name: String,
+        /// Even if something else manages it, such as a Kubernetes object that is gone
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -62,7 +65,7 @@ pub(crate) enum TokenAction {
     New {
         /// Whose it is
         user: String,
-        /// How long it is valid (30m, 720h) [default: for ever]
+        /// How long it is valid (30m, 30d) [default: for ever]
         #[arg(long, value_name = "SPAN", value_parser = span::parse)]
         ttl: Option<Duration>,
         /// Add its hash to the nodes' file `tokens` instead of the cluster; this needs no quorum

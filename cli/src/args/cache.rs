@@ -200,6 +200,9 @@ pub(crate) enum NamespaceAction {
     Rm {
         /// Its name
         name: String,
+        /// Even if something else manages it, such as a Kubernetes object that is gone
+        #[arg(long)]
+        force: bool,
     },
 }
 

@@ -42,14 +42,17 @@ pub(crate) enum QueueAction {
         name: String,
     },
     /// Send messages: each line of standard input, or files
+    ///
+    /// Lines are text: LF or CRLF ends them, a byte order mark is dropped, and blank lines are skipped.
+    /// With --null or --file, bytes are sent as they are.
     #[command(after_long_help = exit::HELP)]
     Publish(PublishOptions),
     /// Take messages, and write them to standard output or run a command for each
     ///
     /// A message is done once it was written, or once its command has ended with exit code 0. With any
     /// other code it is delivered again: after 1s, 2s, 4s and so on, at most a minute. The command finds
-    /// the data on its standard input, and LOCKSTEP_QUEUE, LOCKSTEP_KEY, LOCKSTEP_PARTITION,
-    /// LOCKSTEP_SEQUENCE and LOCKSTEP_ATTEMPTS (failed tries before this one) in its environment.
+    /// the data on its standard input, and LOCKSTEP_QUEUE, LOCKSTEP_MESSAGE_KEY (also as LOCKSTEP_KEY),
+    /// LOCKSTEP_PARTITION, LOCKSTEP_SEQUENCE and LOCKSTEP_ATTEMPTS (failed tries before this one) in its environment.
     #[command(after_long_help = exit::HELP)]
     Consume(ConsumeOptions),
     /// Show messages without taking them
@@ -107,6 +110,9 @@ pub(crate) enum QueueAction {
         /// Only if it holds no message, dead ones and those with consumers among them
         #[arg(long)]
         if_empty: bool,
+        /// Even if something else manages it, such as a Kubernetes object that is gone
+        #[arg(long, conflicts_with = "if_empty")]
+        force: bool,
     },
 }
 

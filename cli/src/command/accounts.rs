@@ -2,7 +2,10 @@
 //!
 //! Invariant: tokens are shown by their ids alone.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    fmt::Display,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use lockstep_client::{Client, Rule, User};
 use serde_json::{Value, json};
@@ -23,11 +26,22 @@ pub(crate) async fn user(
     let accounts = client.accounts();
     match action {
         UserAction::Add { name, roles, rules } => {
-            Ok(accounts.put_user(&name, &roles, &rules).await?)
+            let users = accounts.users().await?;
+            accounts.put_user(&name, &roles, &rules).await?;
+            if let Some(before) = users.iter().find(|user| user.name == name) {
+                let mut gone = lost("role", &before.roles, &roles);
+                gone.extend(lost("rule", &before.rules, &rules));
+                tell_lost("user", &name, &gone, output);
+            }
+            Ok(())
         }
-        UserAction::Rm { name } => Ok(accounts
-            .delete_user(&find_user(client, &name).await?.name)
-            .await?),
+        UserAction::Rm { name, force } => {
+            find_user(client, &name).await?;
+            if force {
+                return Ok(accounts.force_delete_user(&name).await?);
+            }
+            Ok(accounts.delete_user(&name).await?)
+        }
         UserAction::Ls => {
             let users = accounts.users().await?;
             let rows: Vec<_> = users.iter().map(user_row).collect();
@@ -57,8 +71,28 @@ pub(crate) async fn role(
 ) -> Result<(), Failure> {
     let accounts = client.accounts();
     match action {
-        RoleAction::Add { name, rules } => Ok(accounts.put_role(&name, &rules).await?),
-        RoleAction::Rm { name } => Ok(accounts.delete_role(&name).await?),
+        RoleAction::Add { name, rules } => {
+            let roles = accounts.roles().await?;
+            accounts.put_role(&name, &rules).await?;
+            if let Some((_, before)) = roles.iter().find(|(role, _)| *role == name) {
+                tell_lost("role", &name, &lost("rule", before, &rules), output);
+            }
+            Ok(())
+        }
+        RoleAction::Rm { name } => {
+            // A mistyped name must not look like a deletion.
+            if !accounts
+                .roles()
+                .await?
+                .iter()
+                .any(|(role, _)| *role == name)
+            {
+                return Err(Failure::Other(format!(
+                    "there is no role {name}: see `role ls`"
+                )));
+            }
+            Ok(accounts.delete_role(&name).await?)
+        }
         RoleAction::Ls => {
             let (mut rows, mut table) = (Vec::new(), Table::new(["ROLE", "RULES"]));
             for (name, rules) in accounts.roles().await? {
@@ -67,6 +101,22 @@ pub(crate) async fn role(
             }
             show(&json!({"roles": rows}), &[table], output)
         }
+    }
+}
+
+/// What was there before and is not any more, in words.
+fn lost<T: PartialEq + Display>(kind: &str, before: &[T], after: &[T]) -> Vec<String> {
+    let gone = before.iter().filter(|one| !after.contains(one));
+    gone.map(|one| format!("{kind} '{one}'")).collect()
+}
+
+/// `add` replaces, which whoever meant to add one more rule does not expect.
+fn tell_lost(kind: &str, name: &str, lost: &[String], output: &Output) {
+    if !lost.is_empty() {
+        output.hint(format_args!(
+            "{kind} {name} existed, and has lost {}: `{kind} add` replaces, so name all that it is to keep",
+            lost.join(", ")
+        ));
     }
 }
 

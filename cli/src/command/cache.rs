@@ -109,7 +109,7 @@ fn show(key: &str, found: Option<CacheEntry>, output: &Output) -> Result<(), Fai
     match (output.format(), &found) {
         (Format::Json, _) => output.json(&CacheValue::new(key, found.as_ref()))?,
         (Format::Table, Some(entry)) => {
-            output.write_bytes(&entry.value)?;
+            output.write_data(&entry.value)?;
             // For people; whoever reads it otherwise gets the value and nothing else.
             if output.is_terminal() && !entry.value.ends_with(b"\n") {
                 output.write("\n")?;

@@ -24,6 +24,7 @@ use crate::{
     output::Output,
     row::{Certificate, CertificateList},
     table::{Cell, Table},
+    text_file,
 };
 
 const AUTHORITY: &str = "ca.crt";
@@ -246,7 +247,8 @@ pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    fs::read(path)
+    text_file::read(path)
+        .map(String::into_bytes)
         .map_err(|error| Failure::Usage(format!("{} cannot be read: {error}", path.display())))
 }
 

@@ -40,8 +40,7 @@ pub(crate) async fn act(
             changed(&queue, "is there", output)?;
         }
         QueueAction::Update { name, settings } => {
-            let queue = queues.change(&name, |of| settings.apply(of)).await?;
-            changed(&queue, "is updated", output)?;
+            update(client, &name, &settings, output).await?;
         }
         QueueAction::Pause { name } => {
             changed(&queues.pause(&name).await?, "is paused", output)?;
@@ -64,8 +63,14 @@ pub(crate) async fn act(
         QueueAction::Redrive { name, one } => {
             dead_letters::redrive(&queues, &name, &one, output).await?;
         }
-        QueueAction::Rm { name, if_empty } => {
-            if if_empty {
+        QueueAction::Rm {
+            name,
+            if_empty,
+            force,
+        } => {
+            if force {
+                queues.force_delete(&name).await?;
+            } else if if_empty {
                 queues.delete_if_empty(&name).await?;
             } else {
                 queues.delete(&name).await?;
@@ -84,6 +89,21 @@ pub(crate) async fn act(
         }
     }
     Ok(exit::OK)
+}
+
+async fn update(
+    client: &Client,
+    name: &str,
+    options: &SettingOptions,
+    output: &Output,
+) -> Result<(), Failure> {
+    let queues = client.queues();
+    let before = queues.get(name).await?.queue.settings;
+    let queue = queues.change(name, |of| options.apply(of)).await?;
+    if queue.settings == before {
+        return changed(&queue, "is unchanged", output);
+    }
+    changed(&queue, "is updated", output)
 }
 
 impl SettingOptions {

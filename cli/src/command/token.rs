@@ -11,6 +11,7 @@ use std::{
 };
 
 use lockstep_client::{Client, Token};
+use lockstep_model::text;
 
 use super::accounts::find_user;
 use crate::{
@@ -81,17 +82,18 @@ pub(crate) fn add_to_file(name: &str, file: &Path) -> Result<Token, Failure> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             before => before?,
         };
-        let end = if before.last().is_some_and(|last| *last != b'\n') {
-            "\n"
-        } else {
-            ""
-        };
+        let lines = text::decode(&before).map_err(io::Error::other)?;
+        let is_ended = lines.is_empty() || lines.ends_with('\n');
+        let end = if is_ended { "" } else { "\n" };
         let mut file = OpenOptions::new()
             .append(true)
             .create(true)
             .mode(OWNER_ONLY)
             .open(file)?;
-        file.write_all(format!("{end}{name} {hash}\n").as_bytes())?;
+        file.write_all(&text::encode_like(
+            &before,
+            &format!("{end}{name} {hash}\n"),
+        ))?;
         file.sync_all()
     };
     added().map_err(|error| {

@@ -44,7 +44,7 @@ pub(crate) fn run(mut args: impl Iterator<Item = OsString>) -> ExitCode {
             error,
         },
     };
-    Output::new(Format::Table).error(&failure.to_string());
+    Output::new(Format::Table).error(&failure);
     ExitCode::from(failure.code())
 }
 

@@ -7,6 +7,7 @@ mod certs;
 mod coordination;
 mod queues;
 mod supervision;
+mod text;
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},

@@ -23,7 +23,7 @@ async fn with_queue() -> FakeCluster {
 async fn lines_are_published_and_consumed() {
     let fake = with_queue().await;
     let args = ["queue", "publish", "q", "--key", "k", "--header", "a=b"];
-    let published = feed(&fake, &args, b"one\ntwo\n\nfour").await;
+    let published = feed(&fake, &args, b"one\ntwo\nthree\nfour").await;
     assert_eq!(text(&published.stdout), "4 messages stored in q\n");
     let first = run(
         &fake,
@@ -36,7 +36,7 @@ async fn lines_are_published_and_consumed() {
     assert_eq!(line["headers"], serde_json::json!({ "a": "b" }));
     let rest = run(&fake, &["queue", "consume", "q", "--wait", "100ms"]).await;
     assert_eq!(rest.status.code(), Some(0), "{}", text(&rest.stderr));
-    assert_eq!(text(&rest.stdout), "two\n\nfour\n");
+    assert_eq!(text(&rest.stdout), "two\nthree\nfour\n");
     let none = ["queue", "consume", "q", "--count", "1", "--wait", "50ms"];
     assert_eq!(run(&fake, &none).await.status.code(), Some(73));
     let state = fake.state();

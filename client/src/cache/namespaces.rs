@@ -367,9 +367,26 @@ impl Namespaces {
     /// # Errors
     /// If there is no such namespace, if something else manages it, or if the cluster does not answer.
     pub async fn delete(&self, name: &str) -> Result<(), RequestError> {
+        self.delete_as(name, String::new()).await
+    }
+
+    /// Deletes a namespace with all its keys, even if something else manages it. A manager that still runs may create
+    /// it again.
+    ///
+    /// # Errors
+    /// If there is no such namespace, or the cluster does not answer.
+    pub async fn force_delete(&self, name: &str) -> Result<(), RequestError> {
+        let refused = self.delete(name).await;
+        match refused.as_ref().err().and_then(RequestError::manager) {
+            Some(manager) => self.delete_as(name, manager).await,
+            None => refused,
+        }
+    }
+
+    async fn delete_as(&self, name: &str, manager: String) -> Result<(), RequestError> {
         let request = DeleteNamespaceRequest {
             name: name.to_owned(),
-            manager: String::new(),
+            manager,
         };
         let limit = self.client.request_timeout().max(DELETING);
         let deleted = call_for(&self.client, limit, |mut service| {

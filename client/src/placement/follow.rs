@@ -4,7 +4,7 @@
 //! It leaves a node that has fallen silent towards a session. New endpoints are asked at once, and count from
 //! when a node has told the placement again.
 
-use std::{sync::Arc, time::Duration};
+use std::{error::Error, iter, sync::Arc, time::Duration};
 
 use lockstep_proto::cluster::v1::{WatchPlacementRequest, WatchPlacementResponse};
 use tokio::{
@@ -19,8 +19,9 @@ use crate::{
     backoff,
     channels::Channels,
     config::{ATTEMPTS_PER_TIMEOUT, ClientConfig},
-    error::{Disposition, Reason, ServerError},
+    error::{ConnectError, Disposition, Reason, ServerError},
     placement::{Key, Placement, silent::Silent},
+    security::SecurityError,
 };
 
 /// Reports of silent nodes that may wait. A lost one is followed by others while it matters.
@@ -37,6 +38,8 @@ pub(crate) enum Contact {
     Made,
     /// Everyone was asked, and nobody answered; the last error.
     Failed(String),
+    /// Everyone was asked, and those that are there do not agree with this client about TLS or credentials; why.
+    Refused(String),
 }
 
 /// The handle of the background task; it ends with it.
@@ -111,17 +114,19 @@ impl Follower {
 
     /// Waits until a node has answered; at most so long, and not if there is nobody at any
     /// endpoint.
-    pub(crate) async fn first_contact(&self, limit: Duration) -> Result<(), String> {
+    pub(crate) async fn first_contact(&self, limit: Duration) -> Result<(), ConnectError> {
         let mut contact = self.contact.clone();
         let decided = contact.wait_for(|contact| !matches!(contact, Contact::Trying(_)));
         let in_time = timeout(limit, decided).await.is_ok();
         let found = self.contact.borrow().clone();
-        match found {
-            Contact::Made => Ok(()),
-            Contact::Failed(error) => Err(error),
-            Contact::Trying(last) if in_time => Err(last),
-            Contact::Trying(last) => Err(format!("{last}; waited for {limit:?}")),
-        }
+        let last = match found {
+            Contact::Made => return Ok(()),
+            Contact::Refused(why) => return Err(SecurityError::Handshake(why).into()),
+            Contact::Failed(error) => error,
+            Contact::Trying(last) if in_time => last,
+            Contact::Trying(last) => format!("{last}; waited for {limit:?}"),
+        };
+        Err(ConnectError::Unreachable { last })
     }
 
     /// Says that a node is silent, so that the placement is not learnt from it.
@@ -194,7 +199,8 @@ impl Task {
                     return self.follow(&address, opened).await;
                 }
                 (Err(Contact::Made), _) => return Contact::Made,
-                (Err(Contact::Failed(_)), Contact::Trying(_)) => {}
+                (Err(Contact::Failed(_) | Contact::Refused(_)), Contact::Trying(_))
+                | (Err(Contact::Failed(_)), Contact::Refused(_)) => {}
                 (Err(found), _) => round = found,
             }
         }
@@ -272,7 +278,16 @@ async fn open(
 fn refused(address: &Address, status: &Status) -> Contact {
     let error = ServerError::from_status(status);
     if matches!(error.reason, Reason::TlsRequired | Reason::Unauthenticated) {
-        return Contact::Failed(format!("{address}: {error}"));
+        return Contact::Refused(format!("{address}: {error}"));
+    }
+    let mut causes = iter::successors(status.source(), |cause| (*cause).source());
+    if let Some(cause) = causes.find_map(|cause| cause.downcast_ref::<SecurityError>()) {
+        return Contact::Refused(format!("{address}: {cause}"));
+    }
+    // In TLS 1.3 a client's certificate is refused after its handshake, and HTTP/2 passes on only the words.
+    if error.message.contains("received fatal alert") {
+        let words = "the node refuses this client's certificate as revoked, expired or of another authority";
+        return Contact::Refused(format!("{address}: {words} ({})", error.message));
     }
     let by_service = !error.reason.as_str().is_empty();
     match error.disposition() {

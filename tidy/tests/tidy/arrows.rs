@@ -29,6 +29,7 @@ const MODEL: Crate = Crate {
             "name",
             "rule",
             "subject",
+            "text",
             "cow_map",
             "sequence_set",
         ],
@@ -69,6 +70,7 @@ const MODEL: Crate = Crate {
 const NODE: Crate = Crate {
     src: "node/src/",
     layers: &[
+        &["text_file"],
         // The process, and what it counts.
         &[
             "boot_time",
@@ -172,6 +174,7 @@ const CLI: Crate = Crate {
             "row",
             "span",
         ],
+        &["environment", "text_file"],
         &["args"],
         &["output"],
         &["refresh", "supervisor", "table"],

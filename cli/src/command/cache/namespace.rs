@@ -4,7 +4,7 @@
 
 mod redis;
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use lockstep_client::{
     Client, Eviction, Namespace, NamespaceDescription, NamespaceSettings, Reason, RequestError,
@@ -81,8 +81,12 @@ pub(super) async fn act(
                 Format::Table => output.write(&in_words(&found, output.has_colour())),
             }
         }
-        NamespaceAction::Rm { name } => {
-            namespaces.delete(&name).await?;
+        NamespaceAction::Rm { name, force } => {
+            if force {
+                namespaces.force_delete(&name).await?;
+            } else {
+                namespaces.delete(&name).await?;
+            }
             match output.format() {
                 Format::Json => output.json(&NamespaceRemoved {
                     namespace: name,
@@ -145,7 +149,7 @@ impl NamespaceOptions {
 }
 
 fn read(option: &str, path: &Path) -> Result<String, Failure> {
-    fs::read_to_string(path).map_err(|error| {
+    crate::text_file::read(path).map_err(|error| {
         Failure::Usage(format!("{option}: cannot read {}: {error}", path.display()))
     })
 }

@@ -137,7 +137,7 @@ impl Consuming<'_> {
                 let end = if self.options.null { b'\0' } else { b'\n' };
                 let mut data = delivery.message.data.to_vec();
                 data.push(end);
-                self.output.write_bytes(&data)?;
+                self.output.write_data(&data)?;
             }
         }
         let acked = delivery.ack();

@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use super::consume::Handled;
+use crate::environment;
 
 /// What reads the command.
 pub(super) const SHELL: &str = "/bin/sh";
@@ -62,7 +63,7 @@ impl Running {
         let child = Command::new(SHELL)
             .args(["-c", command])
             .env("LOCKSTEP_QUEUE", queue)
-            .env("LOCKSTEP_KEY", delivery.message.key.replace('\0', ""))
+            .envs(environment::with_message_key(&delivery.message.key))
             .env("LOCKSTEP_PARTITION", delivery.partition.to_string())
             .env("LOCKSTEP_SEQUENCE", delivery.sequence.to_string())
             .env("LOCKSTEP_ATTEMPTS", delivery.attempts.to_string())

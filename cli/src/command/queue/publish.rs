@@ -2,17 +2,18 @@
 //!
 //! Invariant: it succeeds only if every message is stored, and says how many are in any case.
 
+mod input;
+
 use std::{
     collections::VecDeque,
-    fs::File,
-    io::{self, BufRead, BufReader, IsTerminal as _, Read as _},
-    path::PathBuf,
+    io::{self, IsTerminal as _},
     time::{Duration, Instant},
 };
 
 use lockstep_client::{Client, Confirmation, Message, PublishError, Published};
 use tokio::sync::mpsc;
 
+use self::input::{Input, read};
 use crate::{
     args::{Format, PublishOptions},
     exit::Failure,
@@ -22,8 +23,6 @@ use crate::{
     table::printable,
 };
 
-/// Largest message that a queue takes.
-const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 /// Messages that were read and not yet sent: at most 64 MiB.
 const READ_AHEAD: usize = 64;
 /// Messages without an answer: several requests, so that the next one is always ready.
@@ -36,6 +35,7 @@ const REPORT: Duration = Duration::from_millis(200);
 struct Tally {
     stored: u64,
     duplicates: u64,
+    blank_lines: u64,
     /// The first that is not stored, or of which that is not known.
     failure: Option<(u64, PublishError)>,
 }
@@ -64,10 +64,10 @@ pub(super) async fn publish(
     if files.is_empty() && io::stdin().is_terminal() {
         output.progress("each line is a message; end with Ctrl-D");
     }
-    let end = if options.null { b'\0' } else { b'\n' };
+    let null = options.null;
     let (sender, mut input) = mpsc::channel(READ_AHEAD);
     // Reading blocks, for as long as nobody types.
-    std::thread::spawn(move || read(files, end, &sender));
+    std::thread::spawn(move || read(files, null, &sender));
     let producer = client.queues().producer(&options.queue);
     let mut waiting = VecDeque::new();
     let mut tally = Tally::default();
@@ -78,14 +78,18 @@ pub(super) async fn publish(
     while tally.failure.is_none()
         && let Some(data) = input.recv().await
     {
-        number += 1;
         let data = match data {
-            Ok(data) => data,
+            Ok(Input::Message(data)) => data,
+            Ok(Input::BlankLine) => {
+                tally.blank_lines += 1;
+                continue;
+            }
             Err(words) => {
                 read_error = Some(words);
                 break;
             }
         };
+        number += 1;
         match producer.send(message(&options, number, data)).await {
             Ok(confirmation) => waiting.push_back((number, confirmation)),
             Err(error) => tally.failure = Some((number, error)),
@@ -131,8 +135,14 @@ fn report(
     let Tally {
         stored,
         duplicates,
+        blank_lines,
         failure,
     } = tally;
+    if blank_lines > 0 {
+        output.hint(format_args!(
+            "{blank_lines} blank lines were skipped; --null sends empty messages too"
+        ));
+    }
     match output.format() {
         Format::Json => output.json(&QueuePublished {
             queue: queue.to_owned(),
@@ -162,76 +172,10 @@ fn failed(number: u64, error: &PublishError) -> Failure {
             Failure::Unreachable(words)
         }
         PublishError::Invalid { .. } => Failure::Usage(words),
-        PublishError::Refused(_) | PublishError::Closed => Failure::Other(words),
-    }
-}
-
-/// Reads messages until the input ends or nobody wants more.
-fn read(files: Vec<PathBuf>, end: u8, messages: &mpsc::Sender<Result<Vec<u8>, String>>) {
-    if files.is_empty() {
-        let mut input = BufReader::new(io::stdin());
-        while let Some(message) = next(&mut input, end).transpose() {
-            let message = message.map_err(|error| format!("cannot read the input: {error}"));
-            let is_last = message.is_err();
-            if messages.blocking_send(message).is_err() || is_last {
-                return;
-            }
-        }
-        return;
-    }
-    for path in files {
-        let mut data = Vec::new();
-        let read = File::open(&path)
-            .and_then(|file| file.take(MAX_MESSAGE_BYTES + 1).read_to_end(&mut data))
-            .and_then(|_| check(&data));
-        let message = read.map_err(|error| format!("{}: {error}", path.display()));
-        if messages.blocking_send(message.map(|()| data)).is_err() {
-            return;
-        }
-    }
-}
-
-/// The next message, without what ends it; none at the end of the input.
-fn next(input: &mut impl BufRead, end: u8) -> io::Result<Option<Vec<u8>>> {
-    let mut data = Vec::new();
-    input
-        .take(MAX_MESSAGE_BYTES + 2)
-        .read_until(end, &mut data)?;
-    if data.is_empty() {
-        return Ok(None);
-    }
-    data.pop_if(|last| *last == end);
-    check(&data)?;
-    Ok(Some(data))
-}
-
-fn check(data: &[u8]) -> io::Result<()> {
-    if data.len() as u64 <= MAX_MESSAGE_BYTES {
-        return Ok(());
-    }
-    Err(io::Error::other(
-        "a message is longer than 1 MiB, the maximum",
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_input_is_cut_into_messages() {
-        let mut input = &b"one\n\nthree"[..];
-        let mut read = || next(&mut input, b'\n').unwrap();
-        assert_eq!(read().as_deref(), Some(&b"one"[..]));
-        assert_eq!(read().as_deref(), Some(&b""[..]));
-        assert_eq!(read().as_deref(), Some(&b"three"[..]));
-        assert_eq!(read(), None);
-        let largest = vec![b'x'; 1 << 20];
-        let read = |bytes: &[u8]| next(&mut &*bytes, b'\0');
-        assert_eq!(
-            read(&[&largest[..], b"\0"].concat()).unwrap().unwrap(),
-            largest
-        );
-        assert!(read(&[&largest[..], b"x"].concat()).is_err());
+        PublishError::Refused(refusal) => Failure::Refused {
+            reason: refusal.reason.clone(),
+            words,
+        },
+        PublishError::Closed => Failure::Other(words),
     }
 }

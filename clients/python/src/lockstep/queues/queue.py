@@ -78,9 +78,13 @@ class Queue:
         )
         await self._nodes.call(QUEUES.CreateQueue, queue.CreateQueueRequest(name=self.name, settings=settings))
 
-    async def delete(self) -> None:
-        """Delete the queue with all its messages."""
-        await self._nodes.call(QUEUES.DeleteQueue, queue.DeleteQueueRequest(name=self.name))
+    async def delete(self, *, force: bool = False) -> None:
+        """Delete the queue with all its messages; with `force`, even if something else manages it."""
+        request = queue.DeleteQueueRequest(name=self.name)
+        if force:
+            found = await self._nodes.call(QUEUES.GetQueue, queue.GetQueueRequest(name=self.name))
+            request.manager = found.queue.manager
+        await self._nodes.call(QUEUES.DeleteQueue, request)
 
     async def depth(self) -> Depth:
         """How many messages it has."""
