@@ -77,22 +77,48 @@ pub fn channel(endpoint: &Endpoint) -> Channel {
     }))
 }
 
+/// The same with another certificate: `STEM.crt` and `STEM.key`.
+#[must_use]
+pub fn channel_as(endpoint: &Endpoint, stem: &Path) -> Channel {
+    let config = ClientConfig {
+        certificate: Some(stem.with_extension("crt")),
+        key: Some(stem.with_extension("key")),
+        ..CURRENT.lock().clone()
+    };
+    endpoint.connect_with_connector_lazy(tower::service_fn(move |to: Uri| {
+        let config = config.clone();
+        async move {
+            let host = to.host().unwrap_or_default().trim_matches(['[', ']']);
+            let stream = connect_with(config, host, to.port_u16().unwrap_or_default());
+            stream.await.map(TokioIo::new)
+        }
+    }))
+}
+
 /// A connection with any port of a node.
 ///
 /// # Errors
 /// If the node does not answer, or the files do not fit.
 pub async fn connect(host: &str, port: u16) -> io::Result<Either<TcpStream, TlsStream<TcpStream>>> {
+    let config = CURRENT.lock().clone();
+    connect_with(config, host, port).await
+}
+
+async fn connect_with(
+    config: ClientConfig,
+    host: &str,
+    port: u16,
+) -> io::Result<Either<TcpStream, TlsStream<TcpStream>>> {
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true)?;
-    let Some(tls) = connector().map_err(io::Error::other)? else {
+    let Some(tls) = connector(config).map_err(io::Error::other)? else {
         return Ok(Either::Left(stream));
     };
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     tls.connect(name, stream).await.map(Either::Right)
 }
 
-fn connector() -> anyhow::Result<Option<TlsConnector>> {
-    let now = CURRENT.lock().clone();
+fn connector(now: ClientConfig) -> anyhow::Result<Option<TlsConnector>> {
     let Some(authority) = now.authority else {
         return Ok(None);
     };

@@ -34,14 +34,20 @@ pub use self::{
     unsent::{LARGE_ANSWER_BYTES, answer_dropped, charged},
 };
 use self::{
+    audit::Event,
     caller::Caller,
-    gate::Gate,
+    gate::{Gate, Identity, Proof},
     rights::RightsError,
     rpcs::{Rpcs, Undeclared},
     rules::{Files, Rules},
     tokens::TokensError,
 };
-use crate::{config::AuthConfig, fault::Fault, reload, transport::origin::Remote};
+use crate::{
+    config::AuthConfig,
+    fault::Fault,
+    reload,
+    transport::origin::{Origin, Remote},
+};
 
 /// Why a node cannot judge calls.
 #[derive(Debug, thiserror::Error)]
@@ -152,6 +158,40 @@ impl Authorizer {
             }
             is_newer
         });
+    }
+
+    /// Audits that the holder of a certificate was refused on the peer port.
+    pub(crate) fn record_refused_peer(&self, remote: &Remote, method: &'static str) {
+        let right = audit::Right {
+            service: "peer",
+            verb: Verb::Use.as_str(),
+            names: None,
+        };
+        self.record_peer(remote, method, Event::Denied(right));
+    }
+
+    /// Audits that a node has joined.
+    pub(crate) fn record_join(&self, remote: &Remote, name: &str, peer_address: &str) {
+        let request = serde_json::json!({"name": name, "peerAddress": peer_address});
+        let outcome = audit::OK.to_owned();
+        self.record_peer(remote, "Join", Event::Administered { request, outcome });
+    }
+
+    fn record_peer(&self, remote: &Remote, method: &'static str, event: Event<'_>) {
+        let (Some(gate), Origin::Certified(subject)) = (&self.gate, &remote.origin) else {
+            return;
+        };
+        // The whole URI, because a node and a client may have the same name.
+        let identity = Identity {
+            name: subject.to_string().into(),
+            proof: Proof::Certificate,
+            until: rules::NEVER,
+        };
+        let from = remote.address;
+        let caller = Caller::new(gate, identity, audit::Call { method, from });
+        if let Some(known) = caller.known() {
+            known.record(event);
+        }
     }
 
     /// Lets a call in, or refuses it.

@@ -5,3 +5,4 @@
 mod convert;
 pub mod following;
 pub mod service;
+mod share;

@@ -5,10 +5,6 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
-use figment::{
-    Figment,
-    providers::{Format as _, Serialized, Toml},
-};
 use lockstep_model::{
     Millis,
     queue::definition::{
@@ -23,9 +19,11 @@ mod host;
 mod queue_defaults;
 mod raw;
 mod security;
+mod sources;
 
 pub use environment::Environment;
 pub use flags::Flags;
+pub(crate) use flags::maybe_empty_path;
 pub use host::HostError;
 pub use queue_defaults::QueueDefaults;
 pub use raw::Raw;
@@ -159,9 +157,9 @@ pub enum LogFormat {
 /// Why there is no configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// A source could not be read or has a value of the wrong type.
-    #[error("the configuration cannot be read: {0}")]
-    Unreadable(#[from] Box<figment::Error>),
+    /// A source could not be read, or has unknown keys or values of the wrong type; all that is wrong.
+    #[error("the configuration cannot be read:\n  {}", .0.join("\n  "))]
+    Unreadable(Vec<String>),
     /// A value names this machine by a placeholder, and its name is not known.
     #[error("{{host}} in the configuration cannot be replaced: {0}")]
     Host(#[from] HostError),
@@ -184,7 +182,17 @@ pub struct Problem {
 /// # Errors
 /// If a source cannot be read, or with every value that is not right.
 pub fn load(flags: &Flags) -> Result<Config, ConfigError> {
-    Checker::default().check(read(flags)?.name_host(host::name)?)
+    let (raw, mut mistakes) = sources::read(flags).map_err(ConfigError::Unreadable)?;
+    let named = raw.name_host(host::name).map_err(ConfigError::from);
+    let checked = named.and_then(|raw| Checker::default().check(raw));
+    if mistakes.is_empty() {
+        return checked;
+    }
+    if let Err(ConfigError::Invalid(problems)) = checked {
+        let words = |problem: &Problem| format!("{}: {}", problem.key, problem.remedy);
+        mistakes.extend(problems.iter().map(words));
+    }
+    Err(ConfigError::Unreadable(mistakes))
 }
 
 /// Where a node's health is asked for.
@@ -207,7 +215,10 @@ pub struct HealthTarget {
 /// If a source cannot be read, or the address is none.
 pub fn health_target(flags: &Flags) -> Result<HealthTarget, ConfigError> {
     let mut checker = Checker::default();
-    let raw = read(flags)?;
+    let (raw, mistakes) = sources::read(flags).map_err(ConfigError::Unreadable)?;
+    if !mistakes.is_empty() {
+        return Err(ConfigError::Unreadable(mistakes));
+    }
     let listen = checker.listen("http_listen", &raw.http_listen);
     if checker.problems.is_empty() {
         Ok(HealthTarget {
@@ -219,18 +230,6 @@ pub fn health_target(flags: &Flags) -> Result<HealthTarget, ConfigError> {
     } else {
         Err(ConfigError::Invalid(checker.problems))
     }
-}
-
-fn read(flags: &Flags) -> Result<Raw, ConfigError> {
-    let mut figment = Figment::from(Serialized::defaults(Raw::default()));
-    if let Some(file) = &flags.config {
-        figment = figment.merge(Toml::file_exact(file));
-    }
-    figment
-        .merge(Environment::of_process())
-        .merge(Serialized::defaults(flags))
-        .extract()
-        .map_err(|error| ConfigError::Unreadable(Box::new(error)))
 }
 
 /// Collects problems while it converts.

@@ -156,6 +156,20 @@ impl Directory {
         self.tables.read().nodes.get(&node).cloned()
     }
 
+    /// Whether a node of the cluster has this name.
+    #[must_use]
+    pub fn has_name(&self, name: &str) -> bool {
+        let tables = self.tables.read();
+        tables.nodes.values().any(|node| node.name == name)
+    }
+
+    /// Whether a node had this id and was removed. Ids are never reused, so old tables do not err in this.
+    #[must_use]
+    pub fn was_removed(&self, node: NodeId) -> bool {
+        let tables = self.tables.read();
+        node.0 > 0 && node <= tables.view.last_node && !tables.nodes.contains_key(&node)
+    }
+
     /// What is to become of a node.
     #[must_use]
     pub fn lifecycle(&self, node: NodeId) -> Lifecycle {

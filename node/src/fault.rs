@@ -9,6 +9,7 @@ use std::{collections::HashMap, time::Duration};
 use lockstep_model::{
     LockRefusal, MetaRefusal, NodeId, QueueRefusal, Refusal, SessionId, SessionRefusal,
     accounts::AccountRefusal, cache::id::NamespaceName, queue::id::QueueName, session::EndReason,
+    text,
 };
 use lockstep_proto::lock::v1 as pb;
 use tonic::{Code, Status};
@@ -41,10 +42,15 @@ pub struct Fault {
 impl Fault {
     /// A failure with its stable reason, and words that say what to do.
     pub fn new(code: Code, reason: &'static str, message: impl Into<String>) -> Self {
+        let mut message = message.into();
+        // The words quote what other users wrote, and end up on terminals and in logs.
+        if message.contains(text::is_control) {
+            message = text::printable(&message);
+        }
         Self {
             code,
             reason,
-            message: message.into(),
+            message,
             metadata: HashMap::new(),
             field: None,
             retry_ms: 0,
@@ -88,8 +94,8 @@ impl Fault {
     /// The call came in plain text, and the port speaks TLS.
     #[must_use]
     pub fn tls_required() -> Self {
-        let words = "this port speaks TLS, and the call came in plain text: name the cluster's authority (LOCKSTEP_CA, \
-                     --ca), or use https";
+        let words = "this port speaks TLS, and the call came in plain text: give the client the cluster's CA \
+                     certificate (for lockstepctl: --ca), or use https";
         Self::new(Code::FailedPrecondition, "TLS_REQUIRED", words)
     }
 
@@ -457,6 +463,15 @@ impl Fault {
     pub fn no_namespace(name: &NamespaceName) -> Self {
         let words = format!("there is no namespace {name}: create it first");
         Self::new(Code::NotFound, "NAMESPACE_NOT_FOUND", words).with("namespace", name)
+    }
+
+    /// For a deletion: whoever deletes what is not there is not advised to create it.
+    #[must_use]
+    pub fn of_deletion(mut self) -> Self {
+        if let Some(fact) = self.message.strip_suffix("create it first") {
+            self.message = format!("{fact}nothing was deleted");
+        }
+        self
     }
 
     /// There is no such session.

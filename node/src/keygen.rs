@@ -14,6 +14,8 @@ use anyhow::Context as _;
 use lockstep_authority::{Certificate, PrivateKey};
 use lockstep_envelope::Keyring;
 
+use crate::text_file;
+
 /// What the keys are sealed as.
 const CONTEXT: &[u8] = b"tls keys";
 
@@ -45,7 +47,7 @@ impl Keygen {
     pub fn run(&self) -> anyhow::Result<()> {
         let seal = Keyring::read(&self.store_key)?;
         let mut keys = self.load(&seal)?;
-        let certificate = fs::read_to_string(&self.certificate).unwrap_or_default();
+        let certificate = text_file::read_pem(&self.certificate).unwrap_or_default();
         let certified = Certificate::read(&certificate).and_then(|read| read.public_key());
         let newest = keys.first().map(PrivateKey::public);
         if newest.is_none() || newest == certified {

@@ -63,6 +63,7 @@ pub mod state_turns;
 pub mod status;
 pub mod storage;
 pub mod telling;
+mod text_file;
 pub mod throttle;
 pub mod traces;
 pub mod transport;

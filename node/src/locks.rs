@@ -7,6 +7,7 @@
 pub mod acquire;
 pub mod chase;
 pub mod convert;
+mod cycle;
 pub mod detached;
 pub mod lanes;
 pub mod legacy;

@@ -23,7 +23,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::service::{Routes, interceptor::InterceptedService};
+use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
 use tower::Layer as _;
 
@@ -45,7 +45,7 @@ use crate::{
     locks::{chase, owner::Owners, service::LockServer},
     memory::{self, Memory, Share},
     peer::Peers,
-    peer_service::PeerServer,
+    peer_service::{MembersOnly, PeerServer, disconnect_removed},
     placement,
     queues::service::QueueServer,
     raft::snapshot_pace::Pace,
@@ -57,7 +57,7 @@ use crate::{
     storage::{Storage, watch_space},
     telling::keep_telling,
     traces,
-    transport::{self, Dialer, descriptors::Shares, origin::nodes_only},
+    transport::{self, Dialer, descriptors::Shares},
 };
 
 mod certified_cluster;
@@ -154,6 +154,8 @@ async fn serve(
         tending.clone(),
     );
     components.spawn(component("the follower of users and roles", following));
+    let closing = disconnect_removed(Arc::clone(&router), security.tls.clone(), tending.clone());
+    components.spawn(component("the watch over removed nodes", closing));
     let failure = tokio::select! {
         () = stop.cancelled() => None,
         ended = tasks.join_next() => ended,
@@ -269,11 +271,11 @@ async fn serve_peers(
     server: PeerServer,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let service = PeerServiceServer::new(server)
+    let service = PeerServiceServer::new(server.clone())
         .max_decoding_message_size(transport::MAX_PEER_MESSAGE_BYTES)
         .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES);
     let serving = transport::server()
-        .add_service(InterceptedService::new(service, nodes_only))
+        .add_service(MembersOnly::new(service, server))
         .serve_with_incoming(transport::incoming(listener));
     // Peers' streams never end by themselves, so they are cut.
     tokio::select! {
@@ -341,6 +343,7 @@ fn client_services(
     let auth = AuthServiceServer::new(AuthServer {
         entry: entry.clone(),
         authorizer: authorizer.clone(),
+        admitting: Arc::default(),
     })
     .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
     let services = Routes::new(health.max_decoding_message_size(open))

@@ -4,6 +4,7 @@
 //! replica that is here.
 
 mod append;
+mod members_only;
 mod replicate;
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
@@ -16,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+pub use self::members_only::{MembersOnly, disconnect_removed};
 use self::{append::append, replicate::Replicating};
 use crate::{
     access::Authorizer,
@@ -407,11 +409,8 @@ impl PeerService for PeerServer {
     ) -> Result<Response<pb::ProbeResponse>, Status> {
         let not_ready = self.entry.ready().err().unwrap_or_default();
         let caller = NodeId(request.into_inner().node_id);
-        let removed = self.router().is_ok_and(|router| {
-            let view = router.directory().view();
-            let known = view.nodes.iter().any(|node| node.node == caller);
-            caller.0 > 0 && caller <= view.last_node && !known
-        });
+        let removed = self.router();
+        let removed = removed.is_ok_and(|router| router.directory().was_removed(caller));
         let version = self.router().map(|router| router.directory().version());
         Ok(Response::new(pb::ProbeResponse {
             removed,
@@ -455,10 +454,12 @@ impl PeerService for PeerServer {
         request: Request<pb::JoinRequest>,
     ) -> Result<Response<pb::JoinResponse>, Status> {
         let router = self.router()?;
-        let origin = Remote::of(request.extensions()).origin;
+        let remote = Remote::of(request.extensions());
         let request = request.into_inner();
-        origin.is_node(Some(&request.name))?;
+        remote.origin.is_node(Some(&request.name))?;
+        let (name, address) = (request.name.clone(), request.peer_address.clone());
         let joined = joining::admit(&router, request).await?;
+        self.authorizer.record_join(&remote, &name, &address);
         Ok(Response::new(joined))
     }
 

@@ -47,7 +47,7 @@ pub struct Asked {
     #[arg(long, value_name = "NODE_ID")]
     pub lost: Vec<u64>,
     /// The keys of encrypted directories
-    #[arg(long, value_name = "FILE", env = "LOCKSTEP_ENCRYPTION_KEY_FILE")]
+    #[arg(long, value_name = "FILE", env = "LOCKSTEP_ENCRYPTION_KEY_FILE", value_parser = crate::config::maybe_empty_path())]
     pub encryption_key_file: Option<PathBuf>,
     /// Do not ask for confirmation
     #[arg(long)]
@@ -74,7 +74,9 @@ pub enum Format {
 pub async fn run(asked: &Asked) -> anyhow::Result<()> {
     let mut directories = Vec::new();
     for path in &asked.data_dirs {
-        directories.push(Directory::open(path, asked.encryption_key_file.as_deref()).await?);
+        let keys = asked.encryption_key_file.as_deref();
+        let keys = keys.filter(|file| !file.as_os_str().is_empty());
+        directories.push(Directory::open(path, keys).await?);
     }
     let lost = asked.lost.iter().copied().map(NodeId).collect();
     let fresh = ClusterId(rand::random());

@@ -1,7 +1,10 @@
 //! Who gets in: nodes and clients with the right certificates, tokens and rights, and nobody else.
 
 mod at_rest;
+mod files;
+mod members;
 mod methods;
+mod tenants;
 mod transport;
 mod users;
 

@@ -55,17 +55,8 @@ impl Known {
     }
 
     pub(super) fn record(&self, event: Event<'_>) {
-        let is_denial = matches!(
-            event,
-            Event::Denied(_) | Event::ForeignSession { allowed: false, .. }
-        );
-        if is_denial && !self.allowance.may_audit_denial() {
-            crate::metrics::get().audit_dropped.inc();
-            return;
-        }
-        self.gate
-            .audit
-            .record(self.call, Some(&self.identity), event);
+        let (identity, share) = (Some(&self.identity), &self.allowance.audit);
+        self.gate.audit.record(self.call, identity, share, event);
     }
 
     pub(super) fn may(&self, service: Service, verb: Verb, what: &What<'_>) -> Result<(), Fault> {
@@ -175,6 +166,16 @@ impl Access {
         names.into_iter().try_for_each(|name| {
             self.caller
                 .may(self.service, verb, &What::Name(name.as_bytes()))
+        })
+    }
+
+    /// Whether the caller may be shown this. Nothing is audited: it has not asked for it.
+    #[must_use]
+    pub fn may_see(&self, what: &What<'_>) -> bool {
+        self.caller.known().is_none_or(|known| {
+            let rules = known.gate.rules.borrow();
+            let mut own = rules.of(&known.identity.name);
+            own.any(|rule| rule.allows(self.service, Verb::Read, what))
         })
     }
 

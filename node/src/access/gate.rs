@@ -13,7 +13,7 @@ use tonic::Code;
 
 use super::{
     AccessError,
-    audit::{Audit, Call, Event},
+    audit::{Audit, Call, Event, Share},
     issuers::Issuers,
     limits::{AUDITED_REFUSALS, Limits, pace},
     rules::{NEVER, Rules},
@@ -64,6 +64,8 @@ pub(super) struct Gate {
     pub(super) limits: Limits,
     issuers: Issuers,
     failures: DefaultDirectRateLimiter,
+    /// Of all callers that are not known.
+    strangers: Share,
 }
 
 impl Gate {
@@ -75,6 +77,7 @@ impl Gate {
             limits: Limits::new(config.limits),
             issuers: Issuers::new(config)?,
             failures: RateLimiter::direct(AUDITED_REFUSALS),
+            strangers: Share::default(),
         })
     }
 
@@ -100,6 +103,7 @@ impl Gate {
             self.audit.record(
                 call,
                 None,
+                &self.strangers,
                 Event::Unauthenticated {
                     why: &fault.message,
                 },
@@ -171,7 +175,7 @@ fn by_certificate(origin: &Origin) -> Result<Identity, Fault> {
         }
     };
     Err(Fault::unauthenticated(format!(
-        "{words}: show a token (LOCKSTEP_TOKEN_FILE), or a client's certificate (LOCKSTEP_CERT and LOCKSTEP_KEY)"
+        "{words}: give the client a token, or a certificate and its key (for lockstepctl: --token-file, or --cert and --cert-key)"
     )))
 }
 

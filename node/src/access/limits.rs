@@ -17,6 +17,7 @@ use lockstep_model::SessionId;
 use parking_lot::Mutex;
 use tonic::Code;
 
+use super::audit::Share;
 use crate::{config::CallerLimits, fault::Fault};
 
 /// Callers that are remembered while they have no call open: a few hundred bytes each.
@@ -48,7 +49,7 @@ pub(super) struct Allowance {
     unsent: Arc<AtomicUsize>,
     session_count: Arc<AtomicUsize>,
     gateway_bytes: Arc<AtomicUsize>,
-    denials: DefaultDirectRateLimiter,
+    pub(super) audit: Share,
     /// Opened through this node and not known to be over; the one that was not looked up for longest comes first.
     sessions: Mutex<VecDeque<(SessionId, Charge)>>,
 }
@@ -98,7 +99,7 @@ impl Limits {
             unsent: Arc::default(),
             session_count: Arc::default(),
             gateway_bytes: Arc::default(),
-            denials: RateLimiter::direct(AUDITED_REFUSALS),
+            audit: Share::default(),
             sessions: Mutex::default(),
         });
         callers.insert(Arc::clone(name), Arc::clone(&allowance));
@@ -111,10 +112,6 @@ impl Allowance {
         self.rate
             .as_ref()
             .map_or(Ok(()), |rate| pace(rate, "limit_requests_per_second"))
-    }
-
-    pub(super) fn may_audit_denial(&self) -> bool {
-        self.denials.check().is_ok()
     }
 
     pub(super) fn gateway(&self, bytes: usize, most: usize) -> Result<Charge, Fault> {
@@ -212,20 +209,24 @@ impl Allowance {
 }
 
 impl Charge {
-    /// One charge always fits, so that a limit below the largest message refuses nothing for ever.
     fn take(
         used: &Arc<AtomicUsize>,
         amount: usize,
         most: usize,
         limit: &str,
     ) -> Result<Self, Fault> {
+        Self::try_take(used, amount, most).ok_or_else(|| exceeded(limit))
+    }
+
+    /// One charge always fits, so that a limit below the largest message refuses nothing for ever.
+    pub(super) fn try_take(used: &Arc<AtomicUsize>, amount: usize, most: usize) -> Option<Self> {
         let grow = |used: usize| {
             used.checked_add(amount)
                 .filter(|sum| used == 0 || *sum <= most)
         };
         used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow)
-            .map_err(|_| exceeded(limit))?;
-        Ok(Self {
+            .ok()?;
+        Some(Self {
             used: Arc::clone(used),
             amount,
         })

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the files need no quorum, so whoever can write them can always get in.
 
-use std::{fs, io, path::Path};
+use std::{io, path::Path};
 
 use lockstep_model::{
     Timestamp,
@@ -15,7 +15,7 @@ use super::{
     rights::Rights,
     tokens::{Tokens, are_equal},
 };
-use crate::reload;
+use crate::{reload, text_file};
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Files {
@@ -28,7 +28,7 @@ impl Files {
         let dir = reload::version_of(dir);
         let read = |name: &str| {
             let path = dir.join(name);
-            fs::read_to_string(&path).map_err(|source| AccessError::Unreadable { path, source })
+            text_file::read(&path).map_err(|source| AccessError::Unreadable { path, source })
         };
         let tokens = match read("tokens") {
             Err(AccessError::Unreadable { source, .. })

@@ -52,7 +52,8 @@ impl FromStr for Tokens {
     fn from_str(text: &str) -> Result<Self, TokensError> {
         let mut tokens = Self::default();
         for (at, line) in text.lines().enumerate() {
-            if line.trim().is_empty() || line.starts_with('#') {
+            let line = line.trim();
+            if line.is_empty() || line.starts_with('#') {
                 continue;
             }
             let (name, hash) = entry(line).ok_or(TokensError { line: at + 1 })?;

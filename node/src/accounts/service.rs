@@ -2,16 +2,19 @@
 //!
 //! Invariant: only administrators get the hashes of tokens, and only for backups.
 
+use std::sync::Arc;
+
 use lockstep_model::{
     MetaCommand, MetaReply, Reply, ShardId, Timestamp,
     accounts::{AccountChange, AccountRefusal, Accounts},
 };
 use lockstep_proto::auth::v1::{self as pb, auth_service_server::AuthService};
+use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
 
 use super::{
     convert::{self, manager, name, rules},
-    following,
+    following, share,
 };
 use crate::{
     access::{Access, Authorizer},
@@ -27,6 +30,8 @@ pub struct AuthServer {
     pub entry: EntryPoint,
     /// Goes by them.
     pub authorizer: Authorizer,
+    /// Held from the check of a tenant's share until the change is made.
+    pub admitting: Arc<Mutex<()>>,
 }
 
 impl AuthServer {
@@ -36,9 +41,17 @@ impl AuthServer {
 
     async fn change(&self, change: AccountChange) -> Result<(), Fault> {
         let router = self.entry.router()?;
+        let mut turn = None;
+        if let AccountChange::PutUser { manager, .. } = &change
+            && !manager.is_empty()
+        {
+            turn = Some(self.admitting.lock().await);
+            share::check(&self.read().await?, manager, change.clone())?;
+        }
         let reply = router
             .command(ShardId::META, MetaCommand::Accounts(change).into())
             .await?;
+        drop(turn);
         if let Reply::Refused(refusal) = reply {
             return Err(refusal.into());
         }

@@ -209,7 +209,8 @@ impl CacheService for CacheServer {
         let request = request.into_inner();
         let name = namespace_name("name", &request.name)?;
         let router = self.entry.router()?;
-        let namespace = definitions::look_up(&router, &name).await?.namespace;
+        let found = definitions::look_up(&router, &name).await;
+        let namespace = found.map_err(Fault::of_deletion)?.namespace;
         let manager = request.manager;
         let command = MetaCommand::DeleteNamespace { namespace, manager };
         let reply = router.command(ShardId::META, command.into()).await;

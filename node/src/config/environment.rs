@@ -20,6 +20,7 @@ const OTHERS: &[&str] = &[
     "BREAK",
     "CA",
     "CERT",
+    "CERT_KEY",
     "CONFIG",
     "CRASH_AT",
     "ENDPOINTS",

@@ -4,14 +4,20 @@
 
 use std::path::PathBuf;
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use serde::Serialize;
+
+/// Parses a path that a variable may give. It may be empty, which is how deployments leave a variable out.
+pub(crate) fn maybe_empty_path() -> impl TypedValueParser<Value = PathBuf> {
+    OsStringValueParser::new().map(PathBuf::from)
+}
 
 /// The keys as flags. What is not given is not set here.
 #[derive(Clone, Debug, Default, Serialize, clap::Args)]
 pub struct Flags {
     /// A TOML file with the keys below (with underscores). Every key can also be set in the
     /// environment as `LOCKSTEP_<KEY>`, and as a flag, which is the strongest.
-    #[arg(long, value_name = "FILE", env = "LOCKSTEP_CONFIG")]
+    #[arg(long, value_name = "FILE", env = "LOCKSTEP_CONFIG", value_parser = maybe_empty_path())]
     #[serde(skip)]
     pub config: Option<PathBuf>,
     /// The node's name: unique in the cluster.

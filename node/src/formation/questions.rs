@@ -46,6 +46,11 @@ impl Lobby {
         }
     }
 
+    /// What the node at an address says of itself, whatever name its certificate has.
+    pub(crate) async fn ask_at(&self, address: &str) -> Option<pb::ProbeResponse> {
+        self.ask(&peer::client(address, &self.dialer).ok()?).await
+    }
+
     /// Refuses a directory whose node answers at the address that it had last. Two with one id could both
     /// vote.
     pub(super) async fn check_only_one(&self, identity: &Identity) -> Result<(), FormationError> {

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    convert,
+    convert, cycle,
     detached::detached,
     lanes::Lanes,
     legacy::{self, Api, Reader},
@@ -138,6 +138,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::AcquireRequest>,
     ) -> Result<Response<pb::AcquireResponse>, Status> {
+        let access = Access::of(&request)?;
         self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let request = request.into_inner();
@@ -155,7 +156,8 @@ impl LockService for LockServer {
             Api::Current
         };
         let acquisition = operation::acquisition(id, request.operation, api)?;
-        let grants = detached(router, acquisition).await?;
+        let grants = detached(router, acquisition).await;
+        let grants = grants.map_err(|fault| cycle::redacted(&access, fault))?;
         Ok(Response::new(pb::AcquireResponse {
             grants: grants
                 .iter()
@@ -213,6 +215,7 @@ impl LockService for LockServer {
         &self,
         request: Request<pb::UpgradeRequest>,
     ) -> Result<Response<pb::UpgradeResponse>, Status> {
+        let access = Access::of(&request)?;
         self.check_owner(&request, |it| (it.session_id, &it.session_secret))
             .await?;
         let request = request.into_inner();
@@ -223,7 +226,8 @@ impl LockService for LockServer {
             &request.acked,
         )?;
         let router = self.router()?;
-        let grant = operation::upgrade(&router, id, request.operation).await?;
+        let grant = operation::upgrade(&router, id, request.operation).await;
+        let grant = grant.map_err(|fault| cycle::redacted(&access, fault))?;
         Ok(Response::new(pb::UpgradeResponse {
             grant: Some(convert::grant(&grant, Api::Current)),
         }))

@@ -24,7 +24,7 @@ use opentelemetry::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::{legacy::Api, operation, owner::Owners};
+use super::{cycle, legacy::Api, operation, owner::Owners};
 use crate::{
     access::{Access, Verb},
     fault::Fault,
@@ -226,9 +226,12 @@ impl<Requests> SessionStream<Requests> {
                     .push(Box::pin(end_of(session, self.shared.clone())));
                 Some(Ok(answer(Response::Attached(attached))))
             }
-            Event::Answer(response) => {
-                if let Response::Result(result) = &response {
+            Event::Answer(mut response) => {
+                if let Response::Result(result) = &mut response {
                     self.blocked_in.remove(&Serial(result.serial));
+                    if let Some(pb::operation_result::Result::Error(error)) = &mut result.result {
+                        cycle::redact(&self.access, &mut error.message, &mut error.metadata);
+                    }
                 }
                 Some(Ok(answer(response)))
             }

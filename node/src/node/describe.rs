@@ -3,7 +3,7 @@
 //! Invariant: it is repeated until the meta shard has it; nothing else waits for it. Only the zone can change while
 //! a node runs: on Kubernetes it may be written into the node's file after the start.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{future::pending, io, sync::Arc, time::Duration};
 
 use lockstep_model::{
     Command, MetaCommand, ShardId,
@@ -17,6 +17,8 @@ use crate::{
     neighbours,
     request::Request,
     router::Router,
+    text_file,
+    throttle::Throttle,
 };
 
 /// Pause before the meta shard is asked again.
@@ -24,6 +26,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How often the zone's file is read. Until the zone is known, replicas may be placed wrongly and then move again, so
 /// this is short.
 const READ_ZONE: Duration = Duration::from_secs(1);
+
+static UNREADABLE: Throttle = Throttle::new();
 
 /// Writes the founding plan into the meta shard if that is not done yet, then keeps this node's record up to date.
 /// Does not end by itself.
@@ -56,7 +60,14 @@ async fn zone(config: &Config) -> String {
     let Some(file) = config.zone_file.as_ref().filter(|_| config.zone.is_empty()) else {
         return config.zone.clone();
     };
-    let written = tokio::fs::read_to_string(file).await.unwrap_or_default();
+    let written = text_file::spawn(text_file::read, file).await;
+    let written = written.unwrap_or_else(|error| {
+        // The file may be written after the start.
+        if error.kind() != io::ErrorKind::NotFound && UNREADABLE.happened().is_some() {
+            tracing::warn!(file = %file.display(), "zone_file cannot be read: {error}");
+        }
+        String::new()
+    });
     let written = written.trim();
     if written.len() > MAX_ZONE_BYTES {
         tracing::warn!(file = %file.display(), "the zone in this file is longer than {MAX_ZONE_BYTES} bytes, and is ignored");

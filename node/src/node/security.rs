@@ -43,6 +43,7 @@ impl Security {
             Some(dir) => open_tls(dir, config).await?,
             None => Tls::OFF,
         };
+        tls.advertise(&config.client_advertise);
         let authorizer = Authorizer::open(config.auth.as_ref())?;
         let danger = match (tls.mode(), authorizer.authenticates()) {
             (Some(TlsMode::Accept | TlsMode::Prefer), _) => Some(

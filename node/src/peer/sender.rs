@@ -1,7 +1,7 @@
 //! Who sends a message between nodes.
 //!
 //! Invariant: with TLS, a node speaks for itself alone: for a node that is in the tables, only who has a certificate of
-//! its name. The tables may be old, so who is not in them is believed by his certificate of the cluster.
+//! its name. Nobody speaks for a removed node. The tables may be old, so a newer id than theirs is believed.
 
 use lockstep_model::NodeId;
 use lockstep_proto::raft::v1 as pb;
@@ -29,6 +29,9 @@ impl Sender {
         }
         match directory.node(NodeId(node)) {
             Some(record) => self.0.is_node(Some(&record.name)),
+            None if directory.was_removed(NodeId(node)) => Err(Status::permission_denied(format!(
+                "node {node} was removed from the cluster"
+            ))),
             None => Ok(()),
         }
     }
@@ -74,7 +77,7 @@ mod tests {
             },
             nodes: vec![node(1, "a"), node(2, "b")],
             placement: Placement::default(),
-            last_node: NodeId(2),
+            last_node: NodeId(3),
             revision: 1,
             lifecycles: BTreeMap::new(),
             version: lockstep_model::ClusterVersion::V2,
@@ -95,8 +98,10 @@ mod tests {
         };
         assert!(b.votes(Some(&vote(2)), &directory).is_ok());
         assert!(b.votes(Some(&vote(1)), &directory).is_err());
+        // It was removed.
+        assert!(b.votes(Some(&vote(3)), &directory).is_err());
         // It has joined, and this node has not heard of it yet.
-        assert!(b.votes(Some(&vote(3)), &directory).is_ok());
+        assert!(b.votes(Some(&vote(4)), &directory).is_ok());
         assert!(Sender(Origin::Anonymous).is(1, &directory).is_err());
         assert!(Sender(Origin::Unasked).is(1, &directory).is_ok());
     }

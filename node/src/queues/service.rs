@@ -246,7 +246,8 @@ impl QueueService for QueueServer {
         let request = request.into_inner();
         let name = convert::name("name", &request.name)?;
         let router = self.entry.router()?;
-        deletion::delete(&router, &name, request.manager, request.if_empty).await?;
+        let deleted = deletion::delete(&router, &name, request.manager, request.if_empty);
+        deleted.await.map_err(Fault::of_deletion)?;
         self.queues.forget(&name);
         Ok(Response::new(pb::DeleteQueueResponse {}))
     }

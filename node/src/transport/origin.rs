@@ -143,19 +143,3 @@ impl Origin {
         Err(Status::permission_denied(words))
     }
 }
-
-/// Lets calls of nodes through, for the peers' port.
-///
-/// # Errors
-/// For everybody else.
-pub fn nodes_only(call: tonic::Request<()>) -> Result<tonic::Request<()>, Status> {
-    let origin = Remote::of(call.extensions()).origin;
-    if let Err(refusal) = origin.is_node(None) {
-        tracing::warn!(
-            "a call on the peers' port was refused: {}",
-            refusal.message()
-        );
-        return Err(refusal);
-    }
-    Ok(call)
-}

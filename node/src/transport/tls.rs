@@ -13,7 +13,7 @@ use std::{
     fs, io,
     net::Ipv4Addr,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -41,7 +41,7 @@ pub use self::{
     outside::{OutsideTls, authorities, client_identity},
 };
 use super::gathered::Gathered;
-use crate::{config::TlsMode, reload, throttle::Throttle};
+use crate::{config::TlsMode, reload, text_file, throttle::Throttle};
 
 /// How often the certificates of open connections are checked for expiry.
 const REVIEW: Duration = Duration::from_secs(60);
@@ -95,7 +95,8 @@ impl Files {
         let own = if is_shared { name } else { "tls" };
         let read = |name: &str| {
             let path = dir.join(name);
-            fs::read(&path).map_err(|source| TlsError::Unreadable { path, source })
+            let pem = text_file::read_pem(&path).map(String::into_bytes);
+            pem.map_err(|source| TlsError::Unreadable { path, source })
         };
         let (certificate, key) = (read(&format!("{own}.crt"))?, format!("{own}.key"));
         Ok(Self {
@@ -116,9 +117,9 @@ impl Files {
 
 /// The key in this file that the certificate is for.
 fn certified_key(file: &Path, certificate: &[u8]) -> Result<Vec<u8>, TlsError> {
-    let keys = fs::read(file).map_err(TlsError::NoKeys)?;
+    let keys = text_file::read_pem(file).map_err(TlsError::NoKeys)?;
     Certificate::read(&String::from_utf8_lossy(certificate))
-        .and_then(|certificate| certificate.key_among(&keys))
+        .and_then(|certificate| certificate.key_among(keys.as_bytes()))
         .map(|key| key.expose().into_bytes())
         .ok_or(TlsError::Uncertified)
 }
@@ -133,6 +134,8 @@ struct Source {
     /// The node's.
     name: String,
     now: watch::Sender<Arc<Credentials>>,
+    /// Where clients reach the node.
+    host: OnceLock<ServerName<'static>>,
     proofs: Proofs,
     mode: TlsMode,
 }
@@ -170,9 +173,26 @@ impl Tls {
             keys: keys.map(Path::to_owned),
             name: name.to_owned(),
             now: watch::Sender::new(Arc::new(credentials)),
+            host: OnceLock::new(),
             proofs: Proofs::default(),
             mode,
         }))))
+    }
+
+    /// Clients reach the node at this HOST:PORT, so a renewed certificate must not drop the host.
+    pub fn advertise(&self, address: &str) {
+        let (host, _) = address.rsplit_once(':').unwrap_or_default();
+        let host = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+        if let (Some(source), Ok(host)) = (&self.0, host) {
+            let _first = source.host.set(host);
+        }
+    }
+
+    /// Closes the connections that the node with this name has opened.
+    pub fn disconnect(&self, name: &str) {
+        if let Some(source) = &self.0 {
+            source.proofs.disconnect(name);
+        }
     }
 
     /// None if everything is sent in plain text.
@@ -239,14 +259,20 @@ impl Tls {
 impl Source {
     /// What files make that are to replace those in use.
     fn credentials(&self, files: Files) -> Result<Credentials, TlsError> {
-        let own = self.now.borrow().subject.realm.clone();
+        let old = Arc::clone(&self.now.borrow());
         let made = Credentials::new(files, Some(&self.name)).and_then(|made| {
             // The others would not know this node any more.
-            if made.subject.realm == own {
-                return Ok(made);
+            if made.subject.realm != old.subject.realm {
+                let own = Box::new(old.subject.realm.clone());
+                let found = Box::new(made.subject.realm);
+                return Err(Unusable::OtherCluster { found, own });
             }
-            let (found, own) = (Box::new(made.subject.realm), Box::new(own));
-            Err(Unusable::OtherCluster { found, own })
+            match self.host.get() {
+                Some(host) if old.covers(host) && !made.covers(host) => {
+                    Err(Unusable::LacksHost(host.to_str().into_owned()))
+                }
+                Some(_) | None => Ok(made),
+            }
         });
         made.map_err(|source| TlsError::Unusable {
             dir: self.dir.clone(),

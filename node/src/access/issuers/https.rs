@@ -8,11 +8,11 @@ use http::header::HOST;
 use http_body_util::{BodyExt as _, Limited};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use tokio::{fs, time::timeout};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::codegen::StdError;
 
-use crate::transport;
+use crate::{text_file, transport};
 
 /// How long it may take: less than a client waits for one attempt.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ async fn exchange<T: DeserializeOwned>(
     mut request: http::Request<String>,
     authorities: &Path,
 ) -> Result<T, StdError> {
-    let pem = fs::read_to_string(authorities).await;
+    let pem = text_file::spawn(text_file::read_pem, authorities).await;
     let pem = pem.map_err(|error| format!("{}: {error}", authorities.display()))?;
     let uri = std::mem::take(request.uri_mut()).into_parts();
     let server = uri.authority.ok_or("it names no host")?;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use serde::Deserialize;
-use tokio::{fs, sync::Mutex};
+use tokio::sync::Mutex;
 
 use super::{
     https,
@@ -19,6 +19,7 @@ use crate::{
     access::gate::{Identity, Proof},
     config::OidcConfig,
     fault::Fault,
+    text_file,
 };
 
 /// How long keys are used before they are read again: for so long a withdrawn key still counts.
@@ -86,7 +87,8 @@ impl Oidc {
     async fn read_keys(&self) -> io::Result<KeySet> {
         let place = &self.config.jwks;
         if !place.starts_with("https://") {
-            return Ok(serde_json::from_slice(&fs::read(place).await?)?);
+            let keys = text_file::spawn(text_file::read, place.as_ref()).await?;
+            return Ok(serde_json::from_str(&keys)?);
         }
         let authorities = env::var_os("SSL_CERT_FILE").unwrap_or_else(|| AUTHORITIES.into());
         https::ask(

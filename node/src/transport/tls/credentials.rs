@@ -11,7 +11,8 @@ use rustls::{
     client::Resumption,
     crypto::{CryptoProvider, ring},
     pki_types::{
-        CertificateDer, CertificateRevocationListDer, PrivateKeyDer, UnixTime, pem::PemObject as _,
+        CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime,
+        pem::PemObject as _,
     },
     server::{
         NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier,
@@ -86,6 +87,16 @@ pub enum Unusable {
         /// The node's.
         own: Box<Realm>,
     },
+    /// Nobody would accept it from a server.
+    #[error(
+        "tls.crt is not valid for a server ({0}): a node's certificate needs the usages serverAuth and clientAuth"
+    )]
+    NoServer(rustls::Error),
+    /// It lacks a host that the one before has.
+    #[error(
+        "tls.crt is no longer valid for {0}, where clients reach this node: issue it with `--address {0}`"
+    )]
+    LacksHost(String),
     /// It is not valid, or the key is not its key.
     #[error("tls.crt does not fit tls.key or ca.crt, or is not valid now: {0}")]
     Misfit(#[from] rustls::Error),
@@ -139,7 +150,7 @@ impl Credentials {
             });
         }
         let server = |port, verifier| server(port, verifier, chain.clone(), key.clone_key());
-        Ok(Self {
+        let made = Self {
             clients: server(Port::Clients, Arc::clone(&optional))?,
             peers: server(Port::Peers, Arc::clone(&mandatory))?,
             http: server(Port::Http, optional)?,
@@ -149,7 +160,18 @@ impl Credentials {
             roots,
             chain,
             key,
-        })
+        };
+        let (leaf, between) = made.chain.split_first().ok_or(Unusable::NoCertificate)?;
+        let as_server = made.verifier(None).verify(leaf, between, UnixTime::now());
+        as_server.map_err(Unusable::NoServer)?;
+        Ok(made)
+    }
+
+    /// Whether clients that call this host accept the certificate.
+    pub(super) fn covers(&self, host: &ServerName<'_>) -> bool {
+        let leaf = self.chain.first().map(webpki::EndEntityCert::try_from);
+        let leaf = leaf.and_then(Result::ok);
+        leaf.is_some_and(|leaf| leaf.verify_is_valid_for_subject_name(host).is_ok())
     }
 
     /// For connections that are accepted.

@@ -10,11 +10,12 @@ use std::{
     task::{Context, Poll},
 };
 
+use lockstep_model::subject::Role;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::Credentials;
+use super::{Credentials, subject_of};
 use crate::transport::connection::Order;
 
 /// Which end of a connection has shown its certificate.
@@ -50,6 +51,17 @@ impl Proofs {
         let all: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
         let doubtful = all.iter().filter(|proof| !credentials.believe(proof));
         doubtful.inspect(|proof| proof.order.go()).count()
+    }
+
+    /// Closes the connections that the node with this name has opened.
+    pub(super) fn disconnect(&self, name: &str) {
+        let all: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+        for proof in all.iter().filter(|proof| proof.shown == Shown::ByCaller) {
+            let subject = proof.chain.first().and_then(|leaf| subject_of(leaf).ok());
+            if subject.is_some_and(|subject| subject.role == Role::Node && subject.name() == name) {
+                proof.order.go();
+            }
+        }
     }
 }
 

@@ -33,10 +33,22 @@ impl Authority {
 
     /// Writes a certificate and what belongs to it.
     fn issue(&self, dir: &Path, cluster: &str, role: Role, name: &str) {
+        self.issue_from(CertificateParams::default(), dir, cluster, role, name);
+    }
+
+    fn issue_from(
+        &self,
+        mut params: CertificateParams,
+        dir: &Path,
+        cluster: &str,
+        role: Role,
+        name: &str,
+    ) {
         let realm = Realm::new("test", cluster).unwrap();
         let subject = Subject::new(realm, role, name).unwrap().to_string();
-        let mut params = CertificateParams::default();
-        params.subject_alt_names = vec![SanType::URI(subject.try_into().unwrap())];
+        params
+            .subject_alt_names
+            .push(SanType::URI(subject.try_into().unwrap()));
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         fs::write(dir.join("tls.crt"), certificate.pem()).unwrap();
@@ -170,6 +182,35 @@ fn renew(tls: &Tls) -> Result<usize, TlsError> {
         Arc::new(source.credentials(Files::read(&source.dir, None, &source.name)?)?);
     source.now.send_replace(Arc::clone(&credentials));
     Ok(source.proofs.review(&credentials))
+}
+
+#[test]
+fn a_renewal_that_new_connections_would_fail_with_is_refused() {
+    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+    let (authority, dir) = (Authority::new(), tempfile::tempdir().unwrap());
+    let issue = |host: &str, usages| {
+        let mut params = CertificateParams::new([host.to_owned()]).unwrap();
+        params.extended_key_usages = usages;
+        authority.issue_from(params, dir.path(), "one", Role::Node, "a");
+    };
+    issue("a.example", vec![ClientAuth, ServerAuth]);
+    let tls = Tls::open(dir.path(), "a", TlsMode::Require).unwrap();
+    tls.advertise("a.example:7400");
+    for (host, usages, words) in [
+        ("a.example", vec![ClientAuth], "serverAuth"),
+        ("a.example", vec![ServerAuth], "cannot be used"),
+        (
+            "b.example",
+            vec![ClientAuth, ServerAuth],
+            "--address a.example",
+        ),
+    ] {
+        issue(host, usages);
+        let error = renew(&tls).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+    issue("a.example", vec![ClientAuth, ServerAuth]);
+    renew(&tls).unwrap();
 }
 
 /// Flushes twice, as whoever speaks HTTP/2 does: the first time, bytes only gather.

@@ -1,0 +1,103 @@
+//! A node's certificate opens the peer port only while the node is a member.
+
+use anyhow::ensure;
+use lockstep_harness::{
+    cluster::{Cluster, ClusterOptions, Protection, READY_LIMIT, with_cluster},
+    credentials::channel_as,
+    poll::until,
+};
+use lockstep_proto::raft::v1::{self as pb, peer_service_client::PeerServiceClient};
+use tonic::{
+    Code,
+    transport::{Channel, Endpoint},
+};
+
+use super::{STEP, shell};
+
+/// Calls the first node's peer port with the certificate of the fourth.
+fn fourth(cluster: &Cluster) -> anyhow::Result<PeerServiceClient<Channel>> {
+    let endpoint = Endpoint::from_shared(format!("http://{}", cluster.peer_endpoint(0)?))?;
+    let stem = cluster.dir().join("pki/nodes/node-4");
+    Ok(PeerServiceClient::new(channel_as(&endpoint, &stem)))
+}
+
+/// Waits until reading a shard and asking for a vote end so. Neither names an addressee, so `InvalidArgument` means
+/// that the call was let in.
+async fn answers(cluster: &Cluster, read: Code, vote: Code) -> anyhow::Result<()> {
+    let peer = fourth(cluster)?;
+    until(format!("{read:?} and {vote:?}"), STEP, || async {
+        let found = [
+            peer.clone()
+                .read_shard(pb::ReadShardRequest::default())
+                .await
+                .err(),
+            peer.clone().vote(pb::VoteRequest::default()).await.err(),
+        ];
+        let codes = found
+            .each_ref()
+            .map(|status| status.as_ref().map(tonic::Status::code));
+        let is_so = codes == [Some(read), Some(vote)];
+        is_so.then_some(()).ok_or_else(|| format!("{found:?}"))
+    })
+    .await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_counts_from_joining_to_removal() -> anyhow::Result<()> {
+    const AUDITED: &str = r#"
+        eventually grep -q '"denied".*node/node-4.*"ReadShard"' node-1.log
+        eventually grep -q '"administered".*node/node-4.*"Join"' node-?.log"#;
+    let options = ClusterOptions {
+        nodes: 4,
+        ..ClusterOptions::new("test-members")
+    };
+    let options = options.with_shards(1).with_protection(Protection::Tls);
+    with_cluster(options, READY_LIMIT * 5, async |cluster| {
+        answers(cluster, Code::PermissionDenied, Code::PermissionDenied).await?;
+
+        // The first node misses the joining, and then has nobody to ask.
+        cluster.kill(0).await?;
+        cluster.restart(3).await?;
+        cluster.kill_all().await?;
+        cluster.spawn(0)?;
+        answers(cluster, Code::Unavailable, Code::InvalidArgument).await?;
+        for at in 1..4 {
+            cluster.spawn(at)?;
+        }
+        cluster.wait_all_ready().await?;
+        answers(cluster, Code::InvalidArgument, Code::InvalidArgument).await?;
+
+        let following = fourth(cluster)?
+            .follow(pb::FollowRequest::default())
+            .await?;
+        let mut stream = following.into_inner();
+        cluster.drain(3).await?;
+        cluster.wait_empty(3).await?;
+        cluster.remove(3).await?;
+        let ended = async { while let Ok(Some(_)) = stream.message().await {} };
+        ensure!(
+            tokio::time::timeout(STEP, ended).await.is_ok(),
+            "a stream outlives the removal"
+        );
+        answers(cluster, Code::PermissionDenied, Code::PermissionDenied).await?;
+        shell(cluster, AUDITED).await?;
+
+        // A member that comes back under another name is still one.
+        cluster.kill(3).await?;
+        cluster.kill(1).await?;
+        shell(cluster, "lockstepctl certs issue pki --node renamed").await?;
+        let dir = cluster.dir().join("pki/renamed").display().to_string();
+        cluster.spawn_with(
+            1,
+            &[("LOCKSTEP_NAME", "renamed"), ("LOCKSTEP_TLS_DIR", &dir)],
+        )?;
+        shell(
+            cluster,
+            "eventually sh -c 'lockstepctl node ls | grep renamed'",
+        )
+        .await?;
+        cluster.wait_ready(1).await
+    })
+    .await
+}
