@@ -67,28 +67,37 @@ pub(crate) async fn act(
             name,
             if_empty,
             force,
-        } => {
-            if force {
-                queues.force_delete(&name).await?;
-            } else if if_empty {
-                queues.delete_if_empty(&name).await?;
-            } else {
-                queues.delete(&name).await?;
-            }
-            match output.format() {
-                Format::Json => output.json(&QueueRemoved {
-                    queue: name,
-                    removed: true,
-                })?,
-                Format::Table => output.write(&format!("{} is removed\n", printable(&name)))?,
-            }
-        }
+        } => remove(client, name, if_empty, force, output).await?,
         QueueAction::Publish(options) => publish::publish(client, options, output).await?,
         QueueAction::Consume(options) => {
             return consume::consume(client, options, output).await;
         }
     }
     Ok(exit::OK)
+}
+
+async fn remove(
+    client: &Client,
+    name: String,
+    if_empty: bool,
+    force: bool,
+    output: &Output,
+) -> Result<(), Failure> {
+    let queues = client.queues();
+    if force {
+        queues.force_delete(&name).await?;
+    } else if if_empty {
+        queues.delete_if_empty(&name).await?;
+    } else {
+        queues.delete(&name).await?;
+    }
+    match output.format() {
+        Format::Json => output.json(&QueueRemoved {
+            queue: name,
+            removed: true,
+        }),
+        Format::Table => output.write(&format!("{} is removed\n", printable(&name))),
+    }
 }
 
 async fn update(

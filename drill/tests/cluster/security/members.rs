@@ -83,8 +83,10 @@ async fn a_certificate_counts_from_joining_to_removal() -> anyhow::Result<()> {
         answers(cluster, Code::PermissionDenied, Code::PermissionDenied).await?;
         shell(cluster, AUDITED).await?;
 
-        // A member that comes back under another name is still one.
+        // A member that comes back under another name is still one. It must know the meta shard's leader, to tell it.
         cluster.kill(3).await?;
+        cluster.make_leader(0, 0).await?;
+        cluster.wait_converged().await?;
         cluster.kill(1).await?;
         shell(cluster, "lockstepctl certs issue pki --node renamed").await?;
         let dir = cluster.dir().join("pki/renamed").display().to_string();

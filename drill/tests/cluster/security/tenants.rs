@@ -38,9 +38,9 @@ async fn nobody_fills_the_audit_log_or_the_table_of_users() -> anyhow::Result<()
                 rules: [range($count) | {service: "lock", verb: "use", names: ("x" * 500)}]}' >user
             call auth.v1.AuthService/PutUser @user
         }
-        for user in 1 2 3; do put greedy/$user 256; done
-        fails ACCOUNTS_FULL put greedy/4 256
-        put greedy/3 255
+        for user in 1 2 3 4; do put greedy/$user 250; done
+        fails ACCOUNTS_FULL put greedy/5 250
+        put greedy/4 249
         put other/1 256"#;
     on_one_node("test-shares", SCRIPT).await
 }
