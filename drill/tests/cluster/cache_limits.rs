@@ -13,7 +13,7 @@ use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
     poll::until,
 };
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -114,6 +114,16 @@ async fn a_full_namespace_refuses_only_what_does_not_fit() -> anyhow::Result<()>
             ensure!(cache.delete(&taken[1]).await?.is_written());
             ensure!(put(cache, &key(901), VALUE).await?, "{name}: deleted");
             ensure!(!put(cache, &key(902), b"").await?, "{name}: full again");
+        }
+        namespaces
+            .create("brief", &limited(WritePolicy::Back))
+            .await?;
+        let cache = clients[1].cache("brief");
+        for nth in 0..5 {
+            // It fits only because the one before has expired, deleted or not.
+            let written = cache.put(key(nth), &[7; 90_000][..]);
+            ensure!(written.ttl(Duration::from_millis(1)).await?.is_written());
+            sleep(Duration::from_millis(2)).await;
         }
         // The other nodes remember it without a limit.
         namespaces

@@ -14,7 +14,6 @@ use lockstep_model::{
     cache::{
         id::{BootTime, NamespaceId, NamespaceName},
         lease::{RENEWAL, Timing},
-        memory::definition::MAX_BYTES,
     },
     meta::{MAX_MANAGER_BYTES, NamespaceRecord, UntoldNamespace},
 };
@@ -120,8 +119,8 @@ impl CacheServer {
         tell(&router, namespace, Some(record.clone())).await;
         let wire = convert::namespace(&record);
         let known = router.cache.namespaces.remember(record);
-        if known.limit().is_some() && present.is_some_and(|it| it.max_bytes == MAX_BYTES) {
-            // Other nodes hear with their next renewal that they need credit from now on.
+        if present.is_some_and(|it| it.max_bytes > known.record.definition.max_bytes) {
+            // By then other nodes have heard that they need credit, and what they had under the old limit has lapsed.
             sleep(Duration::from_millis(2 * RENEWAL.0)).await;
         }
         Ok(wire)

@@ -7,8 +7,11 @@ use std::ops::Bound;
 use super::{Eviction, Memory};
 use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
-    id::LogIndex,
+    id::{LogIndex, ShardTime},
 };
+
+/// Most expired values that are looked at for one answer.
+const MAX_EXPIRED: usize = 1_000;
 
 /// A namespace's limit in one shard, and how much of it is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +61,16 @@ impl Memory {
         let row = self.rows.get(key)?;
         let bytes = key.name().len() as u64 + u64::from(row.body?.length);
         Some((row.version, bytes))
+    }
+
+    /// Bytes of a namespace that have expired and are yet to be deleted; none if the shard has too many to count.
+    #[must_use]
+    pub fn expired_bytes(&self, namespace: NamespaceId, now: ShardTime) -> Option<u64> {
+        let mut aged = self.aged(now).map(|(key, _)| key);
+        let first = aged.by_ref().take(MAX_EXPIRED);
+        let own = first.filter(|key| key.namespace() == namespace);
+        let bytes: u64 = own.filter_map(|key| Some(self.stored(key)?.1)).sum();
+        aged.next().is_none().then_some(bytes)
     }
 
     /// The rows of a namespace after a key, each with the log entry of its value, if it has one.

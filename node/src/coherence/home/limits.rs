@@ -135,11 +135,16 @@ impl ShardHome {
         namespace: NamespaceId,
         report: Report,
     ) -> Credit {
-        let mut credit = Credit::default();
+        let (mut credit, time) = (Credit::default(), self.replica.time.now());
         self.evict(|state, memory| {
             if let Some(limit) = memory.limit(namespace) {
                 let ledger = state.ledgers.entry(namespace).or_default();
                 credit = ledger.grant(now(), agent, report, limit);
+                if let Some(free) = credit.free.filter(|free| report.wanted > *free) {
+                    // Expired values refuse no write: it waits for their deletion.
+                    let expired = memory.expired_bytes(namespace, time);
+                    credit.free = expired.map(|expired| free + expired);
+                }
             } else if memory.is_gone(namespace) {
                 // Their writers hear of the deletion like all others.
                 credit.granted = report.wanted;
