@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{OptionFuture, try_join_all};
 use lockstep_client::{Cache, Client, ClientConfig, Eviction, NamespaceSettings, SessionOptions};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions},
@@ -106,16 +106,21 @@ pub async fn evict(options: EvictOptions, cluster: ClusterOptions) -> anyhow::Re
         caches.push(Client::connect(config).await?.cache(NAMESPACE));
     }
     let run = Run::new(fit * options.times, options.value_bytes)?;
-    let mut peer = Peer::start(options.clients, fit, &run.value).await?;
-    let mut connections = peer.iter_mut().flat_map(|peer| &mut peer.connections);
+    let mut peer = Peer::start().await?;
+    let connections = peer.iter().cycle().take(options.clients).map(Peer::connect);
+    let mut connections = try_join_all(connections).await?.into_iter();
     let clients = caches.iter().cycle().take(options.clients).zip(0..);
     let clients = clients.map(|(cache, nth)| {
         run.read_and_fill(cache, connections.next(), options.seed.wrapping_add(nth))
     });
     let (began, mut seen) = (Instant::now(), Seen::default());
-    let clients = try_join_all(clients);
+    let holding = OptionFuture::from(
+        peer.as_mut()
+            .map(|peer| peer.hold(fit, options.value_bytes)),
+    );
     tokio::select! {
-        done = clients => drop(done?),
+        done = try_join_all(clients) => drop(done?),
+        Some(failed) = holding => failed?,
         failed = run.lock_and_look(&cluster, &admin, &mut seen) => failed?,
     }
     let mut figures = run.figures(&options, &seen, peer.is_some());
@@ -164,7 +169,7 @@ impl Run {
     async fn read_and_fill(
         &self,
         cache: &Cache,
-        mut redis: Option<&mut Connection>,
+        mut redis: Option<Connection>,
         seed: u64,
     ) -> anyhow::Result<()> {
         let mut random = StdRng::seed_from_u64(seed);

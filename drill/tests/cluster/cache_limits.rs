@@ -315,3 +315,56 @@ async fn a_short_run_of_the_drill_meets_its_goals() -> anyhow::Result<()> {
     );
     Ok(())
 }
+
+/// Keys cannot be dropped as lines can.
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_that_fill_the_memory_stop_the_cache_and_no_lock() -> anyhow::Result<()> {
+    let options = ClusterOptions {
+        nodes: 1,
+        founders: 1,
+        ..ClusterOptions::new("cache-keys")
+    };
+    let options = options.with_shards(4).with_env("LOCKSTEP_MEMORY_MIB", 160);
+    with_cluster(options, LIMIT, async |cluster| {
+        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        for name in ["n", "other"] {
+            client
+                .namespaces()
+                .create(name, &NamespaceSettings::default())
+                .await?;
+        }
+        let session = client.open_session(SessionOptions::default()).await?;
+        let (cache, long) = (client.cache("n"), |nth: usize| format!("{nth:01000}"));
+        let mut written = 0;
+        let refused = loop {
+            let put = cache
+                .put_many((written..written + 200).map(|nth| (long(nth), "v")))
+                .await;
+            session.lock("l").acquire().await?.release().await?;
+            if let Err(refused) = put {
+                break refused;
+            }
+            written += 200;
+        };
+        ensure!(
+            refused
+                .to_string()
+                .contains("the cache stops growing first"),
+            "{refused}"
+        );
+        ensure!(cache.get(long(0)).await?.is_some());
+        ensure!(cache.delete(long(0)).await?.is_written());
+        client.namespaces().delete("n").await?;
+        let other = client.cache("other");
+        until("the cache takes writes again", SOON, || async {
+            other
+                .put("k", "v")
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
+        })
+        .await?;
+        Ok(())
+    })
+    .await
+}

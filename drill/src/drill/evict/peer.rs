@@ -1,65 +1,67 @@
 //! A Redis with `allkeys-lru`, and memory for a given number of values.
 //!
-//! Invariant: its limit is measured with all connections open and used, because their buffers count towards it.
+//! Invariant: its limit follows the number of its keys, because connections' buffers count towards it, and change.
 
 use anyhow::{Context as _, bail};
 use lockstep_harness::redis::RedisServer;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::TcpStream,
+    time::sleep,
 };
 
-use super::key;
+use super::PAUSE;
 
 const PASSWORD: &str = "evict";
+/// Bytes that Redis takes beside a value, about. An error only slows the adjustment of its limit.
+const KEY_OVERHEAD: u64 = 80;
 
 /// See the module.
 pub(super) struct Peer {
-    /// One for each client.
-    pub(super) connections: Vec<Connection>,
     admin: Connection,
-    _server: RedisServer,
+    server: RedisServer,
 }
 
 /// One request at a time.
 pub(super) struct Connection(BufReader<TcpStream>);
 
 impl Peer {
-    /// An empty one that has room for `count` such values; none if there is no Redis.
-    pub(super) async fn start(
-        clients: usize,
-        count: u64,
-        value: &[u8],
-    ) -> anyhow::Result<Option<Self>> {
+    /// An empty one; none if there is no Redis.
+    pub(super) async fn start() -> anyhow::Result<Option<Self>> {
         let Some(server) = RedisServer::start(PASSWORD).await? else {
             return Ok(None);
         };
         let mut admin = Connection::open(&server).await?;
         admin.configure("appendonly", "no").await?;
         admin.configure("maxmemory-policy", "allkeys-lru").await?;
-        for rank in 0..count {
-            admin.read_or_fill(&key(rank), value).await?;
+        Ok(Some(Self { admin, server }))
+    }
+
+    /// A connection for a client.
+    pub(super) async fn connect(&self) -> anyhow::Result<Connection> {
+        Connection::open(&self.server).await
+    }
+
+    /// Keeps its memory at what `count` values of this size take, until it is dropped.
+    pub(super) async fn hold(&mut self, count: u64, value_bytes: u64) -> anyhow::Result<()> {
+        loop {
+            let info = self
+                .admin
+                .ask(&[b"INFO", b"memory"])
+                .await?
+                .context("no INFO")?;
+            let info = String::from_utf8(info)?;
+            let used = info
+                .lines()
+                .find_map(|line| line.strip_prefix("used_memory:"));
+            let used: u64 = used.context("no used_memory")?.parse()?;
+            let (keys, each) = (self.keys().await?, value_bytes + KEY_OVERHEAD);
+            let limit = (used + count * each).saturating_sub(keys * each).max(1);
+            self.admin
+                .configure("maxmemory", &limit.to_string())
+                .await?;
+            sleep(PAUSE).await;
         }
-        let mut connections = Vec::new();
-        for _ in 0..clients {
-            let mut connection = Connection::open(&server).await?;
-            connection.ask(&[b"SET", key(0).as_bytes(), value]).await?;
-            connections.push(connection);
-        }
-        let info = admin.ask(&[b"INFO", b"memory"]).await?.context("no INFO")?;
-        let info = String::from_utf8(info)?;
-        let used = info
-            .lines()
-            .find_map(|line| line.strip_prefix("used_memory:"));
-        admin.ask(&[b"FLUSHALL"]).await?;
-        admin
-            .configure("maxmemory", used.context("no used_memory")?)
-            .await?;
-        Ok(Some(Self {
-            connections,
-            admin,
-            _server: server,
-        }))
     }
 
     /// How many keys it has.
