@@ -243,7 +243,7 @@ fn lifetime(ttl: Ttl) -> Option<pb::Lifetime> {
         Ttl::Unchanged => return None,
         Ttl::Forever => Wire::Forever(true),
         Ttl::After(span) => Wire::TtlMs(span.millis()),
-        Ttl::IfNew(span) => Wire::TtlMs(span.millis()), // IFNEW
+        Ttl::IfNew(span) => Wire::TtlIfNewMs(span.millis()),
     };
     Some(pb::Lifetime {
         lifetime: Some(lifetime),
