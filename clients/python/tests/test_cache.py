@@ -66,5 +66,5 @@ async def test_each_increment_counts_once_when_a_node_dies(cluster: Cluster, cli
 
 
 async def test_the_settings_of_a_redis_reach_the_cluster(client: aio.Client, name: str) -> None:
-    with pytest.raises(ValueError, match="client_certificate: belongs to an address with rediss"):
+    with pytest.raises(RefusedError, match="client_certificate: belongs to an address with rediss"):
         await client.cache(name).create(redis={"url": "redis://localhost", "client_key": "key"})

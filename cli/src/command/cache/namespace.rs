@@ -46,32 +46,7 @@ pub(super) async fn act(
             Ok(())
         }
         NamespaceAction::Update { name, settings } => {
-            // Whether the options fit depends on the policy that the namespace has.
-            let mut present = namespaces.describe(&name).await?;
-            settings.apply(&mut present.info.namespace.settings)?;
-            let redis = RedisOptions::read(&settings, &present.info.namespace.settings, output)?;
-            let namespaces = redis.namespaces(client);
-            let change = |of: &mut NamespaceSettings| {
-                let _checked = settings.apply(of);
-                redis.apply(of);
-            };
-            let updated = match settings.eviction() {
-                Some(eviction) => {
-                    namespaces
-                        .change_with_eviction(&name, eviction, change)
-                        .await
-                }
-                None => namespaces.change(&name, change).await,
-            };
-            let eviction = settings.eviction().unwrap_or(present.eviction);
-            let updated = updated?;
-            let how = match updated.revision == present.info.namespace.revision {
-                true => "is unchanged",
-                false => "is updated",
-            };
-            changed(&updated, eviction, how, output)?;
-            redis.check(client, &name, output).await;
-            Ok(())
+            update(client, &name, &settings, output).await
         }
         NamespaceAction::Ls { limit } => list(client, limit, output).await,
         NamespaceAction::Describe { name } => {
@@ -96,6 +71,40 @@ pub(super) async fn act(
             }
         }
     }
+}
+
+async fn update(
+    client: &Client,
+    name: &str,
+    settings: &NamespaceOptions,
+    output: &Output,
+) -> Result<(), Failure> {
+    // Whether the options fit depends on the policy that the namespace has.
+    let mut present = client.namespaces().describe(name).await?;
+    settings.apply(&mut present.info.namespace.settings)?;
+    let redis = RedisOptions::read(settings, &present.info.namespace.settings, output)?;
+    let namespaces = redis.namespaces(client);
+    let change = |of: &mut NamespaceSettings| {
+        let _checked = settings.apply(of);
+        redis.apply(of);
+    };
+    let updated = match settings.eviction() {
+        Some(eviction) => {
+            namespaces
+                .change_with_eviction(name, eviction, change)
+                .await
+        }
+        None => namespaces.change(name, change).await,
+    };
+    let eviction = settings.eviction().unwrap_or(present.eviction);
+    let updated = updated?;
+    let how = match updated.revision == present.info.namespace.revision {
+        true => "is unchanged",
+        false => "is updated",
+    };
+    changed(&updated, eviction, how, output)?;
+    redis.check(client, name, output).await;
+    Ok(())
 }
 
 impl NamespaceOptions {

@@ -4,7 +4,7 @@
 
 use std::{env, path::PathBuf};
 
-use lockstep_client::{Client, NamespaceSettings, Namespaces, Redis};
+use lockstep_client::{Client, NamespaceSettings, Namespaces, Reason, Redis};
 
 use super::read;
 use crate::{args::NamespaceOptions, exit::Failure, output::Output, table::printable};
@@ -93,11 +93,12 @@ impl RedisOptions {
             return;
         }
         let status = client.namespaces().get(name).await.ok();
-        let Some((_, words)) = status.and_then(|found| found.redis?.failure) else {
+        let Some((reason, words)) = status.and_then(|found| found.redis?.failure) else {
             return;
         };
         output.hint(format_args!("warning: {}", printable(&words)));
-        if self.url.is_some() && self.password.is_none() {
+        let may_lack_it = matches!(reason, Reason::RedisLoginRefused | Reason::RedisUnreachable);
+        if may_lack_it && self.url.is_some() && self.password.is_none() {
             output.hint(format_args!(
                 "no password was given, and an earlier one is kept only for the same host, port and user: \
                  use --redis-password-file or {PASSWORD_VARIABLE}"
