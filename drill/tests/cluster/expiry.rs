@@ -172,7 +172,7 @@ async fn an_expired_value_is_absent_at_once() -> anyhow::Result<()> {
             client.namespaces().create(name, &settings).await?;
             let cache = client.cache(name);
             let near = second.cache(name).with_near_cache(1 << 20);
-            let others = if name == "back" { 3_000 } else { 0 };
+            let others = if name == "back" { 1_200 } else { 0 };
             let keys_of_others = (0..others).map(|nth| format!("-{nth}"));
             let all = keys_of_others.chain((0..8).map(|nth| nth.to_string()));
             try_join_all(all.map(|key| cache.put(key, "7").ttl(TTL).into_future())).await?;

@@ -507,13 +507,7 @@ impl Line {
                 let writes = writes.get_or_insert_default();
                 let grant = (access.link.term(), grant);
                 let answer = writes.write(content, grant, &task.call, &change);
-                // What is written again after a lost lease gets no more time than it had.
-                let written = if task.is_answered {
-                    task.arrival()
-                } else {
-                    access.now
-                };
-                self.expires = expiry::after(&change, written, self.expires);
+                self.expires = expiry::after(&change, task.ttl_start(access.now), self.expires);
                 (answer.reply(), true)
             }
         };

@@ -44,6 +44,15 @@ impl Task {
     pub(super) const fn arrival(&self) -> BootTime {
         self.since.plus(self.call.age)
     }
+
+    /// From when its TTL counts. What is written again after a lost lease gets no more time than it had.
+    pub(super) const fn ttl_start(&self, now: BootTime) -> BootTime {
+        if self.is_answered {
+            self.arrival()
+        } else {
+            now
+        }
+    }
 }
 
 impl Line {
