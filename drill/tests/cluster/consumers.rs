@@ -12,8 +12,8 @@ use lockstep_proto::queue::v1::{
     self as pb, consume_request::Request, consume_response::Response,
     publish_result::Result as Told, queue_service_client::QueueServiceClient,
 };
-use tokio::time::timeout;
-use tokio_stream::StreamExt as _;
+use tokio::{sync::mpsc, time::timeout};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 /// For a whole scenario, on a busy machine.
@@ -138,8 +138,11 @@ async fn a_standby_follows_a_stream_that_is_cut_off(
                 ..pb::OpenConsumer::default()
             })),
         };
-        let requests = tokio_stream::once(open).chain(tokio_stream::pending());
-        let mut answers = raw.consume(requests).await?.into_inner();
+        // The stream is cancelled once both of its ends are dropped.
+        let (requests, outgoing) = mpsc::channel(1);
+        requests.send(open).await?;
+        let outgoing = ReceiverStream::new(outgoing);
+        let mut answers = raw.consume(outgoing).await?.into_inner();
         loop {
             let answer = answers.message().await?.context("the stream ended")?;
             if matches!(answer.response, Some(Response::Deliveries(_))) {
@@ -147,7 +150,10 @@ async fn a_standby_follows_a_stream_that_is_cut_off(
             }
         }
     }
-    ensure!(lengths(queues, "cut", 1).await? == [3]);
+    // A stream that is closed in order would give the message back untried.
+    let mut standby = queues.consumer("cut", 1);
+    let delivery = timeout(SOON, standby.next()).await.context("cut")??;
+    ensure!(delivery.attempts == 1, "{delivery:?}");
     Ok(())
 }
 
