@@ -46,7 +46,7 @@ const FILL: &str = r#"
     lockstepctl queue create gone
     lockstepctl queue rm gone
     lockstepctl queue create ids --partitions 1 --id-window 1ms
-    thrice() { echo again | lockstepctl queue publish ids --id one; shows '.depth.ready == 3' queue describe ids; }
+    thrice() { echo again | lockstepctl queue publish ids --id one; shows '.ready == 3' queue describe ids; }
     eventually thrice
     lockstepctl queue update ids --id-window 1h
     echo once | lockstepctl queue publish ids --id two
@@ -58,11 +58,11 @@ const FILL: &str = r#"
         echo poison | lockstepctl queue publish $queue --header from=test
         lockstepctl queue consume $queue --count 1 --exec false || true
     done
-    eventually shows '.depth.moving == 1 and .partitions[0].moved == 1' queue describe orders
-    eventually shows '.depth.dead == 1' queue describe jobs
+    eventually shows '.moving == 1 and .partitions[0].moved == 1' queue describe orders
+    eventually shows '.dead == 1' queue describe jobs
     seq 5000 | lockstepctl queue publish jobs
     lockstepctl queue consume jobs --count 7
-    eventually shows '.depth.consumers == 0' queue describe jobs
+    eventually shows '.consumers == 0' queue describe jobs
     echo urgent | lockstepctl queue publish jobs --priority 9 --key a --ttl 2h
     echo later | lockstepctl queue publish jobs --delay 1h
     lockstepctl queue update jobs --max-length 5
@@ -125,9 +125,9 @@ const GO_ON: &str = r#"
     lockstepctl cache put sessions 1 red --if-version $version
     test "$(lockstepctl cache get sessions 1)" = red
     lockstepctl queue purge failed
-    eventually shows '.depth.moving == 0' queue describe orders
+    eventually shows '.moving == 0' queue describe orders
     lockstepctl queue redrive failed
-    eventually shows '.depth.ready == 1' queue describe orders
+    eventually shows '.ready == 1' queue describe orders
     lockstepctl queue resume jobs
     test "$(lockstepctl queue consume jobs --count 2 | xargs)" = 'urgent 8'
     fails 'was used since' lockstepctl backup restore all.backup"#;
@@ -219,7 +219,7 @@ async fn an_interrupted_restore_shows_nothing_and_goes_on() -> anyhow::Result<()
             parts.push(part);
         }
         // What ends between the backup and the restore is over.
-        let ended = "eventually shows '.depth.ready == 3' queue describe q
+        let ended = "eventually shows '.ready == 3' queue describe q
             eventually shows '.keys | length == 1' cache scan c";
         shell(cluster, files.path(), ended).await?;
 
