@@ -1,6 +1,7 @@
 """Producers and consumers, while nodes come and go."""
 
 import asyncio
+import contextlib
 import gc
 import signal
 
@@ -203,3 +204,21 @@ async def test_dead_letters_say_why_and_are_redriven_or_dropped_singly(client: a
             await asyncio.sleep(0.05)
     assert await failed.purge_dead_letters() == 1
     assert await failed.redrive() == aio.Redriven(0, 0, 0)
+
+
+async def test_a_worker_that_ends_in_its_handler_has_spent_a_try(client: aio.Client, name: str) -> None:
+    queue = client.queue(name)
+    await queue.create(partitions=1, max_deliveries=2)
+    async with queue.producer() as producer:
+        await producer.publish("poison")
+
+    async def work(*, has_block: bool) -> None:
+        async with queue.consumer() as consumer:
+            delivery = await anext(consumer)
+            async with delivery if has_block else contextlib.nullcontext():
+                raise SystemExit(3)
+
+    for has_block in (False, True):
+        with pytest.raises(SystemExit):
+            await work(has_block=has_block)
+    assert [(letter.attempts, letter.last_error) for letter in await queue.dead_letters()] == [(2, "SystemExit: 3")]

@@ -91,6 +91,8 @@ pub struct Delivery {
     pub deadline: ShardTime,
     /// Where it came from, if it was given up there.
     pub origin: Option<Origin>,
+    /// True if a lease of it has run out, but only once: its isolation is limited to [`super::FIRST_ISOLATION`].
+    pub is_first_suspect: bool,
 }
 
 /// Where a message was given up that moved here.

@@ -152,6 +152,7 @@ impl Queues {
             since: row.since,
             deadline: lease.deadline,
             origin: row.origin,
+            is_first_suspect: self.is_first_suspect(at),
         })
     }
 

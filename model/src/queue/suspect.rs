@@ -83,6 +83,12 @@ impl Queues {
         }
     }
 
+    /// True if a lease of a message has run out, but only once.
+    pub(super) fn is_first_suspect(&self, at: MessageAt) -> bool {
+        let suspect = self.failures.suspects.get(&at);
+        suspect.is_some_and(|suspect| suspect.until.is_some())
+    }
+
     /// True if a message may only be delivered alone.
     pub(super) fn is_isolated(&self, at: MessageAt, now: ShardTime) -> bool {
         let suspect = self.failures.suspects.get(&at);

@@ -178,11 +178,13 @@ fn isolation_ends_with_time_only_after_the_first_lease_and_with_a_nack_always() 
     world.offer(Head::Plain, 2);
     world.wait(VISIBILITY);
     world.wait(FIRST_ISOLATION);
-    assert_eq!(tries(&world.offer(Head::Plain, 2)), [(1, 0), (2, 0)]);
+    let together = world.offer(Head::Plain, 2);
+    assert_eq!(tries(&together), [(1, 0), (2, 0)]);
     world.wait(VISIBILITY);
     world.wait(FIRST_ISOLATION);
     assert_eq!(world.offer(Head::Plain, 2), []);
     let alone = world.offer(Head::Suspect, 1);
+    assert!(together[0].is_first_suspect && !alone[0].is_first_suspect);
     world.settle(&alone[0], Settlement::Nack { delay: Millis(0) }, "no");
     assert_eq!(tries(&world.offer(Head::Plain, 2)), [(1, 1)]);
 }

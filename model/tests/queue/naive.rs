@@ -877,6 +877,7 @@ fn delivery(message: &Message) -> Option<(ConsumerEpoch, Delivery)> {
         since: message.since,
         deadline,
         origin: message.origin,
+        is_first_suspect: false,
     };
     Some((consumer, delivery))
 }

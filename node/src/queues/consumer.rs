@@ -8,14 +8,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use futures::future::join_all;
 use lockstep_model::{
     Answer, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply,
     queue::{
-        Head,
+        FIRST_ISOLATION, Head,
         id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionId, PartitionNumber},
     },
 };
@@ -83,6 +83,8 @@ pub struct Consumer {
     /// Delivered, and not settled.
     in_hand: BTreeSet<Receipt>,
     arrivals: Arrivals,
+    /// The last delivery of a message whose lease has run out only once, and when it came.
+    first_suspect: Option<(Receipt, Instant)>,
     /// Not every partition has answered yet, and they still have time.
     is_gathering: bool,
     /// No credit is lent before all that the partitions have said is heard.
@@ -145,6 +147,7 @@ impl Consumer {
             id,
             places,
             arrivals: Arrivals::start(router, &queue, &held),
+            first_suspect: None,
             is_gathering: true,
             is_behind: false,
             credit,
@@ -197,8 +200,19 @@ impl Consumer {
     }
 
     /// Tells the partition of its oldest delivery that it is the oldest, if it already was at the last call.
+    ///
+    /// Also ends the first isolation of a suspect when its time is over: a long job must not leave the consumer's other
+    /// handlers idle.
     pub fn check_oldest(&mut self) {
         self.arrivals.check(&self.in_hand);
+        let limit = Duration::from_millis(FIRST_ISOLATION.0);
+        let over = self
+            .first_suspect
+            .take_if(|(_, since)| since.elapsed() >= limit);
+        if over.is_some_and(|(receipt, _)| self.in_hand.contains(&receipt)) {
+            self.credit.end_isolation();
+            self.lend();
+        }
     }
 
     /// The same, at once: its client keeps what it has, and this node hears no more of it.
@@ -428,6 +442,9 @@ impl Consumer {
             return None;
         }
         self.arrivals.push(receipt, &self.in_hand);
+        if delivery.is_first_suspect {
+            self.first_suspect = Some((receipt, Instant::now()));
+        }
         Some(pb::Delivery {
             receipt: receipt.encode(),
             message: Some(pb::Message {
@@ -549,6 +566,7 @@ mod tests {
             events,
             in_hand: BTreeSet::new(),
             arrivals: Arrivals::default(),
+            first_suspect: None,
             is_gathering: false,
             is_behind: false,
             came_back: false,

@@ -126,6 +126,11 @@ impl Credit {
         }
     }
 
+    /// The suspect in hand need not be alone any more.
+    pub const fn end_isolation(&mut self) {
+        self.is_exclusive = false;
+    }
+
     /// What the next loans are for.
     #[must_use]
     pub fn head(&self) -> Head {
@@ -272,7 +277,10 @@ mod tests {
         credit.set_head(1, Head::Plain);
         assert_eq!(credit.lend(|_| true), []);
         credit.settled(1);
-        assert_eq!(credit.lend(|_| true), [loan(0, 6), loan(1, 2)]);
+        assert_eq!(credit.clone().lend(|_| true), [loan(0, 6), loan(1, 2)]);
+        credit.brought(1);
+        credit.end_isolation();
+        assert_eq!(credit.lend(|_| true), [loan(0, 5), loan(1, 2)]);
     }
 
     #[test]

@@ -51,13 +51,6 @@ impl Arrivals {
 
     /// The consumer gets a delivery.
     pub(super) fn push(&mut self, receipt: Receipt, in_hand: &BTreeSet<Receipt>) {
-        while self
-            .order
-            .front()
-            .is_some_and(|first| !in_hand.contains(first))
-        {
-            self.order.pop_front();
-        }
         if self.order.len() > 2 * in_hand.len() + SLACK {
             self.order.retain(|one| in_hand.contains(one));
         }

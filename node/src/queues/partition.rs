@@ -292,6 +292,7 @@ impl Session<'_> {
             age_ms: now.since(delivery.since).0,
             lease_ms: delivery.deadline.since(now).0,
             origin: delivery.origin.map(|origin| moved_from(&origin)),
+            is_first_suspect: delivery.is_first_suspect,
         }
     }
 
@@ -418,6 +419,7 @@ mod tests {
             since: ShardTime(1),
             deadline: ShardTime(2),
             origin: None,
+            is_first_suspect: false,
         }
     }
 

@@ -40,6 +40,8 @@ const MAX_SETTLING: usize = 256;
 const PARTING: Duration = Duration::from_millis(500);
 /// How often in a lease the oldest delivery is checked: it is reported at the second time, well before the lease ends.
 const CHECKS_PER_LEASE: u32 = 4;
+/// And at least so often, because the check also ends isolations.
+const LONGEST_CHECK: Duration = Duration::from_secs(10);
 /// Most deliveries that a client may take at a time.
 pub const MAX_CREDIT: u32 = 65_536;
 
@@ -184,7 +186,7 @@ impl Session<'_> {
     ) -> Result<(), Fault> {
         answer(self.answers, self.opened()).await;
         let mut open = true;
-        let mut checks = interval(self.lease / CHECKS_PER_LEASE);
+        let mut checks = interval(LONGEST_CHECK.min(self.lease / CHECKS_PER_LEASE));
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {

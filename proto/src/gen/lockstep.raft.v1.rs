@@ -413,6 +413,9 @@ pub struct PartitionDelivery {
     /// Set where the message was given up in another queue.
     #[prost(message, optional, tag = "9")]
     pub origin: ::core::option::Option<MovedFrom>,
+    /// A lease of it has run out, but only once: it stays alone with its consumer for a limited time.
+    #[prost(bool, tag = "45")]
+    pub is_first_suspect: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovedFrom {

@@ -272,6 +272,13 @@ class Consumer(_Closable[aio.Consumer]):
         while (delivery := self.receive()) is not None:
             yield delivery
 
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Close it. After an exception, messages that the block took and did not settle count as failed."""
+        if not self._is_inherited:
+            wait_for(self.inner.__aexit__(kind, error, trace))
+
 
 class Queue(Face[aio.Queue]):
     """One queue."""

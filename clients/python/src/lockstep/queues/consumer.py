@@ -17,7 +17,7 @@ from lockstep.connection.link import Link, keep_linked
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, queue
 from lockstep.errors import RefusedError
-from lockstep.queues.delivery import Delivery
+from lockstep.queues.delivery import FAILURES, Delivery, error_text
 from lockstep.queues.leases import Leases
 
 __all__ = ["Consumer", "Subscription"]
@@ -68,7 +68,9 @@ class Consumer:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Close it."""
+        """Close it. After an exception, messages that the block took and did not settle count as failed."""
+        if isinstance(error, FAILURES):
+            self._subscription.fail(error)
         await self.close()
 
     def __del__(self) -> None:
@@ -104,7 +106,7 @@ class Subscription:
             self._grow()
             while (delivery := await self._arrived.get()) is not None:
                 if delivery.is_leased:
-                    return delivery
+                    return delivery.hand_out()
         finally:
             self._waiting -= 1
         self._arrived.put_nowait(None)  # for whoever else waits, and for the next call
@@ -118,6 +120,13 @@ class Subscription:
         for lease in self._leases:
             self._leases.give_back(lease)
         await self._leave(self._nodes.request_timeout)
+
+    def fail(self, error: BaseException) -> None:
+        """Nack what was handed out and not settled: given back, a message that ends its worker would come for ever."""
+        self._stop()
+        for lease in self._leases:
+            if lease.is_handed_out and lease.verdict is None and lease.is_held:
+                self._leases.settle(lease, nack=queue.Nack(error=error_text(error)))
 
     def abandon(self) -> None:
         """Leave once the messages that were handed out are settled."""

@@ -17,7 +17,7 @@ from lockstep.queues.dead_letter import Origin
 from lockstep.queues.leases import Lease, Leases
 from lockstep.queues.message import MAX_SPAN, Message
 
-__all__ = ["Delivery"]
+__all__ = ["FAILURES", "Delivery", "error_text"]
 
 _log = logging.getLogger("lockstep")
 
@@ -26,6 +26,8 @@ _log = logging.getLogger("lockstep")
 _FIRST_DELAY, _LONGEST_DELAY = 1.0, 60.0
 # How much of an error text a message keeps.
 _MAX_ERROR_BYTES = 1_024
+# What fails a try. Cancellation and Ctrl-C come from outside, and say nothing of the message.
+FAILURES = (Exception, SystemExit)
 
 
 class Delivery:
@@ -73,12 +75,17 @@ class Delivery:
         """
         if delay is None:
             delay = min(_FIRST_DELAY * 2 ** min(self.attempts, 10), _LONGEST_DELAY)
-        nack = queue.Nack(delay_ms=millis("delay", delay, MAX_SPAN), error=_text(error))
+        nack = queue.Nack(delay_ms=millis("delay", delay, MAX_SPAN), error=error_text(error))
         await self._leases.settle(self._lease, nack=nack)
 
     async def reject(self, *, error: str | BaseException = "") -> None:
         """No try can succeed: the message is given up at once, and keeps `error` as with `nack`."""
-        await self._leases.settle(self._lease, reject=queue.Reject(error=_text(error)))
+        await self._leases.settle(self._lease, reject=queue.Reject(error=error_text(error)))
+
+    def hand_out(self) -> Self:
+        """Note that the program sees it from now on."""
+        self._lease.is_handed_out = True
+        return self
 
     async def __aenter__(self) -> Self:
         """Handle it in a block."""
@@ -107,7 +114,7 @@ class Delivery:
                 await self.ack()
             except (LeaseLostError, UnknownOutcomeError) as doubt:
                 _log.warning("message %d/%d was handled, but may come again: %s", self.partition, self.sequence, doubt)
-        elif isinstance(error, Exception):
+        elif isinstance(error, FAILURES):
             with contextlib.suppress(LeaseLostError, UnknownOutcomeError):
                 await self.nack(error=error)
         else:
@@ -121,7 +128,7 @@ class Delivery:
             self._loop.call_soon_threadsafe(self._leases.give_back, self._lease)
 
 
-def _text(error: str | BaseException) -> str:
+def error_text(error: str | BaseException) -> str:
     """As much of an error as a message keeps. File names that are not UTF-8 must not make the settlement fail."""
     text = "".join(traceback.format_exception_only(error)).strip() if isinstance(error, BaseException) else str(error)
     return text.encode(errors="backslashreplace")[:_MAX_ERROR_BYTES].decode(errors="ignore")

@@ -41,6 +41,8 @@ class Lease:
     """Resolves when the cluster has confirmed the verdict."""
     in_doubt: bool = False
     """True if the cluster may have heard the verdict without an answer coming."""
+    is_handed_out: bool = False
+    """True once the program has seen the message."""
     timer: asyncio.TimerHandle | None = None
     block: asyncio.Timeout | None = None
     """What is ended when the lease is lost."""
