@@ -284,10 +284,9 @@ fn refused(address: &Address, status: &Status) -> Contact {
     if let Some(cause) = causes.find_map(|cause| cause.downcast_ref::<SecurityError>()) {
         return Contact::Refused(format!("{address}: {cause}"));
     }
-    // In TLS 1.3 a client's certificate is refused after its handshake, and HTTP/2 passes on only the words.
+    // In TLS 1.3 a client's certificate is refused after its handshake, and HTTP/2 passes on only the text.
     if error.message.contains("received fatal alert") {
-        let words = "the node refuses this client's certificate as revoked, expired or of another authority";
-        return Contact::Refused(format!("{address}: {words} ({})", error.message));
+        return Contact::Refused(format!("{address}: {}", error.message));
     }
     let by_service = !error.reason.as_str().is_empty();
     match error.disposition() {
