@@ -8,6 +8,11 @@ mod accounts;
 mod read;
 mod restore;
 
+use std::{
+    collections::HashSet,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+};
+
 use lockstep_proto::{
     cache::v1::{CreateNamespaceRequest, ExecuteRequest},
     queue::v1::{CreateQueueRequest, PublishRequest, UpdateQueueRequest},
@@ -49,6 +54,28 @@ pub enum ContentKind {
     Namespace,
     /// So many keys of a namespace, with their values.
     Values(u64),
+}
+
+/// The ids of the messages that a restore has passed in the present queue: 8 bytes each.
+#[derive(Debug, Default)]
+pub struct SeenIds(HashSet<u64>);
+
+impl SeenIds {
+    /// Takes its id from a message if an earlier one of its queue has the same. Both were stored because the id window
+    /// had ended between them, but published together, the later one would be dropped as a duplicate.
+    pub fn clear_repeated(&mut self, content: &mut Content) {
+        let Piece::Messages(request) = &mut content.0 else {
+            // The messages of a queue come together.
+            self.0 = HashSet::new();
+            return;
+        };
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        for message in &mut request.messages {
+            if !message.id.is_empty() && !self.0.insert(hasher.hash_one(&message.id)) {
+                message.id.clear();
+            }
+        }
+    }
 }
 
 /// Why a piece was not brought back.

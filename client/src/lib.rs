@@ -112,7 +112,7 @@ pub use self::{
     },
     client::{Client, Release},
     config::ClientConfig,
-    contents::{Content, ContentError, ContentKind},
+    contents::{Content, ContentError, ContentKind, SeenIds},
     deadlock::{Deadlock, Deadlocks, WaitFor},
     election::{Candidate, ElectionRequest, Leader, Leadership, Observer},
     error::{

@@ -10,7 +10,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lockstep_client::{BackupContents, BackupPart, BackupPartKind, Client, Content, ContentKind};
+use lockstep_client::{
+    BackupContents, BackupPart, BackupPartKind, Client, Content, ContentKind, SeenIds,
+};
 use lockstep_envelope::Keyring;
 use tokio::sync::mpsc;
 
@@ -214,7 +216,9 @@ async fn restore(
     output.progress("sending the backup");
     let progress = client.restore_parts(outgoing).await;
     if progress.as_ref().is_ok_and(|it| !it.is_complete) {
-        while let Some(content) = pieces.recv().await {
+        let mut ids = SeenIds::default();
+        while let Some(mut content) = pieces.recv().await {
+            ids.clear_repeated(&mut content);
             client.restore_content(content).await?;
         }
     }

@@ -11,8 +11,9 @@ const LIMIT: Duration = Duration::from_secs(150);
 
 /// Looks for the Redis password in the decompressed records.
 const SAVE: &str = r#"set -x
-    lockstepctl queue create mine --partitions 1
-    seq 2 | lockstepctl queue publish mine
+    lockstepctl queue create mine --partitions 1 --id-window 1ms
+    echo 1 | lockstepctl queue publish mine --id same
+    until echo 2 | lockstepctl -o json queue publish mine --id same | jq -e '.stored == 1'; do sleep 0.1; done
     LOCKSTEP_REDIS_PASSWORD=planted lockstepctl cache ns create behind --redis redis://localhost:1
     lockstepctl backup save all.backup 2>&1 | grep 'behind cannot be restored'
     python3 -c '
@@ -26,7 +27,7 @@ while length := struct.unpack("<I", file.read(4))[0]:
 const RESTORE: &str = r#"set -x
     lockstepctl backup restore all.backup
     lockstepctl backup restore all.backup 2>&1 | grep 'nothing was changed'
-    test "$(lockstepctl queue consume mine --count 2 | xargs)" = '1 2'
+    test "$(lockstepctl queue consume mine --count 2 --wait 10s | xargs)" = '1 2'
     { lockstepctl backup restore all.backup 2>&1 && exit 1 || true; } | grep 'was used since'"#;
 
 #[tokio::test(flavor = "multi_thread")]
