@@ -38,6 +38,16 @@ async def test_what_is_published_is_consumed_once_settled(client: aio.Client, na
         assert await consumer.receive(timeout=0.1) is None
 
 
+async def test_a_managed_queue_is_deleted_only_by_force(client: aio.Client, name: str) -> None:
+    await client._nodes.call(QUEUES.CreateQueue, queue_messages.CreateQueueRequest(name=name, manager="a manifest"))
+    queue = client.queue(name)
+    with pytest.raises(RefusedError, match="a manifest"):
+        await queue.delete()
+    await queue.delete(force=True)
+    with pytest.raises(RefusedError, match="nothing was deleted"):
+        await queue.delete()
+
+
 async def test_a_block_that_fails_has_its_message_tried_again(client: aio.Client, name: str) -> None:
     queue = client.queue(name)
     await queue.create()
