@@ -11,7 +11,8 @@ use std::{
 };
 
 use lockstep_client::{
-    BackupContents, BackupPart, BackupPartKind, Client, Content, ContentKind, SeenIds,
+    BackupContents, BackupPart, BackupPartKind, Client, Content, ContentKind, Reason, RequestError,
+    SeenIds,
 };
 use lockstep_envelope::Keyring;
 use tokio::sync::mpsc;
@@ -228,7 +229,7 @@ async fn restore(
         .map_err(|error| Failure::Other(error.to_string()))?;
     // A file that is no backup is the cause of what the cluster says then.
     let from_cluster_id = read.map_err(|error| no_backup(&file, &error))?;
-    let progress = progress?;
+    let progress = progress.map_err(interrupted)?;
     client.finish_restore(progress).await?;
     if progress.is_repeated {
         output.hint("the cluster had this backup already: nothing was changed");
@@ -246,6 +247,19 @@ async fn restore(
             restored.shards, restored.tokens_above
         )),
     }
+}
+
+/// Says what to do if the connection broke, which gives no reason.
+fn interrupted(mut error: RequestError) -> Failure {
+    if let RequestError::Refused(refusal) = &mut error
+        && matches!(refusal.reason, Reason::Unknown(_))
+    {
+        refusal.message = format!(
+            "the restore was interrupted, repeat it: {}",
+            refusal.message
+        );
+    }
+    error.into()
 }
 
 /// Opens a backup. What can be read only once is copied into a file without a name.
