@@ -34,8 +34,12 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Above this share of what there is, nothing is taken on that grows, in percent. The rest is for snapshots,
 /// which are encoded in memory, and for what is under way.
 const HIGH: u64 = 75;
-/// Below this share it is taken on again, in percent.
-const AMPLE: u64 = 65;
+/// For so many looks in a row. A snapshot of a full cache passes the mark for a moment, and must stop no lock.
+const HIGH_LOOKS: u64 = 20;
+/// Above this share nothing is taken on from the first look, in percent.
+const CRITICAL: u64 = 85;
+/// Below this share it is taken on again, in percent: well above what the cache may keep.
+const AMPLE: u64 = 70;
 /// The cache's lines grow only up to this share, and log entries are not kept in memory above it, in percent.
 const TARGET: u64 = 50;
 /// Every so many looks, log entries that were there the last time leave memory. They would hold on to pages that are
@@ -45,8 +49,9 @@ const AGING_LOOKS: u64 = 50;
 const SHORT: u64 = 62;
 /// Below this share it takes them again, in percent.
 const SHORT_UNTIL: u64 = 58;
-/// A block of this size has pages of its own in the allocator.
-const HUGE_BLOCK_BYTES: usize = 1 << 20;
+/// Allocations at each look, and their size: see [`return_unused_pages`].
+const NUDGES: usize = 1_000;
+const NUDGE_BYTES: usize = 2 << 10;
 /// With so many shards, huge pages waste 64 MiB.
 const MAX_SHARDS_ON_HUGE_PAGES: usize = 32;
 /// With less memory, huge pages waste over a twentieth of it.
@@ -58,6 +63,8 @@ pub struct Memory {
     /// What the process may use, in bytes; none where nothing says so.
     limit: Option<u64>,
     used: AtomicU64,
+    /// For how many looks in a row it was above [`HIGH`].
+    high_looks: AtomicU64,
     low: AtomicBool,
     short: AtomicBool,
 }
@@ -69,6 +76,7 @@ impl Memory {
         let memory = Self {
             limit: configured.or_else(available),
             used: AtomicU64::new(0),
+            high_looks: AtomicU64::new(0),
             low: AtomicBool::new(false),
             short: AtomicBool::new(false),
         };
@@ -113,12 +121,17 @@ impl Memory {
         self.used.store(used, Ordering::Relaxed);
         let Some(limit) = self.limit else { return };
         let was_low = self.is_low();
-        let mark = if was_low { AMPLE } else { HIGH };
-        let is_low = used > limit / 100 * mark;
+        let is_above = |mark: u64| used > limit / 100 * mark;
+        let high_looks = match is_above(HIGH) {
+            true => self.high_looks.load(Ordering::Relaxed) + 1,
+            false => 0,
+        };
+        self.high_looks.store(high_looks, Ordering::Relaxed);
+        let is_low = high_looks >= HIGH_LOOKS || is_above(if was_low { AMPLE } else { CRITICAL });
         self.low.store(is_low, Ordering::Relaxed);
         let (used_mib, limit_mib) = (used >> 20, limit >> 20);
         let was_short = self.is_short();
-        let is_short = used > limit / 100 * if was_short { SHORT_UNTIL } else { SHORT };
+        let is_short = is_above(if was_short { SHORT_UNTIL } else { SHORT });
         self.short.store(is_short, Ordering::Relaxed);
         match (was_short, is_short) {
             (false, true) => tracing::warn!(
@@ -141,8 +154,8 @@ impl Memory {
     }
 }
 
-/// Turns huge pages off for this process if it may hold many shards, or has little memory. The allocator uses them, which makes locks a tenth
-/// faster, but also makes 2 MiB of Raft's untouched buffers resident for each replica.
+/// Turns huge pages off for this process if it may hold many shards, or has little memory. The allocator uses them,
+/// which makes locks a tenth faster, but also makes 2 MiB of Raft's untouched buffers resident for each replica.
 pub fn fit_pages_to(shards: usize, memory: &Memory) {
     #[cfg(target_os = "linux")]
     if (shards > MAX_SHARDS_ON_HUGE_PAGES
@@ -155,10 +168,12 @@ pub fn fit_pages_to(shards: usize, memory: &Memory) {
     }
 }
 
-/// Lets the allocator return unused pages to the system. mimalloc does that only when it frees a page, which an idle
-/// node never does; `mi_collect` would need `unsafe`.
+/// Lets the allocator return unused pages to the system. mimalloc collects a thread's pages once in 10,000 allocations
+/// of over 1 KiB, which an idle node takes long to make; `mi_collect` would need `unsafe`.
 fn return_unused_pages() {
-    drop(black_box(Vec::<u8>::with_capacity(HUGE_BLOCK_BYTES)));
+    for _ in 0..NUDGES {
+        drop(black_box(Vec::<u8>::with_capacity(NUDGE_BYTES)));
+    }
 }
 
 /// Looks at it now and then, until cancelled. After each look, the cache may `fit` itself into its share; and now and
@@ -232,6 +247,7 @@ mod tests {
         let memory = Memory {
             limit: Some(1_000),
             used: AtomicU64::new(0),
+            high_looks: AtomicU64::new(0),
             low: AtomicBool::new(false),
             short: AtomicBool::new(false),
         };
@@ -239,8 +255,10 @@ mod tests {
             memory.learn(used);
             memory.is_low()
         };
-        assert_eq!([at(750), at(751)], [false, true]);
-        assert_eq!([at(651), at(650), at(750)], [true, false, false]);
+        assert_eq!([at(850), at(750)], [false, false]);
+        assert_eq!((1..100).find(|_| at(751)), Some(HIGH_LOOKS));
+        assert_eq!([at(701), at(700), at(750)], [true, false, false]);
+        assert_eq!([at(851), at(700)], [true, false]);
         let short_at = |used| {
             memory.learn(used);
             memory.is_short()

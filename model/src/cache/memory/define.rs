@@ -50,6 +50,7 @@ impl Memory {
         self.namespaces.remove(&namespace);
         self.index.backed.remove(&namespace);
         self.index.evicting.remove(&namespace);
+        self.history.forget(namespace);
         if self.has_left(namespace) {
             self.sweep_at_once(namespace);
         }

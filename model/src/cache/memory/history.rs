@@ -45,6 +45,12 @@ impl History {
         self.span = Some((self.span.map_or(before, |(after, _)| after), index));
     }
 
+    /// A namespace is removed. Its watches hear only that, so its keys need not be kept.
+    pub(super) fn forget(&mut self, namespace: NamespaceId) {
+        self.records
+            .retain(|record| record.key.namespace() != namespace);
+    }
+
     /// It changes a key.
     pub(super) fn record(&mut self, key: &CacheKey, has_value: bool) {
         let Some((after, index)) = &mut self.span else {
