@@ -17,7 +17,7 @@ use super::{
     nodes::Nodes,
     program::{SHARDS, Span, Step},
     queues::{self, Queues},
-    space::{Usage, churn},
+    space::{LOG_BUDGET_MIB, Usage, churn},
 };
 
 /// Time for one step. Longer than a `Receive` that finds nothing takes.
@@ -42,7 +42,10 @@ pub struct Ending {
 /// # Errors
 /// If the cluster does not start.
 pub async fn run(program: &[Step], options: &ClusterOptions) -> anyhow::Result<Ending> {
-    let cluster = Cluster::start(options.clone().with_shards(SHARDS)).await?;
+    let options = options
+        .clone()
+        .with_env("LOCKSTEP_LOG_BUDGET_MIB", LOG_BUDGET_MIB);
+    let cluster = Cluster::start(options.with_shards(SHARDS)).await?;
     let usage = Usage::of(&cluster).await?;
     let mut run = Run {
         nodes: Nodes::of(&cluster)?,

@@ -16,8 +16,10 @@ const MIB: f64 = 1024.0 * 1024.0;
 const REQUESTS: usize = 48;
 const ITEMS: usize = 64;
 const ITEM_BYTES: usize = 8 << 10;
-/// What a node without data may use beyond a new one: its journal's spare segments and short logs.
-const DISK_ALLOWANCE: f64 = 32.0 * MIB;
+/// Gives the smallest journal segments, so that one churn writes more than a node may keep.
+pub(super) const LOG_BUDGET_MIB: u32 = 64;
+/// The fixed part that docs/operating.md names, for that budget and three replicas.
+const DISK_ALLOWANCE: f64 = 38.0 * MIB;
 /// Memtables, buffers, and what the allocator keeps.
 const MEMORY_ALLOWANCE: f64 = 96.0 * MIB;
 /// How long a node may take to give space back.
