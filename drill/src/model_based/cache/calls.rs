@@ -45,25 +45,10 @@ pub(in crate::model_based) async fn call(
             )?;
         }
         CacheCall::Update(settings) => {
-            let Some(namespace) = model.all.get_mut(&at) else {
-                return Ok(());
-            };
-            let present = node
-                .cache()
-                .get_namespace(pb::GetNamespaceRequest { name: name(at) })
-                .await?;
-            let request = pb::UpdateNamespaceRequest {
-                name: name(at),
-                settings: Some(encode(*settings)),
-                expected_revision: present.into_inner().namespace.map_or(0, |it| it.revision),
-                ..Default::default()
-            };
-            expect(
-                "update a namespace",
-                None,
-                node.cache().update_namespace(request).await,
-            )?;
-            namespace.update(*settings);
+            if let Some(namespace) = model.all.get_mut(&at) {
+                update(node, at, *settings).await?;
+                namespace.update(*settings);
+            }
         }
         CacheCall::Delete => {
             let request = pb::DeleteNamespaceRequest {
@@ -90,6 +75,25 @@ pub(in crate::model_based) async fn call(
         }
     }
     Ok(())
+}
+
+async fn update(node: &Node, at: usize, settings: NamespaceSettings) -> Result<(), Stop> {
+    let present = node
+        .cache()
+        .get_namespace(pb::GetNamespaceRequest { name: name(at) })
+        .await?;
+    let request = pb::UpdateNamespaceRequest {
+        name: name(at),
+        settings: Some(encode(settings)),
+        expected_revision: present.into_inner().namespace.map_or(0, |it| it.revision),
+        ..Default::default()
+    };
+    expect(
+        "update a namespace",
+        None,
+        node.cache().update_namespace(request).await,
+    )
+    .map(drop)
 }
 
 async fn operate(

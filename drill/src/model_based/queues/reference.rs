@@ -117,7 +117,22 @@ impl Queue {
         }
     }
 
-    pub(super) fn publish(&mut self, tag: u32, new: &NewMessage, call: Call) -> Published {
+    /// The messages of one request. None overtakes one that found no room.
+    pub(super) fn publish(
+        &mut self,
+        first_tag: u32,
+        messages: &[NewMessage],
+        call: Call,
+    ) -> Vec<Published> {
+        let mut results = Vec::new();
+        for (tag, new) in (first_tag..).zip(messages) {
+            let is_behind = results.contains(&Published::Full);
+            results.push(self.store(tag, new, is_behind, call));
+        }
+        results
+    }
+
+    fn store(&mut self, tag: u32, new: &NewMessage, is_behind: bool, call: Call) -> Published {
         if new
             .delay
             .zip(new.ttl)
@@ -128,7 +143,7 @@ impl Queue {
         if new.id.is_some_and(|id| self.ids.contains_key(&id)) {
             return Published::Duplicate;
         }
-        if !self.make_room(new.bytes) {
+        if is_behind || !self.make_room(new.bytes) {
             return Published::Full;
         }
         self.ids
