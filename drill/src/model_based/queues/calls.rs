@@ -256,10 +256,7 @@ async fn publish(
         .map(|it| it.results)
         .unwrap_or_default();
     let seen: Vec<_> = results.iter().map(published).collect::<Result<_, _>>()?;
-    let expected: Vec<_> = tags
-        .zip(messages)
-        .map(|(tag, new)| queue.publish(tag, new, call))
-        .collect();
+    let expected = queue.publish(tags.start, messages, call);
     agree("publish says what became of each message", &expected, &seen)
 }
 
