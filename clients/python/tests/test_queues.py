@@ -196,7 +196,7 @@ async def test_dead_letters_say_why_and_are_redriven_or_dropped_singly(client: a
         await (await anext(consumer)).reject(error="caf\udce9" + "€" * 1_000)
         await (await anext(consumer)).reject()
         async with asyncio.timeout(30):
-            while len(letters := await failed.dead_letters()) < 3:
+            while len(letters := await failed.dead_letters()) < 3:  # noqa: ASYNC110 (nodes send no event)
                 await asyncio.sleep(0.05)
         assert [letter.origin for letter in letters] == [
             aio.Origin(name, "MAX_DELIVERIES", 1, "KeyError: 'customer'"),
@@ -210,7 +210,7 @@ async def test_dead_letters_say_why_and_are_redriven_or_dropped_singly(client: a
         async with await anext(consumer) as again:
             assert (again.data, again.attempts, again.origin) == (b"b", 0, None)
     async with asyncio.timeout(30):
-        while (await failed.depth()).moving:
+        while (await failed.depth()).moving:  # noqa: ASYNC110 (nodes send no event)
             await asyncio.sleep(0.05)
     assert await failed.purge_dead_letters() == 1
     assert await failed.redrive() == aio.Redriven(0, 0, 0)
