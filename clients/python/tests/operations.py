@@ -1,7 +1,6 @@
 """The operations of the conformance suite, as calls of the client. What one makes is kept under its `label`."""
 
 import asyncio
-from dataclasses import asdict
 from itertools import pairwise
 from typing import Any
 
@@ -119,7 +118,8 @@ class Operations:
         await delivery.reject()
 
     async def depth(self) -> dict[str, int]:
-        return asdict(await self.queue.depth())
+        depth = await self.queue.depth()
+        return {name: getattr(depth, name) for name in ("ready", "delayed", "in_flight", "dead")}
 
     async def create_namespace(self) -> None:
         await self.cache.create()
