@@ -2,12 +2,14 @@
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import grpc
 import pytest
 
-from lockstep import Published, UnknownOutcomeError
+from lockstep import Published, RefusedError, UnknownOutcomeError
 from lockstep.cache import Caller
+from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import CACHE, cache, queue
 from lockstep.locks.operations import Operations
 from lockstep.queues.leases import Leases
@@ -111,3 +113,20 @@ async def test_a_write_says_until_when_it_is_wanted_and_that_it_is_repeated() ->
     await Caller(nodes).write(CACHE.Put, cache.PutRequest())
     assert [(identity.serial, identity.is_repeat) for identity in sent] == [(1, False), (1, True)]
     assert all(9_000 < identity.patience_ms <= 10_000 for identity in sent)
+
+
+async def test_a_limit_is_named_if_the_last_try_has_no_time_left(monkeypatch: pytest.MonkeyPatch) -> None:
+    now = 0.0
+
+    async def ask(*_: Any) -> None:
+        nonlocal now
+        now += 6
+        if now < 10:
+            raise RefusedError("too many sessions", reason="LIMIT_EXCEEDED")
+        raise RefusedError("too late", code=grpc.StatusCode.DEADLINE_EXCEEDED)
+
+    nodes = Nodes(["127.0.0.1:1"], Mock(), only_endpoints=True, request_timeout=10)
+    monkeypatch.setattr(nodes, "ask", ask)
+    monkeypatch.setattr("lockstep.connection.clock.now", lambda: now)
+    with pytest.raises(RefusedError, match="LIMIT_EXCEEDED"):
+        await nodes.call(Mock(), None)

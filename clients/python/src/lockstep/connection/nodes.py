@@ -111,6 +111,7 @@ class Nodes:
         limit = limit or self.request_timeout
         deadline = clock.now() + limit
         last = "no node is known"
+        limited: RefusedError | None = None
         failures = 0
         while True:
             failures += 1
@@ -118,7 +119,8 @@ class Nodes:
             for address in self.candidates():
                 left = deadline - clock.now()
                 if left <= 0:
-                    raise UnreachableError(f"no answer within {limit:g} s ({last}): does a majority of the nodes run?")
+                    message = f"no answer within {limit:g} s ({last}): does a majority of the nodes run?"
+                    raise limited or UnreachableError(message)
                 on_try()
                 try:
                     return await self.ask(address, method, request, min(left, limit / _ATTEMPTS_PER_TIMEOUT))
@@ -132,10 +134,12 @@ class Nodes:
                     last = f"{address}: {error}"
                     if error.reason == "LIMIT_EXCEEDED":
                         # The node is well, and says when to come back.
-                        pause = max(pause, error.retry_after)
+                        limited, pause = error, max(pause, error.retry_after)
                         if clock.now() + pause >= deadline:
                             raise
                         break
+                # A last try that the deadline has cut short says nothing new.
+                limited = limited if clock.now() >= deadline else None
             await asyncio.sleep(max(0, min(pause, deadline - clock.now())))
 
     async def ask(self, address: str, method: Method, request: Any, patience: float) -> Any:
