@@ -4,6 +4,8 @@
 //! that is made here goes to whoever asked for it, and to nobody else.
 
 mod certificate;
+#[cfg(feature = "foreign")]
+mod issuer_name;
 mod key;
 mod revocation;
 
@@ -64,7 +66,12 @@ pub enum AuthorityError {
 
 /// Who issues certificates.
 #[derive(Debug)]
-pub struct Authority(Issuer<'static, KeyPair>);
+pub struct Authority(
+    Issuer<'static, KeyPair>,
+    /// The subject of its certificate in DER, if another tool may have made that.
+    #[cfg(feature = "foreign")]
+    Option<Vec<u8>>,
+);
 
 impl Authority {
     /// Makes the certificate and the key of a new authority, valid from now on until then.
@@ -81,7 +88,11 @@ impl Authority {
     /// If the key is none.
     pub fn of(realm: &Realm, key: &str) -> Result<Self, AuthorityError> {
         let key = KeyPair::from_pem(key).map_err(AuthorityError::Key)?;
-        Ok(Self(Issuer::new(authority(realm)?, key)))
+        Ok(Self(
+            Issuer::new(authority(realm)?, key),
+            #[cfg(feature = "foreign")]
+            None,
+        ))
     }
 
     /// The one with this certificate and key, whoever has made them.
@@ -92,7 +103,10 @@ impl Authority {
     pub fn open(pair: &Pair) -> Result<Self, AuthorityError> {
         let key = KeyPair::from_pem(&pair.key).map_err(AuthorityError::Key)?;
         let issuer = Issuer::from_ca_cert_pem(&pair.certificate, key);
-        Ok(Self(issuer.map_err(AuthorityError::Certificate)?))
+        Ok(Self(
+            issuer.map_err(AuthorityError::Certificate)?,
+            issuer_name::subject(&pair.certificate),
+        ))
     }
 
     /// A new certificate for the same key: what was issued before is believed by it, too.
@@ -117,7 +131,7 @@ impl Authority {
         limit(&mut params, until);
         let key = new_key()?;
         Ok(Pair {
-            certificate: params.signed_by(&key, &self.0)?.pem(),
+            certificate: self.finish(&params.signed_by(&key, &self.0)?),
             key: key.serialize_pem(),
         })
     }
@@ -145,7 +159,18 @@ impl Authority {
         filled.map_err(|_| rcgen::Error::RingUnspecified)?;
         params.serial_number = Some(serial.to_vec().into());
         let key = rcgen::SubjectPublicKeyInfo::from_der(&key.0)?;
-        Ok(params.signed_by(&key, &self.0)?.pem())
+        Ok(self.finish(&params.signed_by(&key, &self.0)?))
+    }
+
+    /// An issued certificate in PEM.
+    fn finish(&self, issued: &rcgen::Certificate) -> String {
+        #[cfg(feature = "foreign")]
+        if let Some(name) = &self.1
+            && let Some(renamed) = issuer_name::replace(issued.der(), name, self.0.key())
+        {
+            return renamed;
+        }
+        issued.pem()
     }
 }
 

@@ -260,7 +260,8 @@ impl Done {
             Some(Err(error)) => self.missing.push(error.into()),
             Some(Ok(renewed)) => {
                 self.is_authority_changing = renewed.is_underway;
-                self.missing.extend(renewed.unfit.map(Into::into));
+                let problems = renewed.unfit.into_iter().chain(renewed.warning);
+                self.missing.extend(problems.map(Into::into));
                 self.missing
                     .extend(renewed.tokenless.map(apply::ApplyError::Tokenless));
             }

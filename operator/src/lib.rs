@@ -17,6 +17,7 @@ pub mod health;
 mod hex;
 pub mod http;
 pub mod job;
+pub mod kubernetes;
 pub mod lease;
 pub mod members;
 pub mod metrics;

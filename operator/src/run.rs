@@ -18,8 +18,8 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    context::Context, controller, health::Health, http, job::Images, lease::Election, metrics,
-    sentinel::Sentinel, served::ask_served,
+    context::Context, controller, health::Health, http, job::Images, kubernetes, lease::Election,
+    metrics, sentinel::Sentinel, served::ask_served,
 };
 
 /// How often it is asked what the API server serves: kinds come with what users install.
@@ -80,7 +80,7 @@ pub async fn run(options: Options, stop: CancellationToken) -> anyhow::Result<()
     let config = Config::infer()
         .await
         .context("no Kubernetes API server is configured")?;
-    let client = Client::try_from(config)?;
+    let client = kubernetes::client(config)?;
     // Outside of pods nothing else tells two operators apart.
     let me = format!("{}_{}", options.identity, std::process::id());
     let mut election = Election::new(client.clone(), &options.lease_namespace, &options.lease, me);

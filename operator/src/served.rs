@@ -1,6 +1,6 @@
 //! What the API server serves, of what not all serve.
 //!
-//! Invariant: it is asked, never guessed from a version.
+//! Invariant: kinds are asked for, never guessed from a version.
 
 use kube::{
     Client, Discovery,
@@ -20,6 +20,8 @@ const API_HOST: &str = "KUBERNETES_SERVICE_HOST";
 pub struct Served {
     /// In which version `PodDisruptionBudget` is served.
     pub budget: BudgetVersion,
+    /// Whether a budget has `unhealthyPodEvictionPolicy`, as from Kubernetes 1.27 on. Older ones refuse the field.
+    pub evicts_unhealthy_pods: bool,
     /// Whether `PodMonitor` of the Prometheus operator is.
     pub pod_monitor: bool,
     /// Whether `SyncQueue` is: an older chart of the definitions lacks it.
@@ -90,7 +92,9 @@ pub async fn ask_served(client: &Client) -> Result<Served, kube::Error> {
                 .any(|(resource, _)| resource.kind == kind)
         })
     };
+    let minor = minor(&client.apiserver_version().await?.git_version);
     Ok(Served {
+        evicts_unhealthy_pods: minor.is_some_and(|minor| minor >= 27),
         budget: if has("policy", "v1", "PodDisruptionBudget") {
             BudgetVersion::V1
         } else {
@@ -105,6 +109,11 @@ pub async fn ask_served(client: &Client) -> Result<Served, kube::Error> {
         assigns_users: found.has_group(OPENSHIFT),
         is_ipv6: std::env::var(API_HOST).is_ok_and(|host| is_ipv6(&host)),
     })
+}
+
+/// Of a version such as `v1.34.1-eks-1a2b3c`.
+fn minor(version: &str) -> Option<u32> {
+    version.split('.').nth(1)?.parse().ok()
 }
 
 fn is_ipv6(host: &str) -> bool {

@@ -77,6 +77,7 @@ pub async fn run(command: &Command) -> anyhow::Result<()> {
             Ok(())
         }
         Command::Save(options) => {
+            options.location.remove_partial_uploads()?;
             let (store, path) = options.location.open()?;
             let receipt = save(&*store, &path, options.lockstepctl("save")).await?;
             Ok(std::fs::write(
@@ -95,6 +96,7 @@ pub async fn run(command: &Command) -> anyhow::Result<()> {
             .await
         }
         Command::Delete(options) => {
+            options.location.remove_partial_uploads()?;
             let (store, path) = options.location.open()?;
             match store.delete(&path).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),

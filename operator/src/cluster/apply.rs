@@ -107,6 +107,7 @@ impl ApplyError {
         match self {
             Self::Refused { .. } => "ObjectRefused",
             Self::Foreign { .. } => "ForeignObject",
+            Self::Uncertified(CertificateError::CaEnds { .. }) => "CaExpiring",
             Self::Uncertified(_) => "NoCertificates",
             Self::Tokenless(_) => "NoSecret",
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{
     observed::Observed,
-    validate::{Valid, bytes},
+    validate::{Valid, bytes, quantity},
 };
 
 /// How long pods and volumes must be unchanged before a node that still reports a shortage is believed.
@@ -24,7 +24,10 @@ pub(super) fn adjust(valid: &mut Valid, observed: &Observed) {
         .claims
         .values()
         .map(|claim| claim.requested_bytes.min(limit));
-    let reached = reached.chain(observed.set.iter().map(|set| set.storage_bytes));
+    // A template above the limit counts only as far as a volume has followed it: it may be a typo.
+    let capacities = observed.claims.values().map(|claim| claim.capacity_bytes);
+    let most = capacities.fold(limit, u64::max);
+    let reached = reached.chain(observed.set.iter().map(|set| set.storage_bytes.min(most)));
     let mut size = reached.fold(valid.desired.storage_bytes, u64::max);
     let is_short = observed.claims.iter().any(|(ordinal, claim)| {
         let member = observed
@@ -39,11 +42,7 @@ pub(super) fn adjust(valid: &mut Valid, observed: &Observed) {
     }
     if size > valid.desired.storage_bytes {
         valid.desired.storage_bytes = size;
-        valid.spec.storage.size = if size.is_multiple_of(UNIT) {
-            format!("{}Gi", size / UNIT)
-        } else {
-            size.to_string()
-        };
+        valid.spec.storage.size = quantity(size);
     }
 }
 

@@ -13,6 +13,7 @@ mod first_release;
 pub(crate) mod image_check;
 mod keygen;
 mod network;
+mod oidc;
 mod overlay;
 mod pod;
 mod service;
@@ -163,7 +164,7 @@ pub fn build(
         peers: service::peers(valid),
         clients: service::clients(valid),
         node_services: service::nodes(valid, plan.replicas.max(valid.desired.nodes)),
-        budget: budget::budget(valid, served.budget, evictable),
+        budget: budget::budget(valid, served, evictable),
         network_policy: (valid.spec.network_policy.enabled || valid.is_restoring)
             .then(|| network::policy(valid, keeper)),
         pod_monitor: (served.pod_monitor && valid.spec.monitoring.pod_monitor)

@@ -86,6 +86,8 @@ pub struct Renewed {
     pub tokenless: Option<String>,
     /// Why a given certificate was not taken.
     pub unfit: Option<CertificateError>,
+    /// That a CA which the operator cannot renew ends soon.
+    pub warning: Option<CertificateError>,
 }
 
 /// Why there are no certificates.
@@ -96,6 +98,16 @@ pub enum CertificateError {
         "spec.tls.caSecretName: there is no Secret {0} with tls.crt and tls.key in the cluster's namespace: create it, or leave the name out to have the operator make an authority"
     )]
     NoAuthority(String),
+    /// The given CA ends within a month.
+    #[error(
+        "spec.tls.caSecretName: the CA in the Secret {secret} is valid only until {ends}; after that, clients may refuse the nodes: put a new CA there"
+    )]
+    CaEnds {
+        /// Its Secret.
+        secret: String,
+        /// Its end.
+        ends: jiff::Timestamp,
+    },
     /// cert-manager has not answered yet.
     #[error(
         "spec.tls.issuerRef: cert-manager has yet to write the Secret {0}: see the Certificate of that name"
@@ -184,7 +196,19 @@ pub fn renew(
         held,
         tokenless,
         unfit: round.unfit,
+        warning: expiry(tls, &own, now),
     })
+}
+
+/// Nodes do not look at the end of a CA that they trust, but OpenSSL and Go do. So certificates are not cut short, which
+/// would stop the cluster too, and the owner is told.
+fn expiry(tls: &Tls, ca: &str, now: SystemTime) -> Option<CertificateError> {
+    let secret = tls.ca_secret_name.clone()?;
+    let ends = Certificate::read(ca)?
+        .expires()
+        .filter(|ends| *ends < now + LEAF_RENEWAL)?;
+    let ends = jiff::Timestamp::try_from(ends).ok()?;
+    Some(CertificateError::CaEnds { secret, ends })
 }
 
 /// The round of whoever issues by the spec, and the operator's own authority if that does.

@@ -235,7 +235,7 @@ async fn own_set(
 /// Those whose answers say which cluster it is.
 fn electorate(cluster: &SyncCluster, set: Option<&StatefulSet>) -> Electorate {
     let observed = set.map(observe_set);
-    let founded = set.and_then(|set| founded_by(set).replication_factor);
+    let founded = set.and_then(|set| annotated(set, REPLICATION_FACTOR_ANNOTATION));
     Electorate {
         pods: observed.map_or(cluster.spec.nodes, |set| {
             set.recorded.unwrap_or(set.replicas)
@@ -429,15 +429,19 @@ fn storage_template(set: &StatefulSet) -> Option<&PersistentVolumeClaim> {
     set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()
 }
 
+/// What a claim asks for, as Kubernetes spells it.
+fn size(claim: &PersistentVolumeClaim) -> Option<&str> {
+    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+    Some(&requests.get("storage")?.0)
+}
+
 /// What a claim asks for, in bytes.
-fn requested(claim: &PersistentVolumeClaim) -> u64 {
-    let requests = claim
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
-    requests
-        .and_then(|requests| bytes(&requests.get("storage")?.0))
-        .unwrap_or(0)
+pub(super) fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
+    bytes(size(claim)?)
+}
+
+fn capacity(claim: &PersistentVolumeClaim) -> Option<u64> {
+    bytes(&claim.status.as_ref()?.capacity.as_ref()?.get("storage")?.0)
 }
 
 /// What was decided before, if the cluster was made.
@@ -450,7 +454,7 @@ fn founded(
     // Pods may be there without a set, and are what others talk to. What is being deleted may be a predecessor's.
     let stays = |metadata: &ObjectMeta| metadata.deletion_timestamp.is_none();
     let running = pods.iter().find(|pod| stays(&pod.metadata));
-    let founded = set.map(founded_by).or_else(|| {
+    let founded = set.map(|set| founded_by(set, volumes)).or_else(|| {
         let mut kept = volumes
             .values()
             .filter(|claim| running.is_some() || stays(&claim.metadata));
@@ -468,7 +472,8 @@ fn founded(
     })
 }
 
-fn founded_by(set: &StatefulSet) -> Founded {
+fn founded_by(set: &StatefulSet, volumes: &BTreeMap<Ordinal, PersistentVolumeClaim>) -> Founded {
+    let largest = volumes.values().filter_map(capacity).max();
     let template = storage_template(set);
     let pod = set
         .spec
@@ -479,7 +484,8 @@ fn founded_by(set: &StatefulSet) -> Founded {
         replication_factor: annotated(set, REPLICATION_FACTOR_ANNOTATION),
         storage: Some(FoundedStorage {
             class: template.and_then(|template| template.spec.as_ref()?.storage_class_name.clone()),
-            bytes: template.map_or(0, requested),
+            size: template.and_then(size).unwrap_or_default().to_owned(),
+            least_bytes: template.and_then(requested).min(largest).unwrap_or(0),
             is_annotated: template.is_none_or(|one| !one.annotations().is_empty()),
         }),
         tls: None,
@@ -521,21 +527,23 @@ fn observe_set(set: &StatefulSet) -> Set {
             status.observed_generation == set.metadata.generation
                 && status.update_revision.is_some()
         }),
-        storage_bytes: storage_template(set).map_or(0, requested),
+        storage_bytes: storage_template(set).and_then(requested).unwrap_or(0),
         leaving: annotated(set, LEAVING_ANNOTATION),
         is_terminating: set.metadata.deletion_timestamp.is_some(),
     }
 }
 
 fn observe_claim(claim: &PersistentVolumeClaim) -> Claim {
-    let capacity = claim
-        .status
-        .as_ref()
-        .and_then(|status| bytes(&status.capacity.as_ref()?.get("storage")?.0));
+    let capacity = capacity(claim);
+    let has_source = claim.spec.as_ref().is_some_and(|spec| {
+        spec.volume_name.is_some() || spec.data_source.is_some() || spec.data_source_ref.is_some()
+    });
     Claim {
         name: claim.name_any(),
         uid: claim.metadata.uid.clone().unwrap_or_default(),
-        requested_bytes: requested(claim),
+        // What cannot be read is beyond all sizes, and so is never enlarged.
+        requested_bytes: requested(claim).unwrap_or(u64::MAX),
+        is_blank: capacity.is_none() && !has_source,
         capacity_bytes: capacity.unwrap_or(0),
         is_terminating: claim.metadata.deletion_timestamp.is_some(),
         node_id: annotated(claim, NODE_ID_ANNOTATION),

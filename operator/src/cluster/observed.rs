@@ -149,6 +149,8 @@ pub struct Claim {
     pub requested_bytes: u64,
     /// What it has, in bytes; 0 until it is bound.
     pub capacity_bytes: u64,
+    /// It has no volume yet, and names none, nor a snapshot: no data goes with it.
+    pub is_blank: bool,
     /// It is being deleted.
     pub is_terminating: bool,
     /// The lost member whose data is on it, as noted before that was declared lost.

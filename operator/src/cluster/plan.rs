@@ -124,6 +124,9 @@ fn decide(desired: &Desired, observed: &Observed, admission: &Admission) -> Plan
     if let Some(action) = expand::enlarge(desired, observed) {
         return keep(Step::Act(action));
     }
+    if let Some(action) = expand::take_back(desired, observed, set).filter(|_| hold.is_none()) {
+        return keep(Step::Act(action));
+    }
     if let Identity::Agreed(id) = &observed.identity {
         return keep(Step::Act(Action::PinCluster(id.clone())));
     }

@@ -19,7 +19,7 @@ use crate::crd::v1alpha1::{
     SyncClusterSpec, Tls, TlsMode,
 };
 
-pub use amount::{bytes, duration};
+pub use amount::{bytes, duration, quantity};
 
 /// Longest name of a cluster: those of its pods and services have to fit into a DNS label of 63.
 const MAX_NAME: usize = 50;
@@ -47,6 +47,8 @@ pub struct Valid {
     pub is_restoring: bool,
     /// The claims' template keeps its annotations, or gets them; see [`FoundedStorage::is_annotated`].
     pub annotates_claims: bool,
+    /// The size in the claims' template, if there is one. It cannot change in place, not even by a fraction of a byte.
+    pub template_size: Option<String>,
     /// The rest.
     pub spec: SyncClusterSpec,
 }
@@ -115,8 +117,10 @@ pub fn tls(spec: &SyncClusterSpec, founded: Option<&Founded>) -> Option<Tls> {
 pub struct FoundedStorage {
     /// The class.
     pub class: Option<String>,
-    /// The size in bytes.
-    pub bytes: u64,
+    /// The size, as Kubernetes spells it.
+    pub size: String,
+    /// The least that the spec may ask for: the size, or what the largest volume has if none has reached it.
+    pub least_bytes: u64,
     /// Whether it has annotations. The first release's operator wrote none, and they cannot be added in place.
     pub is_annotated: bool,
 }
@@ -191,6 +195,7 @@ pub fn validate(
         },
         is_restoring: false,
         annotates_claims: storage.is_none_or(|storage| storage.is_annotated),
+        template_size: storage.map(|storage| storage.size.clone()),
         tls: tls(spec, founded),
         stage,
         is_changing_stage: progress.is_some_and(|progress| progress.current != goal),
@@ -393,8 +398,11 @@ impl Checker {
             };
             self.problem("spec.storage.storageClassName", format!("is {}, and was {1} when the cluster was created, which is for ever: set it back to {1}", named(&spec.storage.storage_class_name), named(&storage.class)));
         }
-        if spec.storage.autogrow.is_none() && storage_bytes != 0 && storage_bytes < storage.bytes {
-            self.problem("spec.storage.size", format!("is {}, less than the {} bytes that the volumes have: volumes only grow. Set it back", spec.storage.size, storage.bytes));
+        if spec.storage.autogrow.is_none()
+            && storage_bytes != 0
+            && storage_bytes < storage.least_bytes
+        {
+            self.problem("spec.storage.size", format!("is {}, less than the {} bytes that the volumes have: volumes only grow. Set it back", spec.storage.size, storage.least_bytes));
         }
     }
 }

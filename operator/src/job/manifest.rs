@@ -62,6 +62,8 @@ impl Order<'_> {
         let mut labels = spec
             .map(|spec| spec.inherited_labels.clone())
             .unwrap_or_default();
+        let store = &self.source.store;
+        labels.extend(store.pod_labels.clone());
         labels.extend(selector(cluster));
         json!({
             "metadata": {
@@ -72,7 +74,7 @@ impl Order<'_> {
                 "backoffLimit": RETRIES,
                 "activeDeadlineSeconds": self.timeout_seconds,
                 "ttlSecondsAfterFinished": (self.task != Task::Restore).then_some(KEPT_SECONDS),
-                "template": {"metadata": {"labels": labels}, "spec": self.pod()},
+                "template": {"metadata": {"labels": labels, "annotations": store.pod_annotations}, "spec": self.pod()},
             },
         })
     }
@@ -199,8 +201,25 @@ impl Inputs {
 
     fn bucket(&mut self, bucket: &Bucket) {
         self.option("bucket", &bucket.bucket);
+        let is_virtual_hosted = bucket.virtual_hosted == Some(true);
+        if is_virtual_hosted {
+            self.variable("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true");
+        }
         if let Some(endpoint) = &bucket.endpoint {
-            self.variable("AWS_ENDPOINT", endpoint);
+            // object_store takes such an endpoint as that of the bucket itself.
+            let host = if is_virtual_hosted {
+                format!("://{}.", bucket.bucket)
+            } else {
+                "://".to_owned()
+            };
+            self.variable(
+                "AWS_ENDPOINT",
+                endpoint.replacen("://", &host, 1).trim_end_matches('/'),
+            );
+        }
+        // Some compatible services refuse them.
+        if bucket.checksums.unwrap_or(bucket.endpoint.is_none()) {
+            self.variable("AWS_CHECKSUM_ALGORITHM", "sha256");
         }
         if let Some(region) = &bucket.region {
             self.variable("AWS_REGION", region);
@@ -211,10 +230,47 @@ impl Inputs {
         for (name, key, optional) in [
             ("AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY_ID", false),
             ("AWS_SECRET_ACCESS_KEY", "AWS_SECRET_ACCESS_KEY", false),
+            ("AWS_SESSION_TOKEN", "AWS_SESSION_TOKEN", true),
             ("STORE_CA", "ca.crt", true),
         ] {
             let from = json!({"secretKeyRef": {"name": secret, "key": key, "optional": optional}});
             self.env.push(json!({"name": name, "valueFrom": from}));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_is_addressed_and_checked_as_its_store_says() {
+        let variables = |bucket: Value| {
+            let mut inputs = Inputs::default();
+            inputs.bucket(&serde_json::from_value(bucket).unwrap());
+            let set = inputs
+                .env
+                .iter()
+                .map(|it| format!("{}={}", it["name"], it["value"]).replace('"', ""));
+            set.collect::<Vec<_>>()
+        };
+        assert_eq!(
+            variables(json!({"bucket": "b"})),
+            ["AWS_CHECKSUM_ALGORITHM=sha256"]
+        );
+        assert_eq!(
+            variables(json!({"bucket": "b", "endpoint": "https://s3.example.com/"})),
+            ["AWS_ENDPOINT=https://s3.example.com"]
+        );
+        assert_eq!(
+            variables(
+                json!({"bucket": "b", "endpoint": "https://s3.example.com", "virtualHosted": true, "checksums": true})
+            ),
+            [
+                "AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true",
+                "AWS_ENDPOINT=https://b.s3.example.com",
+                "AWS_CHECKSUM_ALGORITHM=sha256"
+            ]
+        );
     }
 }

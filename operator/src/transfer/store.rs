@@ -51,6 +51,22 @@ impl Location {
         Ok((Box::new(store.build()?), path))
     }
 
+    /// Deletes what killed uploads of this file have left in a directory: object_store stages them as `FILE#1`, `FILE#2`
+    /// and so on.
+    pub(super) fn remove_partial_uploads(&self) -> anyhow::Result<()> {
+        let Some(directory) = &self.directory else {
+            return Ok(());
+        };
+        let file = directory.join(Path::parse(&self.file)?.as_ref());
+        for attempt in 1.. {
+            match std::fs::remove_file(format!("{}#{attempt}", file.display())) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => break,
+                removed => removed?,
+            }
+        }
+        Ok(())
+    }
+
     fn client_options(&self) -> anyhow::Result<ClientOptions> {
         let private = self.authorities.as_deref().unwrap_or_default();
         let mut roots = Certificate::from_pem_bundle(private.as_bytes())?;
@@ -66,5 +82,27 @@ impl Location {
         Ok(roots
             .into_iter()
             .fold(options, ClientOptions::with_root_certificate))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_partial_uploads_of_this_file_are_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["a", "a#1", "a#2", "b#1"] {
+            std::fs::write(directory.path().join(name), "").unwrap();
+        }
+        let location = Location {
+            directory: Some(directory.path().to_owned()),
+            bucket: None,
+            authorities: None,
+            file: "/a".to_owned(),
+        };
+        location.remove_partial_uploads().unwrap();
+        let left = ["a", "a#1", "a#2", "b#1"].map(|name| directory.path().join(name).exists());
+        assert_eq!(left, [true, false, false, true]);
     }
 }

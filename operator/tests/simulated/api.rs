@@ -1,47 +1,51 @@
-//! The API server's side of the world, as a service that the operator's client talks to.
+//! The API server's side of the world. It speaks HTTP, so that the operator's client is the one that the program builds.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{net::Ipv4Addr, sync::Arc};
 
-use futures::future::BoxFuture;
-use http::{Method, Request, Response};
-use kube::client::Body;
+use axum::{Router, body::Body, extract::Request, response::Response, serve::ListenerExt as _};
+use http::Method;
+use kube::{Client, Config};
 use serde_json::{Value, json};
-use tower::{Service, service_fn};
 
 use super::world::{Refused, Shared, World};
 
-type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+/// A client of a new server, which lives as long as the test's runtime.
+pub(crate) fn client(world: &Shared) -> Client {
+    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let listener = tokio::net::TcpListener::from_std(listener).unwrap();
+    let listener = listener.tap_io(|stream| stream.set_nodelay(true).unwrap());
+    let world = Arc::clone(world);
+    let routes = Router::new().fallback(move |request| answer(Arc::clone(&world), request));
+    tokio::spawn(axum::serve(listener, routes).into_future());
+    lockstep_operator::kubernetes::client(Config::new(url.parse().unwrap())).unwrap()
+}
 
-/// Answers requests by the world; never, if the operator was killed after the request.
-pub(crate) fn service(
-    world: Shared,
-) -> impl Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future = Answer>
-+ Send
-+ Clone {
-    service_fn(move |request: Request<Body>| -> Answer {
-        let world = Arc::clone(&world);
-        Box::pin(async move {
-            let (head, body) = request.into_parts();
-            let body = body.collect_bytes().await.unwrap_or_default();
-            let body: Value = serde_json::from_slice(&body).unwrap_or(Value::Null);
-            let query = head.uri.query().unwrap_or_default();
-            let (answer, is_killed) = {
-                let mut world = world.lock();
-                let answer = handle(&mut world, &head.method, head.uri.path(), query, &body);
-                (answer, world.is_killed())
-            };
-            if is_killed {
-                std::future::pending::<()>().await;
-            }
-            let (code, body) = match answer {
-                Ok(object) => (200, object),
-                Err(refused) => (refused.code(), status(&refused)),
-            };
-            let mut response = Response::new(Body::from(body.to_string().into_bytes()));
-            *response.status_mut() = http::StatusCode::from_u16(code).unwrap();
-            Ok(response)
-        })
-    })
+/// Answers a request by the world; never, if the operator was killed after the request.
+async fn answer(world: Shared, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let body = axum::body::to_bytes(body, usize::MAX)
+        .await
+        .unwrap_or_default();
+    let body: Value = serde_json::from_slice(&body).unwrap_or(Value::Null);
+    let query = head.uri.query().unwrap_or_default();
+    let (answer, is_killed) = {
+        let mut world = world.lock();
+        let answer = handle(&mut world, &head.method, head.uri.path(), query, &body);
+        (answer, world.is_killed())
+    };
+    if is_killed {
+        std::future::pending::<()>().await;
+    }
+    let (code, body) = match answer {
+        Ok(object) => (200, object),
+        Err(refused) => (refused.code(), status(&refused)),
+    };
+    Response::builder()
+        .status(code)
+        .body(Body::from(body.to_string()))
+        .unwrap()
 }
 
 fn status(refused: &Refused) -> Value {
@@ -126,7 +130,10 @@ fn handle(
             world.delete(plural, name, body.get("preconditions"))?;
             Ok(deleted())
         }
-        other => panic!("the operator asks for {other:?}"),
+        other => {
+            world.report_harm(format!("the operator asks for {other:?}"));
+            Err(Refused::Broken)
+        }
     }
 }
 

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
 use futures::stream::Empty;
-use kube::Client;
 use lockstep_operator::crd::v1alpha1::SyncCache;
 use lockstep_proto::cache::v1::{
     self as pb,
@@ -192,7 +191,7 @@ impl CacheService for Door {
 async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
     let network = Ipv4Addr::new(127, 66, 0, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, json!({}))));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     settle(&world, &client, "creation").await;
     world.lock().plant("synccaches/sessions", json!({

@@ -22,7 +22,7 @@ use crate::{
 async fn settled(last: u8) -> (Shared, Client, tokio::task::JoinHandle<()>) {
     let network = Ipv4Addr::new(127, 62, last, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, json!({}))));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     settle(&world, &client, "creation").await;
     (world, client, members)

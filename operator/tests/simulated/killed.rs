@@ -7,7 +7,6 @@
 
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
-use kube::Client;
 use lockstep_operator::{cluster, crd::v1alpha1::SyncCluster};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -130,7 +129,7 @@ fn differences(expected: &Value, found: &Value, path: &str) -> Vec<String> {
 /// were.
 async fn history(cause: Cause, network: Ipv4Addr, kill: Option<u32>) -> (Value, u32) {
     let world: Shared = Arc::new(Mutex::new(World::new(network, cause.before())));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     let what = format!("{cause:?}, killed after change {kill:?}");
     if !matches!(cause, Cause::Create) {

@@ -14,6 +14,7 @@ mod objects;
 mod queues;
 mod random;
 mod releases;
+mod sizes;
 mod states;
 mod tls;
 mod upkeep;

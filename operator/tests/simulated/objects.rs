@@ -44,7 +44,7 @@ fn foreign(shared: bool) -> Value {
 async fn world(last: u8, spec: Value) -> (Shared, Client, tokio::task::JoinHandle<()>) {
     let network = Ipv4Addr::new(127, 61, last, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, spec)));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     (world, client, members)
 }

@@ -339,7 +339,7 @@ const OURS: &str = "SyncQueue default/orders";
 async fn world(last: u8, spec: &Value) -> (Shared, Client, JoinHandle<()>) {
     let network = Ipv4Addr::new(127, 65, last, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, json!({}))));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     settle(&world, &client, "creation").await;
     plant(&mut world.lock(), spec);

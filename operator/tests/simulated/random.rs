@@ -7,7 +7,6 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use kube::Client;
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -96,7 +95,7 @@ async fn killed_hundreds_of_times_it_converges_each_time() {
     let mut random = Random(seed);
     let network = Ipv4Addr::new(127, 64, 0, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, json!({}))));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     settle(&world, &client, "creation").await;
     let mut wanted = Wanted {

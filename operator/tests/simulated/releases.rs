@@ -45,7 +45,7 @@ pub(crate) fn checked(pod: &Value) -> Value {
 async fn running(last: u8, spec: Value) -> (Shared, Client, tokio::task::JoinHandle<()>) {
     let network = Ipv4Addr::new(127, 71, last, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, spec)));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     settle(&world, &client, "creation").await;
     (world, client, members)

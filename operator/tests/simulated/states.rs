@@ -22,7 +22,7 @@ use crate::{
 pub(crate) async fn settled(last: u8) -> (Shared, Client, tokio::task::JoinHandle<()>) {
     let network = Ipv4Addr::new(127, 63, last, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, json!({}))));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     settle(&world, &client, "creation").await;
     assert_eq!(degraded(&world.lock().cluster()), None);
@@ -254,6 +254,14 @@ async fn no_lead_is_handed_over_for_an_eviction_that_is_not_allowed() {
     }
     settle(&world, &client, "a budget that is spent").await;
     assert_eq!(world.lock().transfers, 0);
+    world.lock().refused_evictions = 0;
+    let cluster = serde_json::from_value(world.lock().cluster()).unwrap();
+    drop(Box::pin(reconcile(Arc::new(cluster), operator(&client, &world))).await);
+    assert_eq!(
+        world.lock().refused_evictions,
+        1,
+        "each try is a new decision"
+    );
     world.lock().allow();
     settle(&world, &client, "a budget that allows it").await;
     assert_eq!(world.lock().transfers, 3);
@@ -446,7 +454,7 @@ async fn the_only_replica_is_restarted_without_a_hand_over() {
     let network = Ipv4Addr::new(127, 63, 130, 0);
     let spec = json!({"replicationFactor": 1});
     let world: Shared = Arc::new(Mutex::new(World::new(network, spec)));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     settle(&world, &client, "creation").await;
     world.lock().patch_spec(&json!({"image": "next"}));

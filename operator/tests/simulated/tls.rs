@@ -56,7 +56,7 @@ pub(crate) async fn secured(last: u8) -> (Shared, Client, Nodes) {
     );
     let spec = json!({"tls": null});
     let world: Shared = Arc::new(Mutex::new(World::new(network, spec)));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), behind).await;
     let mut doors = JoinSet::new();
     for ordinal in 0..DOORS {

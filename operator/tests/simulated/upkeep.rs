@@ -19,7 +19,7 @@ use crate::{
 pub(crate) async fn cluster(last: u8, spec: Value) -> (Shared, Client, JoinHandle<()>) {
     let network = Ipv4Addr::new(127, 90, last, 0);
     let world: Shared = Arc::new(Mutex::new(World::new(network, spec)));
-    let client = Client::new(api::service(Arc::clone(&world)), "default");
+    let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     settle(&world, &client, "creation").await;
     (world, client, members)

@@ -112,6 +112,11 @@ pub(crate) struct World {
     is_growth_denied: bool,
     /// Somebody else's evictions leave no room for the operator's.
     is_eviction_denied: bool,
+    pub(crate) refused_evictions: u32,
+    /// The most that the storage class provides.
+    pub(crate) largest_volume: u64,
+    /// An admission webhook undoes every change of a claim's size.
+    pub(crate) is_growth_undone: bool,
     /// What the members keep for their clients.
     pub(crate) queues: Queues,
     pub(crate) namespaces: Namespaces,
@@ -156,6 +161,9 @@ impl World {
             is_pod_denied: false,
             is_growth_denied: false,
             is_eviction_denied: false,
+            refused_evictions: 0,
+            largest_volume: u64::MAX,
+            is_growth_undone: false,
             queues: Queues::default(),
             namespaces: Namespaces::new(),
             users: Users::new(),
@@ -501,11 +509,10 @@ impl World {
             notes.remove("lockstep.dev/restoring");
             notes.remove("lockstep.dev/migrating-from");
         }
-        merge(&mut object, patch);
-        let size = "/spec/volumeClaimTemplates/0/spec/resources/requests/storage";
-        if let Some(size) = object.pointer_mut(size) {
-            *size = json!(canonical(size.as_str().unwrap()));
+        if !(is_growth && self.is_growth_undone) {
+            merge(&mut object, patch);
         }
+        canonicalize_sizes(&mut object);
         if before.as_ref().is_some_and(|before| same(before, &object)) {
             return Ok(object);
         }
@@ -591,6 +598,7 @@ impl World {
     ) -> Result<(), Refused> {
         self.get("pods", name)?;
         if self.is_eviction_denied {
+            self.refused_evictions += 1;
             return Err(Refused::TooManyRequests);
         }
         let others = self.nodes();
@@ -943,7 +951,9 @@ impl World {
         }
         let mut claimed = self.objects[&claim].clone();
         let asked = claimed["spec"]["resources"]["requests"]["storage"].clone();
-        if claimed["status"]["capacity"]["storage"] != asked {
+        let is_provided =
+            bytes(asked.as_str().unwrap()).is_none_or(|asked| asked <= self.largest_volume);
+        if is_provided && claimed["status"]["capacity"]["storage"] != asked {
             claimed["status"] = json!({"capacity": {"storage": asked}});
             self.put(&claim, claimed.clone());
         }
@@ -1139,12 +1149,29 @@ fn merge(into: &mut Value, patch: &Value) {
     }
 }
 
-/// An amount as the API server spells it.
+fn canonicalize_sizes(object: &mut Value) {
+    for claim in ["", "/spec/volumeClaimTemplates/0"] {
+        if let Some(size) = object.pointer_mut(&format!("{claim}/spec/resources/requests/storage"))
+        {
+            *size = json!(canonical(size.as_str().unwrap()));
+        }
+    }
+}
+
+/// An amount as the API server spells it: in thousandths if it is no whole number.
 fn canonical(size: &str) -> String {
     const GIB: u64 = 1 << 30;
-    let bytes = bytes(size).unwrap();
-    assert_eq!(bytes % GIB, 0, "{size} is no size of this world");
-    format!("{}Gi", bytes / GIB)
+    if let Some((whole, tenths)) = size
+        .strip_suffix("Gi")
+        .and_then(|number| number.split_once('.'))
+    {
+        let tenths: u64 = format!("{whole}{tenths}").parse().unwrap();
+        return format!("{}m", tenths * GIB * 100);
+    }
+    match bytes(size) {
+        Some(bytes) if bytes % GIB == 0 => format!("{}Gi", bytes / GIB),
+        Some(_) | None => size.to_owned(),
+    }
 }
 
 fn hash(value: &Value) -> String {

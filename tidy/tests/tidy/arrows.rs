@@ -232,6 +232,7 @@ const OPERATOR: Crate = Crate {
             "finalizer",
             "health",
             "hex",
+            "kubernetes",
             "lease",
             "metrics",
             "secret",

@@ -20,9 +20,10 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
-    Api, Client, Config,
+    Api, Config,
     config::{KubeConfigOptions, Kubeconfig},
 };
+use lockstep_operator::kubernetes;
 use tokio::net::TcpListener;
 
 use arguments::{Arguments, Own};
@@ -61,7 +62,8 @@ async fn run(arguments: Arguments) -> anyhow::Result<u8> {
     let config = Box::pin(configuration(&arguments)).await?;
     let namespace = arguments.namespace.as_deref();
     let namespace = namespace.unwrap_or(&config.default_namespace).to_owned();
-    let client = Client::try_from(config).context("the Kubernetes API cannot be reached")?;
+    let client = kubernetes::client(kubernetes::with_proxy_of_environment(config))
+        .context("the Kubernetes API cannot be reached")?;
     let clusters = Api::namespaced(client.clone(), &namespace);
     let cluster = find::cluster(&clusters, &namespace, arguments.cluster.as_deref()).await?;
     let pods = Api::namespaced(client.clone(), &namespace);

@@ -17,10 +17,10 @@ use super::{VOLUME_MANAGER, claim_name, is_gone, is_outdated};
 use crate::{
     cluster::{
         build::{CLUSTER_ID_ANNOTATION, MANAGER, NODE_ID_ANNOTATION},
-        dereference::Dereferenced,
+        dereference::{Dereferenced, requested},
         identity::ClusterId,
         plan::Action,
-        validate::Valid,
+        validate::{Valid, quantity},
     },
     crd::v1alpha1::SyncCluster,
     members::{self, Addressees, Change, ChangeError},
@@ -46,6 +46,11 @@ pub enum ActionError {
         "pod {0} is not evicted now, because the PodDisruptionBudget does not allow another one to be away"
     )]
     BudgetSpent(String),
+    /// The API server accepts a size, and stores another.
+    #[error(
+        "the claim {0} does not keep the size that it is given: see whether an admission webhook changes it"
+    )]
+    SizeNotKept(String),
 }
 
 fn refused(what: &'static str) -> impl Fn(kube::Error) -> ActionError {
@@ -300,24 +305,21 @@ impl Hands<'_> {
     }
 
     async fn grow_volume(&self, ordinal: u32, bytes: u64) -> Result<(), ActionError> {
-        // The user's own spelling where it says the same.
-        let size = if bytes == self.valid.desired.storage_bytes {
-            self.valid.spec.storage.size.clone()
-        } else {
-            bytes.to_string()
-        };
-        let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+        let patch = json!({"spec": {"resources": {"requests": {"storage": quantity(bytes)}}}});
         let claims: Api<PersistentVolumeClaim> = self.api();
         let parameters = PatchParams {
             field_manager: Some(VOLUME_MANAGER.to_owned()),
             ..PatchParams::default()
         };
         let name = claim_name(&self.valid.name, ordinal);
-        claims
+        let claim = claims
             .patch(&name, &parameters, &Patch::Merge(&patch))
-            .await
-            .map(drop)
-            .map_err(refused("enlarge a volume"))
+            .await;
+        // Otherwise this would be the plan's step for ever, and nothing would be repaired.
+        if requested(&claim.map_err(refused("enlarge a volume"))?) != Some(bytes) {
+            return Err(ActionError::SizeNotKept(name));
+        }
+        Ok(())
     }
 
     /// Evicts a pod, so that the budget counts it, whoever else evicts at the same time; or only asks

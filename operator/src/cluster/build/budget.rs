@@ -10,12 +10,18 @@ use kube::core::DynamicObject;
 use serde_json::json;
 
 use super::{Valid, label_selector, metadata};
-use crate::served::BudgetVersion;
+use crate::served::Served;
 
-pub(super) fn budget(valid: &Valid, version: BudgetVersion, evictable: u32) -> DynamicObject {
-    let mut object = DynamicObject::new(&valid.name, &version.resource());
+pub(super) fn budget(valid: &Valid, served: Served, evictable: u32) -> DynamicObject {
+    let mut object = DynamicObject::new(&valid.name, &served.budget.resource());
     object.metadata = metadata(valid, valid.name.clone());
-    object.data =
-        json!({"spec": {"maxUnavailable": evictable, "selector": label_selector(&valid.name)}});
+    let selector = label_selector(&valid.name);
+    let spec = if served.evicts_unhealthy_pods {
+        // By default, a pod that crashes would keep its machine from being drained.
+        json!({"maxUnavailable": evictable, "selector": selector, "unhealthyPodEvictionPolicy": "AlwaysAllow"})
+    } else {
+        json!({"maxUnavailable": evictable, "selector": selector})
+    };
+    object.data = json!({"spec": spec});
     object
 }

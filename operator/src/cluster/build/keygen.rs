@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{Container, PodSpec};
 use super::{
     CONTAINER,
     pod::MOUNT,
-    tls::{KEYS_MOUNT, SEAL, TLS_MOUNT, key_file},
+    tls::{KEY_FILE, SEAL, TLS_MOUNT},
 };
 
 /// The container's name.
@@ -30,9 +30,10 @@ pub(super) fn add(pod: &mut PodSpec) {
         .iter()
         .flatten()
         .filter(|variable| variable.name == "LOCKSTEP_NAME");
+    // A pod template may mount its own /dev/shm.
     let mounts = node.volume_mounts.iter().flatten();
     let mounts =
-        mounts.filter(|mount| [MOUNT, TLS_MOUNT, KEYS_MOUNT].contains(&mount.mount_path.as_str()));
+        mounts.filter(|mount| [MOUNT, TLS_MOUNT, "/dev/shm"].contains(&mount.mount_path.as_str()));
     let keygen = Container {
         name: KEYGEN.to_owned(),
         image: node.image.clone(),
@@ -42,7 +43,7 @@ pub(super) fn add(pod: &mut PodSpec) {
             format!("--certificate={TLS_MOUNT}/$(LOCKSTEP_NAME).crt"),
             format!("--store={MOUNT}/tls-keys"),
             format!("--store-key={TLS_MOUNT}/{SEAL}"),
-            format!("--private-out={}", key_file()),
+            format!("--private-out={KEY_FILE}"),
             format!("--public-out={MESSAGE}"),
         ]),
         env: Some(name.cloned().collect()),

@@ -20,7 +20,7 @@ use k8s_openapi::{
 
 use super::{
     BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, defaults, encryption, external_host,
-    first_release, keygen, label_selector, labels, non_empty, overlay, pod_host, tls,
+    first_release, keygen, label_selector, labels, non_empty, oidc, overlay, pod_host, tls,
 };
 use crate::{
     cluster::{
@@ -128,7 +128,8 @@ fn preset(valid: &Valid, served: Served) -> PodTemplateSpec {
             volumes: Some(
                 [zone_volume()]
                     .into_iter()
-                    .chain(tls::volumes(valid))
+                    .chain(tls::volume(valid))
+                    .chain(oidc::volume(valid))
                     .chain(encryption::volume(valid))
                     .collect(),
             ),
@@ -215,7 +216,8 @@ fn mounts(valid: &Valid) -> Vec<VolumeMount> {
     };
     [data, zone]
         .into_iter()
-        .chain(tls::mounts(valid))
+        .chain(tls::mount(valid))
+        .chain(oidc::mount(valid))
         .chain(encryption::mount(valid))
         .collect()
 }
@@ -337,6 +339,7 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
     ];
     environment.extend(tls::environment(valid));
     environment.extend(encryption::environment(valid));
+    environment.extend(oidc::environment(valid));
     environment.extend(defaults::environment(valid));
     environment
 }

@@ -23,6 +23,7 @@ use super::{
     RESTORING_ANNOTATION, SHARDS_ANNOTATION, SPEC_ANNOTATION, VOLUME, Valid, label_selector,
     metadata, peers_name, selector,
 };
+use crate::cluster::validate::{bytes, quantity};
 
 /// Longest spec that is noted, in bytes: all annotations of an object have 256 KiB.
 const MAX_NOTED_SPEC: usize = 128 << 10;
@@ -92,12 +93,9 @@ fn annotations(valid: &Valid, plan: &Plan, keeper: &str) -> BTreeMap<String, Str
 }
 
 fn claim(valid: &Valid, plan: &Plan) -> PersistentVolumeClaim {
-    // The user's own spelling where it says the same, because it is what people will look for.
-    let size = if plan.storage_bytes == valid.desired.storage_bytes {
-        valid.spec.storage.size.clone()
-    } else {
-        plan.storage_bytes.to_string()
-    };
+    let present = valid.template_size.clone();
+    let present = present.filter(|size| bytes(size) == Some(plan.storage_bytes));
+    let size = present.unwrap_or_else(|| quantity(plan.storage_bytes));
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(VOLUME.to_owned()),

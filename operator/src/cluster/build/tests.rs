@@ -237,7 +237,6 @@ fn an_overlay_may_mount_the_data_once_more_but_not_elsewhere() {
             "/var/lib/lockstep",
             "/etc/lockstep-zone",
             "/etc/lockstep-tls",
-            "/run/lockstep-tls",
             "/backup"
         ]
     );

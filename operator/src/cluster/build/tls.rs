@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 
 use k8s_openapi::api::core::v1::{
-    EmptyDirVolumeSource, EnvVar, PodSpec, Secret, SecretVolumeSource, Volume, VolumeMount,
+    EnvVar, PodSpec, Secret, SecretVolumeSource, Volume, VolumeMount,
 };
 use lockstep_authority::Pair;
 use serde_json::{Value, json};
@@ -40,10 +40,9 @@ const TLS_VOLUME: &str = "lockstep-tls";
 pub(super) const TLS_MOUNT: &str = "/etc/lockstep-tls";
 /// The key that encrypts the nodes' own keys, in that volume.
 pub(crate) const SEAL: &str = "seal";
-/// The volume in memory with a node's own keys.
-const KEYS_VOLUME: &str = "lockstep-tls-keys";
-/// Where that is.
-pub(super) const KEYS_MOUNT: &str = "/run/lockstep-tls";
+/// A node's own keys, in memory that the containers of a pod share. An emptyDir would make `kubectl drain` and the cluster
+/// autoscaler refuse the pod.
+pub(super) const KEY_FILE: &str = "/dev/shm/lockstep-tls-keys";
 /// Tells a node its stage.
 const MODE: &str = "LOCKSTEP_TLS_MODE";
 
@@ -104,11 +103,6 @@ const fn mode(stage: Stage) -> Option<&'static str> {
         Stage::Prefer => Some("prefer"),
         Stage::Require => Some("require"),
     }
-}
-
-/// The node's `tls_key_file`.
-pub(super) fn key_file() -> String {
-    format!("{KEYS_MOUNT}/keys")
 }
 
 /// The Secrets, the authority's first: what it has issued is worth nothing without it.
@@ -189,38 +183,24 @@ fn rights(valid: &Valid) -> String {
         })
 }
 
-pub(super) fn volumes(valid: &Valid) -> impl Iterator<Item = Volume> {
-    let shared = Volume {
+pub(super) fn volume(valid: &Valid) -> Option<Volume> {
+    valid.has_tls().then(|| Volume {
         name: TLS_VOLUME.to_owned(),
         secret: Some(SecretVolumeSource {
             secret_name: Some(nodes_secret(&valid.name)),
             ..SecretVolumeSource::default()
         }),
         ..Volume::default()
-    };
-    let own = Volume {
-        name: KEYS_VOLUME.to_owned(),
-        empty_dir: Some(EmptyDirVolumeSource {
-            medium: Some("Memory".to_owned()),
-            size_limit: None,
-        }),
-        ..Volume::default()
-    };
-    [shared, own].into_iter().filter(|_| valid.has_tls())
+    })
 }
 
-pub(super) fn mounts(valid: &Valid) -> impl Iterator<Item = VolumeMount> {
-    let mounts = [
-        (TLS_VOLUME, TLS_MOUNT, Some(true)),
-        (KEYS_VOLUME, KEYS_MOUNT, None),
-    ];
-    let mounts = mounts.map(|(name, path, read_only)| VolumeMount {
-        name: name.to_owned(),
-        mount_path: path.to_owned(),
-        read_only,
+pub(super) fn mount(valid: &Valid) -> Option<VolumeMount> {
+    valid.has_tls().then(|| VolumeMount {
+        name: TLS_VOLUME.to_owned(),
+        mount_path: TLS_MOUNT.to_owned(),
+        read_only: Some(true),
         ..VolumeMount::default()
-    });
-    mounts.into_iter().filter(|_| valid.has_tls())
+    })
 }
 
 /// Where the node finds its certificate and its key, and who may do what.
@@ -228,7 +208,7 @@ pub(super) fn environment(valid: &Valid) -> impl Iterator<Item = EnvVar> {
     let has_tls = valid.has_tls();
     let variables = [
         variable("LOCKSTEP_TLS_DIR", has_tls.then_some(TLS_MOUNT)),
-        variable("LOCKSTEP_TLS_KEY_FILE", has_tls.then(key_file)),
+        variable("LOCKSTEP_TLS_KEY_FILE", has_tls.then_some(KEY_FILE)),
         variable(MODE, mode(valid.stage)),
         variable(
             "LOCKSTEP_AUTH_DIR",

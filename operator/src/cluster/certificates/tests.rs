@@ -322,3 +322,40 @@ fn a_given_token_replaces_the_administrators_unless_it_is_weak() {
     let token = Token::new(ADMIN).unwrap();
     assert_eq!(with(token.reveal()), (Some(token), None));
 }
+
+/// As Active Directory names its CAs, made by OpenSSL.
+#[test]
+fn a_ca_whose_name_repeats_an_attribute_issues_and_its_end_is_announced() {
+    let made = std::process::Command::new("openssl")
+        .args(
+            "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -days 40"
+                .split(' '),
+        )
+        .args(["-subj", "/DC=com/DC=example/CN=Example CA"])
+        .output();
+    let Ok(made) = made else {
+        println!("skipped: openssl is not installed");
+        return;
+    };
+    let made = String::from_utf8(made.stdout).unwrap();
+    let (key, certificate) = made.split_at(made.find("-----BEGIN CERTIFICATE").unwrap());
+    let ca = Pair {
+        certificate: certificate.to_owned(),
+        key: key.to_owned(),
+    };
+    let seen = Seen {
+        given: [("corp".to_owned(), files(&ca))].into(),
+        ..fresh()
+    };
+    let (spec, now) = (json!({"tls": {"caSecretName": "corp"}}), SystemTime::now());
+
+    let renewed = next(&spec, &seen, now);
+    assert_eq!(certificates(&renewed.held).count(), 6);
+    assert!(believe(&renewed.held, &renewed.held, now));
+    assert!(renewed.warning.is_none());
+    let warning = next(&spec, &seen, now + 11 * DAY).warning;
+    assert!(
+        matches!(warning, Some(CertificateError::CaEnds { .. })),
+        "{warning:?}"
+    );
+}

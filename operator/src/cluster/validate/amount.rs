@@ -4,43 +4,61 @@
 
 use std::time::Duration;
 
-/// The suffixes of sizes, and what they stand for.
-const SUFFIXES: [(&str, u64); 11] = [
-    ("Ki", 1 << 10),
-    ("Mi", 1 << 20),
-    ("Gi", 1 << 30),
-    ("Ti", 1 << 40),
-    ("Pi", 1 << 50),
-    ("k", 1_000),
-    ("M", 1_000_000),
-    ("G", 1_000_000_000),
-    ("T", 1_000_000_000_000),
-    ("P", 1_000_000_000_000_000),
-    ("", 1),
-];
+/// Kubernetes caps quantities at this.
+const MAX_BYTES: u128 = i64::MAX as u128;
+/// Most digits that are read: more than Kubernetes keeps, and few enough for 128 bits.
+const MAX_DIGITS: usize = 28;
 
-/// A size in bytes, rounded up: `10Gi`, `1.5G`, `1073741824`.
+/// What a suffix stands for: a power of two, and a power of ten.
+fn scale(suffix: &str) -> Option<(u32, i32)> {
+    const BINARY: [&str; 6] = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
+    const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
+    let binary = (1..).zip(BINARY).find(|(_, name)| *name == suffix);
+    let decimal = (-3..).zip(DECIMAL).find(|(_, name)| *name == suffix);
+    match (binary, decimal) {
+        (Some((power, _)), _) => Some((10 * power, 0)),
+        (None, Some((power, _))) => Some((0, 3 * power)),
+        (None, None) => Some((
+            0,
+            suffix.strip_prefix(['e', 'E'])?.parse::<i16>().ok()?.into(),
+        )),
+    }
+}
+
+/// A quantity of Kubernetes in bytes, rounded up: `10Gi`, `1.5G`, `1e9`, `1181116006400m`. None if it is negative, or
+/// more than Kubernetes can hold.
 #[must_use]
 pub fn bytes(text: &str) -> Option<u64> {
-    let (number, factor) = SUFFIXES
-        .iter()
-        .find_map(|(suffix, factor)| Some((text.strip_suffix(suffix)?, *factor)))?;
+    let text = text.strip_prefix('+').unwrap_or(text);
+    let suffix = text.trim_start_matches(|sign: char| sign.is_ascii_digit() || sign == '.');
+    let number = text.strip_suffix(suffix)?;
     let (whole, part) = number.split_once('.').unwrap_or((number, ""));
-    let is_number = |text: &str| !text.is_empty() && text.chars().all(|sign| sign.is_ascii_digit());
-    if !is_number(whole) || (number.contains('.') && !is_number(part)) || part.len() > 9 {
+    if whole.len() + part.len() > MAX_DIGITS {
         return None;
     }
-    let whole = whole.parse::<u64>().ok()?.checked_mul(factor)?;
-    if part.is_empty() {
-        return Some(whole);
-    }
-    let scale = 10_u128.pow(u32::try_from(part.len()).ok()?);
-    let part = part
+    let (twos, tens) = scale(suffix)?;
+    let digits = format!("{whole}{part}")
         .parse::<u128>()
         .ok()?
-        .checked_mul(u128::from(factor))?
-        .div_ceil(scale);
-    whole.checked_add(u64::try_from(part).ok()?)
+        .checked_mul(1 << twos)?;
+    let tens = tens - i32::try_from(part.len()).ok()?;
+    let factor = 10_u128.checked_pow(tens.unsigned_abs())?;
+    let bytes = if tens < 0 {
+        digits.div_ceil(factor)
+    } else {
+        digits.checked_mul(factor)?
+    };
+    u64::try_from(bytes).ok().filter(|_| bytes <= MAX_BYTES)
+}
+
+/// A quantity for so many whole bytes, in the largest binary unit that divides them.
+#[must_use]
+pub fn quantity(bytes: u64) -> String {
+    let mut units = [("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)].into_iter();
+    match units.find(|(_, shift)| bytes > 0 && bytes.trailing_zeros() >= *shift) {
+        Some((unit, shift)) => format!("{}{unit}", bytes >> shift),
+        None => bytes.to_string(),
+    }
 }
 
 /// A time: `0`, `30s`, `1h30m`.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Founded, FoundedStorage, Problem, bytes, duration, validate};
+use super::{Founded, FoundedStorage, Problem, bytes, duration, quantity, validate};
 use crate::crd::v1alpha1::SyncCluster;
 
 fn cluster(spec: serde_json::Value) -> SyncCluster {
@@ -55,7 +55,8 @@ fn what_is_for_ever_cannot_change() {
         replication_factor: Some(3),
         storage: Some(FoundedStorage {
             class: None,
-            bytes: 10 << 30,
+            size: "10Gi".to_owned(),
+            least_bytes: 10 << 30,
             is_annotated: true,
         }),
         tls: Some(super::Progress::stopped(super::Stage::Plain)),
@@ -111,7 +112,16 @@ fn amounts() {
         ("0.1k", Some(100)),
         ("", None),
         ("Gi", None),
-        ("1.Gi", None),
+        ("1.Gi", Some(1 << 30)),
+        ("1181116006400m", Some(1_181_116_007)),
+        ("12e6", Some(12_000_000)),
+        ("15E-1", Some(2)),
+        ("+.5Ki", Some(512)),
+        ("2E", Some(2_000_000_000_000_000_000)),
+        ("7Ei", Some(7 << 60)),
+        ("8Ei", None),
+        ("1.2.3", None),
+        ("1gi", None),
         ("-1", None),
         ("99999999999P", None),
     ] {
@@ -206,5 +216,29 @@ fn options_that_cannot_work_are_refused() {
         (json!({"rollout": {"delay": "soon"}}), "spec.rollout.delay"),
     ] {
         assert_eq!(fields(spec, Some(&plain)), [field]);
+    }
+}
+
+proptest::proptest! {
+    /// Kubernetes rounds a quantity up to thousandths, and gives it back in them.
+    #[test]
+    fn a_size_that_the_crd_admits_reads_the_same_when_it_comes_back(
+        size in r"[0-9]{1,22}(\.[0-9]{1,12})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?",
+        thousandths in 1..1_000_u64,
+    ) {
+        let problems = fields(serde_json::json!({"storage": {"size": size}}), None);
+        match bytes(&size).filter(|bytes| *bytes > 0) {
+            None => assert_eq!(problems, ["spec.storage.size"]),
+            Some(wanted) => {
+                assert_eq!(problems, [""; 0]);
+                assert_eq!(bytes(&quantity(wanted)), Some(wanted));
+                assert_eq!(bytes(&format!("{}{thousandths:03}m", wanted - 1)), Some(wanted));
+            }
+        }
+    }
+
+    #[test]
+    fn a_duration_that_the_crd_admits_is_read(text in r"([0-9]{1,6}(s|m|h)){1,8}") {
+        assert!(duration(&text).is_some());
     }
 }

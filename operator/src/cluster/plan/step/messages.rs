@@ -208,7 +208,7 @@ impl fmt::Display for Action {
             ),
             Self::RecreateSet => write!(
                 out,
-                "the StatefulSet is being recreated with larger volumes; its pods stay"
+                "the StatefulSet is being recreated with the new size of volumes; its pods stay"
             ),
         }
     }

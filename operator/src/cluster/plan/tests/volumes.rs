@@ -195,3 +195,19 @@ fn the_volume_of_another_cluster_is_not_discarded_though_its_node_is_silent() {
     (set.replicas, set.recorded) = (3, Some(3));
     assert_eq!(plan(&world.desired, &observed).step, refused);
 }
+
+#[test]
+fn only_a_claim_that_never_had_data_is_replaced_for_its_size() {
+    let world = World::running(3);
+    let mut observed = world.observe();
+    let pod = observed.pods.get_mut(&1).unwrap();
+    pod.phase = PodPhase::Unschedulable("no volume".to_owned());
+    pod.troubled = Duration::from_secs(60);
+    observed.claims.get_mut(&1).unwrap().requested_bytes = 200 << 40;
+    for is_blank in [false, true] {
+        observed.claims.get_mut(&1).unwrap().is_blank = is_blank;
+        let step = plan(&world.desired, &observed).step;
+        let is_replaced = matches!(step, Step::Act(Action::DiscardVolume { ordinal: 1, .. }));
+        assert_eq!(is_replaced, is_blank, "{step:?}");
+    }
+}

@@ -50,6 +50,7 @@ impl World {
                     uid: claim.uid.to_string(),
                     requested_bytes: claim.requested,
                     capacity_bytes: claim.requested,
+                    is_blank: false,
                     is_terminating: claim.is_terminating,
                     node_id: claim.noted,
                     cluster: claim.cluster(),
