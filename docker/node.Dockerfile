@@ -34,6 +34,7 @@ FROM ${BINARIES} AS binaries
 
 FROM debian:bookworm-slim AS files
 ARG SOURCE_DATE_EPOCH=0
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates
 COPY docker/runtime-root /runtime-root
 COPY --from=binaries /lockstep-node /root-of-image/usr/local/bin/lockstep-node
 RUN /runtime-root /root-of-image lockstep-node

@@ -1,4 +1,5 @@
-{{- if .Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy" }}
+{{- /* By version: `helm template` knows no kinds, and Argo CD and Flux would leave the policy out. */}}
+{{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
 # Enforces spec.deletionProtection. A finalizer could only delay a deletion; this refuses it, also without the operator.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

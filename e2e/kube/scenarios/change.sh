@@ -53,7 +53,12 @@ every_pod() {
 }
 
 scenario_grow() {
-    local start
+    local start class
+    class=$(k get pvc data-demo-0 --output 'jsonpath={.spec.storageClassName}')
+    if [[ $(kubectl get storageclass "$class" --output 'jsonpath={.allowVolumeExpansion}') != true ]]; then
+        skip "grow: the storage class $class does not expand"
+        return
+    fi
     start=$(now)
     patch_cluster demo '{"storage":{"size":"2Gi"}}'
     await "$change_limit" 'the set has larger volumes' small_template

@@ -12,6 +12,15 @@ scenario_install() {
     figure install "$(since "$start")" s
     quietly kubectl create namespace "$namespace"
     check 'the definition explains itself' explains
+    check 'helm template renders the definitions as installed' renders_as_installed "$release-crds" charts/lockstep-crds
+    check 'helm template renders the operator as installed' renders_as_installed "$release" charts/lockstep --set "$(helm_images)"
+}
+# renders_as_installed RELEASE CHART [OPTION...]: as Argo CD and Flux render it, with no more than the version.
+renders_as_installed() {
+    local version
+    version=$(kubectl version --output json | jq --raw-output .serverVersion.gitVersion)
+    diff --ignore-blank-lines <(helm get manifest "$1" -n "$operator_namespace") \
+        <(helm template "$@" -n "$operator_namespace" --kube-version "$version")
 }
 explains() { await 20 'kubectl explain answers' unexplained; }
 unexplained() { [[ $(kubectl explain synccluster.spec.raft.heartbeatMs) == *milliseconds* ]] || echo 'no answer'; }
