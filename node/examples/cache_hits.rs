@@ -64,6 +64,7 @@ async fn agent() -> anyhow::Result<Arc<Agent>> {
             shard: SHARD,
             policy: Policy::Durable,
             identity: None,
+            limit: None,
             sent: now(),
             operation: Operation::Get,
         };

@@ -308,14 +308,16 @@ fn feed<R: Read>(
         let is_taken = match record {
             Record::Part(part) => {
                 let kind = part.kind();
-                let sent = parts.as_ref().map(|parts| parts.blocking_send(part));
+                let is_sent = parts
+                    .as_ref()
+                    .is_some_and(|parts| parts.blocking_send(part).is_ok());
                 if kind == BackupPartKind::End {
                     parts = None;
                 }
                 if let BackupPartKind::Head { cluster_id, .. } = kind {
                     cluster = cluster_id;
                 }
-                sent.is_some_and(|sent| sent.is_ok())
+                is_sent
             }
             Record::Content(content) => contents.blocking_send(content).is_ok(),
         };

@@ -8,7 +8,7 @@ use super::{feed, run, text};
 async fn lines_are_text_and_other_bodies_are_bytes() {
     let fake = FakeCluster::start(1).await;
     let lines: &[&[u8]] = &[b"a", b" b "];
-    let cases: [(&[&str], &[u8], &[&[u8]]); 8] = [
+    let cases: [(&[&str], &[u8], _); 8] = [
         (&[], b"a\n b ", lines),
         (&[], b"\xef\xbb\xbfa\r\n b \r\n\r\n", lines),
         (&[], b"\n \t\na\n\n\xef\xbb\xbf b \n", lines),

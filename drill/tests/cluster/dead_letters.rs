@@ -16,6 +16,7 @@ use lockstep_proto::queue::v1::{
     self as pb, consume_request::Request, consume_response::Response,
     publish_result::Result as Told, queue_service_client::QueueServiceClient,
 };
+use parking_lot::Mutex;
 use tokio::{runtime, sync::oneshot, task::spawn_blocking};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -63,11 +64,7 @@ async fn work(
         let delivery = consumer.next().await?;
         let data = String::from_utf8(delivery.message.data.to_vec())?;
         let is_poison = data == POISON;
-        seen.lock()
-            .unwrap()
-            .entry(data)
-            .or_default()
-            .push(delivery.attempts);
+        seen.lock().entry(data).or_default().push(delivery.attempts);
         if is_poison {
             return Ok((consumer, delivery));
         }
@@ -132,7 +129,7 @@ async fn poison(
             _ = has_failed => {}
         }
     }
-    let mut seen = seen.lock().unwrap().clone();
+    let mut seen = seen.lock().clone();
     let poison = seen.remove(POISON).context("the poison was never seen")?;
     let is_uncharged = seen
         .values()

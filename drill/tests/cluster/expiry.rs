@@ -79,8 +79,10 @@ async fn downtime_counts_and_wrong_clocks_do_not() -> anyhow::Result<()> {
             .await?;
         client.cache(NAME).put("short", "1").ttl(HOUR / 2).await?;
         client.cache(NAME).put("long", "1").ttl(HOUR * 3).await?;
-        let mut settings = QueueSettings::default();
-        settings.partitions = 1;
+        let settings = QueueSettings {
+            partitions: 1,
+            ..QueueSettings::default()
+        };
         client.queues().create(NAME, &settings).await?;
         let producer = client.queues().producer(NAME);
         for (delay, ttl) in [
@@ -167,8 +169,10 @@ async fn an_expired_value_is_absent_at_once() -> anyhow::Result<()> {
             ("back", WritePolicy::Back),
             ("local", WritePolicy::BackLocal { delay }),
         ] {
-            let mut settings = NamespaceSettings::default();
-            settings.write_policy = policy;
+            let settings = NamespaceSettings {
+                write_policy: policy,
+                ..NamespaceSettings::default()
+            };
             client.namespaces().create(name, &settings).await?;
             let cache = client.cache(name);
             let near = second.cache(name).with_near_cache(1 << 20);

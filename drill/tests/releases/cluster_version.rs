@@ -25,8 +25,8 @@ fn marks(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
 async fn versions(cluster: &Cluster) -> anyhow::Result<serde_json::Value> {
     let status = ask(cluster, "status").await?;
     Ok(json!([
-        status["cluster_version"],
-        status["available_cluster_version"]
+        status.get("cluster_version"),
+        status.get("available_cluster_version")
     ]))
 }
 

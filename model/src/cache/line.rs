@@ -206,7 +206,7 @@ impl Line {
             LineEvent::Call(call) => self.enqueue(access.now, call),
             LineEvent::Receive(message) => self.receive(access, message, None, &mut effects),
             LineEvent::ReceiveExpiring(message, expires) => {
-                self.receive(access, message, Some(expires), &mut effects)
+                self.receive(access, message, Some(expires), &mut effects);
             }
             LineEvent::LeaseChanged => {}
             LineEvent::Flush => self.flush(&mut effects),

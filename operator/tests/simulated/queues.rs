@@ -320,15 +320,24 @@ impl QueueService for Door {
         Err(Status::unimplemented(UNUSED))
     }
 
-    async fn redrive_dead_letter(&self, _: Request<pb::RedriveDeadLetterRequest>) -> Result<Response<pb::RedriveDeadLetterResponse>, Status> {
+    async fn redrive_dead_letter(
+        &self,
+        _: Request<pb::RedriveDeadLetterRequest>,
+    ) -> Result<Response<pb::RedriveDeadLetterResponse>, Status> {
         Err(Status::unimplemented(UNUSED))
     }
 
-    async fn delete_dead_letter(&self, _: Request<pb::DeleteDeadLetterRequest>) -> Result<Response<pb::DeleteDeadLetterResponse>, Status> {
+    async fn delete_dead_letter(
+        &self,
+        _: Request<pb::DeleteDeadLetterRequest>,
+    ) -> Result<Response<pb::DeleteDeadLetterResponse>, Status> {
         Err(Status::unimplemented(UNUSED))
     }
 
-    async fn purge_dead_letters(&self, _: Request<pb::PurgeDeadLettersRequest>) -> Result<Response<pb::PurgeDeadLettersResponse>, Status> {
+    async fn purge_dead_letters(
+        &self,
+        _: Request<pb::PurgeDeadLettersRequest>,
+    ) -> Result<Response<pb::PurgeDeadLettersResponse>, Status> {
         Err(Status::unimplemented(UNUSED))
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn purge(
             messages,
         })?,
         Format::Table => {
-            output.write(&format!("{messages} messages were dropped from {shown}\n"))?
+            output.write(&format!("{messages} messages were dropped from {shown}\n"))?;
         }
     }
     if !dead && let Ok(info) = queues.get(name).await {

@@ -38,10 +38,7 @@ pub(in crate::model_based) async fn call(
         QueueCall::Settle(verdict) => consume::settle_held(model, node, at, *verdict).await?,
         QueueCall::Crash { prefetch } => return consume::crash(model, node, at, *prefetch).await,
         QueueCall::Purge => {
-            let request = pb::PurgeRequest {
-                queue: name(at),
-                ..Default::default()
-            };
+            let request = pb::PurgeRequest { queue: name(at) };
             let expected = model.all.get_mut(&at).map(Queue::purge);
             let answer = expect(
                 "purge",
@@ -55,10 +52,7 @@ pub(in crate::model_based) async fn call(
             )?;
         }
         QueueCall::Redrive => {
-            let request = pb::RedriveRequest {
-                queue: name(at),
-                ..Default::default()
-            };
+            let request = pb::RedriveRequest { queue: name(at) };
             let expected = model.all.contains_key(&at).then(|| model.redrive(at));
             let answer = expect(
                 "redrive",

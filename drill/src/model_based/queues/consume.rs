@@ -146,7 +146,6 @@ async fn settle(
                 by_ms: Span::Long.millis(),
             }),
         }),
-        ..Default::default()
     });
     let request = pb::SettleRequest {
         queue: name(at),
@@ -211,8 +210,9 @@ pub(super) async fn crash(
         }
         model
     };
-    *model = outcome(least);
-    Ok((least + 1..=most).map(outcome).collect())
+    let mut outcomes = (least..=most).map(outcome);
+    *model = outcomes.next().unwrap_or_default();
+    Ok(outcomes.collect())
 }
 
 /// Has a runtime of its own, whose end closes the connection without a word, as the end of a process does.

@@ -19,7 +19,7 @@ async fn with_redis(
     scenario: impl AsyncFnOnce(&mut Cluster, &RedisServer) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let Some(redis) = RedisServer::start(PASSWORD).await? else {
-        println!("skipped: there is no redis-server");
+        lockstep_harness::console::say("skipped: there is no redis-server");
         return Ok(());
     };
     let mut options = ClusterOptions::new(name).with_shards(1);
