@@ -104,8 +104,10 @@ async fn operate(
     operation: Operation,
 ) -> Result<(), Stop> {
     let namespace = model.all.get_mut(&at);
-    let may_evict = namespace.as_deref().is_some_and(Namespace::may_evict);
-    let operation = if may_evict {
+    let is_unsure = namespace
+        .as_deref()
+        .is_some_and(|it| it.may_evict() || it.may_use_old_default());
+    let operation = if is_unsure {
         with_own_ttl(operation)
     } else {
         operation
@@ -145,7 +147,7 @@ pub(super) fn encode(settings: NamespaceSettings) -> pb::NamespaceSettings {
     }
 }
 
-/// An answer does not say whether its key had just been evicted, so where that may be, no TTL depends on it.
+/// For where the model cannot know whether the key has just been evicted, or which default TTL applies.
 const fn with_own_ttl(operation: Operation) -> Operation {
     match operation {
         Operation::Put(value, Ttl::Unchanged | Ttl::IfNew(_), when) => {

@@ -4,6 +4,8 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
+use lockstep_proto::cache::v1::WritePolicy;
+
 use crate::model_based::{
     deadline::{Call, Deadline},
     program::{Condition, NamespaceSettings, Operation, Ttl, Value},
@@ -92,6 +94,17 @@ impl Namespace {
 
     pub(super) fn may_evict(&self) -> bool {
         self.may_be_full(true)
+    }
+
+    /// True if a node may still give new values an earlier default TTL, as it does for seconds with `back-local`.
+    pub(super) fn may_use_old_default(&self) -> bool {
+        self.history
+            .iter()
+            .any(|it| it.write_policy == WritePolicy::BackLocal)
+            && self
+                .history
+                .iter()
+                .any(|it| it.default_ttl != self.settings.default_ttl)
     }
 
     /// True if it may refuse to become this one, which has more bytes.
