@@ -14,6 +14,7 @@ mod expiry;
 mod faults;
 mod lanes;
 mod missing_nodes;
+mod namespace_changes;
 mod near_cache;
 mod parts;
 mod protocols;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a change reaches every shard that needs it: see [`crate::telling`].
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use lockstep_model::{
@@ -10,6 +10,7 @@ use lockstep_model::{
     cache::id::{NamespaceId, NamespaceName},
     meta::{NamespaceRecord, UntoldNamespace},
 };
+use tokio::time::timeout;
 
 use crate::{
     coherence::namespaces::Namespace,
@@ -18,6 +19,9 @@ use crate::{
     telling::{MAX_AT_ONCE, Told},
 };
 
+/// How long a request waits for fresh settings. Reads must go on while the meta shard is away.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(250);
+
 /// The namespace of a name.
 ///
 /// # Errors
@@ -25,15 +29,27 @@ use crate::{
 pub async fn find(router: &Arc<Router>, text: &str) -> Result<Arc<Namespace>, Fault> {
     let namespaces = &router.cache.namespaces;
     let Some(known) = namespaces.get(text) else {
-        let name = NamespaceName::new(text);
-        let name = name.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
-        let record = look_up(router, &name).await?;
-        return Ok(namespaces.remember(record));
+        return Box::pin(current(router, text)).await;
     };
     if known.begin_check() {
-        tokio::spawn(check(Arc::clone(router), Arc::clone(&known)));
+        let checked = tokio::spawn(check(Arc::clone(router), Arc::clone(&known)));
+        // Only a request starts the check, so after a quiet time the settings may be of any age.
+        if known.was_idle() && timeout(CHECK_TIMEOUT, checked).await.is_ok() {
+            return Ok(namespaces.get(text).unwrap_or(known));
+        }
     }
     Ok(known)
+}
+
+/// The namespace that has a name now, for requests that no shard would refuse if it were an earlier one.
+///
+/// # Errors
+/// If there is none, or the meta shard does not answer.
+pub async fn current(router: &Router, text: &str) -> Result<Arc<Namespace>, Fault> {
+    let name = NamespaceName::new(text);
+    let name = name.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
+    let record = look_up(router, &name).await?;
+    Ok(router.cache.namespaces.remember(record))
 }
 
 /// Looks at a namespace again.

@@ -15,7 +15,7 @@ use lockstep_model::{
     page::MAX_PAGE_BYTES,
 };
 use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{convert, definitions};
 use crate::{fault::Fault, router::Router};
@@ -26,6 +26,8 @@ const READS_AT_ONCE: usize = 32;
 const COMMIT_TIME: Duration = Duration::from_secs(1);
 /// The longest wait for such a node: the SDK gives up an attempt after a third of its ten seconds.
 const MAX_WAIT: Duration = Duration::from_millis(2_500);
+/// The wait for such a node where it has nothing to commit, as a rule.
+const BRIEF_WAIT: Duration = Duration::from_millis(250);
 /// How often a key is looked at again whose value was replaced while it was read.
 const MAX_TRIES: usize = 10;
 
@@ -39,15 +41,21 @@ pub async fn scan(
 ) -> Result<pb::ScanResponse, Fault> {
     let limit = convert::page_size(request.page_size)?;
     check_prefix(&request.prefix)?;
-    let record = definitions::find(router, &request.namespace).await?;
+    let record = definitions::current(router, &request.namespace).await?;
     let record = &record.record;
     if record.definition.redis.is_some() {
         let words = "has a Redis behind it, which alone knows all keys: list them there, with redis-cli --scan";
         return Err(Fault::invalid("namespace", words));
     }
     let after = token(record.namespace, &request.page_token)?;
-    if let (WritePolicy::BackLocal(delay), None) = (record.definition.write_policy, &after) {
-        write_back(router, record.namespace, delay).await?;
+    match record.definition.write_policy {
+        _ if after.is_some() => {}
+        WritePolicy::BackLocal(delay) => write_back(router, record.namespace, delay).await?,
+        // It may have been `back-local` until a moment ago, and still be for other nodes.
+        WritePolicy::Back | WritePolicy::Through => {
+            let _silent_node =
+                timeout(BRIEF_WAIT, write_back(router, record.namespace, Millis(0))).await;
+        }
     }
     let query = Query::Cache(CacheQuery::Scan {
         namespace: record.namespace,

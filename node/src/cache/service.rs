@@ -441,7 +441,7 @@ impl CacheService for CacheServer {
     ) -> Result<Response<pb::InspectResponse>, Status> {
         let request = request.into_inner();
         let router = self.entry.router()?;
-        let namespace = definitions::find(&router, &request.namespace).await?;
+        let namespace = definitions::current(&router, &request.namespace).await?;
         let key = convert::key("", namespace.record.namespace, &request.key)?;
         Ok(Response::new(inspect(&router, key).await?))
     }

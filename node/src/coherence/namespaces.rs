@@ -1,6 +1,6 @@
 //! What this node remembers of namespaces, by name.
 //!
-//! Invariant: it is looked at anew every [`LIFE`], without anybody waiting for it, so that reads go on while the meta
+//! Invariant: it is looked at anew every [`LIFE`], and nobody waits long for that, so that reads go on while the meta
 //! shard is away.
 
 use std::{
@@ -67,6 +67,11 @@ impl Namespace {
     /// True for the one who is to look at it again.
     pub(crate) fn begin_check(&self) -> bool {
         self.since.elapsed() > LIFE && !self.is_checked.swap(true, Ordering::Relaxed)
+    }
+
+    /// True if nobody has asked for it since it became due to be looked at again, a second or more ago.
+    pub(crate) fn was_idle(&self) -> bool {
+        self.since.elapsed() > LIFE + Duration::from_secs(1)
     }
 
     /// That did not succeed: it is tried again.

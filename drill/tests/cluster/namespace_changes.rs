@@ -1,0 +1,35 @@
+//! What one node does to a namespace holds at the others, which remember namespaces by name.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use lockstep_harness::cluster::{ClusterOptions, with_cluster};
+
+/// Each node is asked alone. `second` knows the namespace before each change.
+const SCRIPT: &str = r#"
+IFS=, read -r one two _ <<<"$LOCKSTEP_ENDPOINTS"
+export LOCKSTEP_ONLY_ENDPOINTS=true
+first() { LOCKSTEP_ENDPOINTS=$one lockstepctl cache "$@" >/dev/null; }
+second() { LOCKSTEP_ENDPOINTS=$two lockstepctl cache "$@"; }
+first ns create a
+second scan a
+first ns rm a
+first ns create a
+first put a recreated 1
+second scan a
+first ns update a --write-policy back-local --write-back-delay 10s
+first put a local 1
+second scan a
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scan_at_another_node_sees_a_new_namespace_and_a_new_policy() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("namespace-changes").with_shards(2);
+    with_cluster(options, Duration::from_secs(120), async |cluster| {
+        let said = cluster.script(SCRIPT, cluster.dir()).await?;
+        let seen = ["recreated", "local"].map(|key| said.matches(key).count());
+        ensure!(seen == [2, 1], "{said}");
+        Ok(())
+    })
+    .await
+}
