@@ -43,6 +43,7 @@ pub(crate) async fn act(
             if_version,
             if_value,
         } => {
+            let is_conditional = if_version.is_some() || if_value.is_some();
             let mut delete = client.cache(namespace).delete(&key);
             if let Some(version) = if_version {
                 delete = delete.if_version(version);
@@ -50,7 +51,15 @@ pub(crate) async fn act(
             if let Some(value) = if_value {
                 delete = delete.if_value(value);
             }
-            told(&key, "deleted", delete.await?, output)?;
+            told(&key, "deleted", delete.await?, output).map_err(|failure| {
+                if !is_conditional && matches!(failure, Failure::NotObtained(_)) {
+                    return Failure::NotObtained(format!(
+                        "{} is not deleted: it has no value",
+                        printable(&key)
+                    ));
+                }
+                failure
+            })?;
         }
         CacheAction::Incr {
             namespace,

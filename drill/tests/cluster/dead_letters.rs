@@ -310,3 +310,40 @@ async fn priorities_ttls_and_creation_hold_for_the_whole_queue() -> anyhow::Resu
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_that_can_never_fit_stays_dead_in_its_queue() -> anyhow::Result<()> {
+    const SCRIPT: &str = "
+        lockstepctl queue create small --partitions 1 --max-bytes 100
+        lockstepctl queue create jobs --partitions 1 --max-deliveries 1 --dead-letter-queue small
+        printf '%0200d\\nfits\\n' 0 | lockstepctl queue publish jobs
+        lockstepctl queue consume jobs --count 2 --exec false || true";
+    let options = ClusterOptions::new("oversize-dead-letter").with_shards(1);
+    with_cluster(options, Duration::from_secs(120), async |cluster| {
+        cluster.script(SCRIPT, cluster.dir()).await?;
+        let queues = connect(cluster.endpoints()).await?;
+        until_depth(&queues, "small", |depth| depth.ready == 1).await?;
+        until_depth(&queues, "jobs", |depth| {
+            (depth.dead, depth.moving) == (1, 0)
+        })
+        .await?;
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_gets_its_whole_message_though_its_consumer_dies() -> anyhow::Result<()> {
+    const SCRIPT: &str = r#"
+        lockstepctl queue create jobs >/dev/null
+        head -c 900000 /dev/zero >large
+        lockstepctl queue publish jobs --file large >/dev/null
+        lockstepctl queue consume jobs --exec 'kill -9 $PPID; wc -c' || true"#;
+    let options = ClusterOptions::new("dying-consumer").with_shards(1);
+    with_cluster(options, Duration::from_secs(120), async |cluster| {
+        let read = cluster.script(SCRIPT, cluster.dir()).await?;
+        ensure!(read.trim() == "900000", "{read}");
+        Ok(())
+    })
+    .await
+}

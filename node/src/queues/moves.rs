@@ -75,6 +75,8 @@ enum Outcome {
     /// These are stored there. The others were refused, or had no room in the command.
     Stored {
         moves: Vec<MoveNumber>,
+        /// These exceed its limit of bytes, so no room would help.
+        too_large: Vec<MoveNumber>,
         is_refusing: bool,
     },
     /// There is no such queue any more.
@@ -105,7 +107,19 @@ impl Moves {
             let moves = orders.iter().map(|order| order.number).collect();
             let partition = source;
             let command = match deliver(replica, router, source, to, orders).await {
-                Ok(Outcome::Stored { moves, is_refusing }) => {
+                Ok(Outcome::Stored {
+                    moves,
+                    too_large,
+                    is_refusing,
+                }) => {
+                    if !too_large.is_empty() {
+                        tracing::warn!(partition = %source, %to, count = too_large.len(), "messages stay where they are: they exceed the other queue's max_bytes");
+                        let abandon = QueueCommand::AbandonMoves {
+                            partition,
+                            moves: too_large,
+                        };
+                        let _ = replica.proposer.propose(abandon.into()).await;
+                    }
                     if is_refusing {
                         self.rests.refused(to, Instant::now());
                     } else {
@@ -180,16 +194,8 @@ async fn deliver(
     let from = definitions::of_id(router, source.queue).await?;
     let from = from.as_ref().map_or("", |record| record.name.as_str());
     let shards = router.directory().settings.shards;
-    let ring = PartitionRing::new(record.definition.partitions);
-    let mut groups: BTreeMap<PartitionNumber, Vec<MoveOrder>> = BTreeMap::new();
-    for order in orders {
-        let partition = match &order.key {
-            Some(key) => ring.partition_of_key(key),
-            None => partition_of_move(source, order.number, record.definition.partitions),
-        };
-        groups.entry(partition).or_default().push(order);
-    }
-    let (mut stored, mut is_refusing) = (Vec::new(), false);
+    let groups = by_partition(orders, source, record.definition.partitions);
+    let (mut stored, mut too_large, mut is_refusing) = (Vec::new(), Vec::new(), false);
     for (number, orders) in groups {
         let shard = shard_of_partition(to, number, shards);
         let partition = PartitionId { queue: to, number };
@@ -225,14 +231,34 @@ async fn deliver(
         for (number, one) in moves.into_iter().zip(all) {
             match one {
                 Published::Stored(_) | Published::Duplicate => stored.push(number),
+                Published::Refused(QueueRefusal::TooLarge { .. }) => too_large.push(number),
                 Published::Refused(_) => is_refusing = true,
             }
         }
     }
     Ok(Outcome::Stored {
         moves: stored,
+        too_large,
         is_refusing,
     })
+}
+
+/// Messages by the partition that they go to, of so many.
+fn by_partition(
+    orders: Vec<MoveOrder>,
+    source: PartitionId,
+    partitions: u32,
+) -> BTreeMap<PartitionNumber, Vec<MoveOrder>> {
+    let ring = PartitionRing::new(partitions);
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for order in orders {
+        let partition = match &order.key {
+            Some(key) => ring.partition_of_key(key),
+            None => partition_of_move(source, order.number, partitions),
+        };
+        groups.entry(partition).or_default().push(order);
+    }
+    groups
 }
 
 /// The queue that messages go to. If it was deleted, those that go back to it go to the one that has its name now; the

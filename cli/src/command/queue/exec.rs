@@ -3,17 +3,15 @@
 //! Invariant: the command and what it has started in its process group are gone before its message is
 //! given back, be it because the lease was lost or because this program ends.
 
-use std::{convert::Infallible, io, process::Stdio};
+use std::{fs::File, io, os::unix::fs::FileExt as _};
 
 use lockstep_client::Delivery;
 use nix::{
     sys::signal::{Signal, killpg},
     unistd::Pid,
 };
-use tokio::{
-    io::AsyncWriteExt as _,
-    process::{Child, Command},
-};
+use rustix::fs::{MemfdFlags, memfd_create};
+use tokio::process::{Child, Command};
 
 use super::consume::Handled;
 use crate::environment;
@@ -33,7 +31,7 @@ pub(super) async fn run(command: String, queue: String, delivery: Delivery) -> H
         delivery.sequence, delivery.partition
     );
     let ended = tokio::select! {
-        ended = running.end(&delivery.message.data) => ended,
+        ended = running.end() => ended,
         () = lost => {
             return Handled::Failed(format!("{what}: the lease was lost, and the command was ended"));
         }
@@ -60,6 +58,9 @@ struct Running {
 
 impl Running {
     fn start(command: &str, queue: &str, delivery: &Delivery) -> io::Result<Self> {
+        // Not a pipe: if this program died, the command would take a part of the message for all of it.
+        let input = File::from(memfd_create("message", MemfdFlags::CLOEXEC)?);
+        input.write_all_at(&delivery.message.data, 0)?;
         let child = Command::new(SHELL)
             .args(["-c", command])
             .env("LOCKSTEP_QUEUE", queue)
@@ -67,7 +68,7 @@ impl Running {
             .env("LOCKSTEP_PARTITION", delivery.partition.to_string())
             .env("LOCKSTEP_SEQUENCE", delivery.sequence.to_string())
             .env("LOCKSTEP_ATTEMPTS", delivery.attempts.to_string())
-            .stdin(Stdio::piped())
+            .stdin(input)
             .process_group(0)
             .spawn()?;
         let group = child.id().and_then(|id| i32::try_from(id).ok());
@@ -77,20 +78,8 @@ impl Running {
         })
     }
 
-    /// Gives it the data, and waits for its end.
-    async fn end(&mut self, data: &[u8]) -> io::Result<std::process::ExitStatus> {
-        let stdin = self.child.stdin.take();
-        // A command need not read what it is given, and its end counts in any case.
-        let feed = async {
-            if let Some(mut stdin) = stdin {
-                let _unread = stdin.write_all(data).await;
-            }
-            std::future::pending::<Infallible>().await
-        };
-        let ended = tokio::select! {
-            ended = self.child.wait() => ended,
-            never = feed => match never {},
-        };
+    async fn end(&mut self) -> io::Result<std::process::ExitStatus> {
+        let ended = self.child.wait().await;
         self.group = None;
         ended
     }
