@@ -22,8 +22,8 @@ use super::{
 
 /// Time for one step. Longer than a `Receive` that finds nothing takes.
 const GUARD: Duration = Duration::from_millis(900);
-/// How long leases, delays, moves and eviction may lag. A new leader gives consumers some seconds to find it.
-const SETTLE_LIMIT: Duration = Duration::from_secs(25);
+/// How long leases, delays, moves and eviction may lag. A queue that was full is tried again every 30 seconds.
+const SETTLE_LIMIT: Duration = Duration::from_secs(45);
 /// How much less exact a deadline may be after a failover, an outage or a restore.
 const RESTART_SLACK: Duration = Duration::from_millis(500);
 

@@ -51,7 +51,10 @@ async fn an_upgraded_cluster_keeps_its_version_until_it_is_finalized() -> anyhow
     cluster.terminate(2).await?;
     assert_eq!(versions(&cluster).await?, json!([2, null]));
     let refused = refusal(&cluster, "upgrade finalize").await?;
-    assert!(refused.contains("\"node-3\") does not answer"), "{refused}");
+    assert!(
+        refused.contains(r#"node-3\") does not answer"#),
+        "{refused}"
+    );
     // Every node can still be rolled back.
     assert_eq!(marks(&cluster)?, ["cluster_version = 2"; 3]);
 

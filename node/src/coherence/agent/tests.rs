@@ -331,11 +331,13 @@ async fn more_is_committed_than_may_wait_at_once() {
 
 /// Homes are asked whether a namespace is gone for as long as somebody waits there, whatever its name stands for.
 #[tokio::test]
-async fn a_namespace_is_asked_about_while_somebody_waits() {
+async fn a_namespace_is_asked_about_until_it_is_deleted() {
     let (agent, mut outgoing) = agent(1 << 20);
     let pending = agent.begin(asked(1, Operation::Get)).unwrap();
     assert_eq!(agent.namespaces(), BTreeSet::from([NamespaceId(1)]));
     answer(&agent, &mut outgoing).await;
     pending.wait().await.unwrap();
+    assert_eq!(agent.namespaces(), BTreeSet::from([NamespaceId(1)]));
+    agent.forget(NamespaceId(1));
     assert_eq!(agent.namespaces(), BTreeSet::new());
 }

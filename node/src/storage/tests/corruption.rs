@@ -179,6 +179,8 @@ async fn damage_to_what_is_read_first_keeps_the_shard_from_opening() {
             log.save_committed(Some(id(1, 5))).await.unwrap();
             append(&mut log, vec![batch(1, 10, b"content")]).await;
         }
+        // An append is acknowledged before the database has it.
+        storage.shared.writer.barrier().await.unwrap();
         storage.flip(family, &key, 3);
         let Err(OpenShardError::Read(ReadError::Corrupt(corrupt))) = storage.log_store(SHARD).await
         else {
