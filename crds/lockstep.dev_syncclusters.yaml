@@ -960,6 +960,12 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                      caSecretName:
+                        description: "A Secret whose `ca.crt` has certified that server. Default: the public CAs."
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
                       issuer:
                         description: The issuer that a token must name.
                         maxLength: 2048
@@ -1042,6 +1048,18 @@ spec:
                                 required:
                                 - secretName
                                 type: object
+                              podAnnotations:
+                                additionalProperties:
+                                  type: string
+                                description: >-
+                                  Annotations of the pods that use the store. Keep a service mesh's sidecar out
+                                  with them, or their Jobs never end.
+                                type: object
+                              podLabels:
+                                additionalProperties:
+                                  type: string
+                                description: More labels of these pods.
+                                type: object
                               s3:
                                 description: A bucket of S3, or of a compatible service.
                                 nullable: true
@@ -1051,6 +1069,10 @@ spec:
                                     maxLength: 253
                                     minLength: 1
                                     type: string
+                                  checksums:
+                                    description: "Send SHA-256 checksums, which a bucket with Object Lock requires. Default: only to Amazon's service."
+                                    nullable: true
+                                    type: boolean
                                   endpoint:
                                     description: "The service, such as `https://s3.example.com`. Default: Amazon's."
                                     maxLength: 2048
@@ -1071,12 +1093,16 @@ spec:
                                     type: string
                                   secretName:
                                     description: |-
-                                      A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and with `ca.crt` if the endpoint has a private
-                                      authority. Default: the pod's workload identity.
+                                      A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; with `AWS_SESSION_TOKEN` if they are temporary, and
+                                      `ca.crt` if the endpoint has a private CA. Default: the pod's workload identity.
                                     maxLength: 253
                                     minLength: 1
                                     nullable: true
                                     type: string
+                                  virtualHosted:
+                                    description: Address the bucket as `BUCKET.HOST` instead of `HOST/BUCKET`. Default `false`.
+                                    nullable: true
+                                    type: boolean
                                 required:
                                 - bucket
                                 type: object
