@@ -98,7 +98,8 @@ impl Recorded {
 
     /// Checks that the cluster answers as the release did.
     pub(crate) async fn check_answers(&self, cluster: &Cluster) -> anyhow::Result<()> {
-        for (asked, then) in self.answers()? {
+        for (asked, mut then) in self.answers()? {
+            name_origins(&asked, &mut then);
             let now = ask(cluster, &asked).await?;
             ensure!(
                 includes(&now, &then),
@@ -164,6 +165,23 @@ pub(crate) async fn ask(cluster: &Cluster, asked: &str) -> anyhow::Result<Value>
     Ok(serde_json::from_str(
         &cluster.lockstepctl(&arguments).await?,
     )?)
+}
+
+/// Corrects a wrong result of d300cc9, which gave the origin of a dead letter as a queue's id. The dead-letter queue of
+/// `NAME` is `NAME-failed`.
+fn name_origins(asked: &str, then: &mut Value) {
+    let queue = asked.strip_prefix("queue peek ");
+    let Some(source) = queue.and_then(|queue| queue.strip_suffix("-failed")) else {
+        return;
+    };
+    let messages = then.get_mut("messages").and_then(Value::as_array_mut);
+    for origin in messages
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.pointer_mut("/origin/queue"))
+    {
+        *origin = source.into();
+    }
 }
 
 /// Equal, but for ages, and for fields that were added since.
