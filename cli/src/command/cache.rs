@@ -43,7 +43,6 @@ pub(crate) async fn act(
             if_version,
             if_value,
         } => {
-            let is_conditional = if_version.is_some() || if_value.is_some();
             let mut delete = client.cache(namespace).delete(&key);
             if let Some(version) = if_version {
                 delete = delete.if_version(version);
@@ -51,15 +50,7 @@ pub(crate) async fn act(
             if let Some(value) = if_value {
                 delete = delete.if_value(value);
             }
-            told(&key, "deleted", delete.await?, output).map_err(|failure| {
-                if !is_conditional && matches!(failure, Failure::NotObtained(_)) {
-                    return Failure::NotObtained(format!(
-                        "{} is not deleted: it has no value",
-                        printable(&key)
-                    ));
-                }
-                failure
-            })?;
+            told(&key, "deleted", delete.await?, output)?;
         }
         CacheAction::Incr {
             namespace,
@@ -192,7 +183,7 @@ fn told(key: &str, how: &str, written: Written, output: &Output) -> Result<(), F
     match written {
         Written::Yes(_) => Ok(()),
         Written::No(version) => Err(Failure::NotObtained(format!(
-            "{shown} is not {how}: it is not as the command expects it (version {version}); `cache get` shows it"
+            "{shown} is not {how}: it is absent, or the condition does not hold (version {version})"
         ))),
     }
 }
