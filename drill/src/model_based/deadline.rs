@@ -28,6 +28,7 @@ impl Call {
         Deadline {
             earliest: self.sent + span.duration().saturating_sub(SLACK),
             latest: self.answered + span.duration() + SLACK,
+            began: self.sent,
         }
     }
 }
@@ -36,6 +37,8 @@ impl Call {
 pub(super) struct Deadline {
     pub(super) earliest: Instant,
     pub(super) latest: Instant,
+    /// When its span began, at the earliest.
+    pub(super) began: Instant,
 }
 
 impl Deadline {
