@@ -59,6 +59,10 @@ pub struct Pursuit {
 
 /// What became of a question.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a search has a few of them, and most are answers"
+)]
 enum Heard {
     /// Nothing so far.
     Open,
