@@ -120,10 +120,12 @@ async fn every_rpc_refuses_bad_input_in_words() -> anyhow::Result<()> {
     };
     with_cluster(options, LIMIT, async |cluster| {
         let mut client = cluster.locks(0)?;
-        let opened = cluster
-            .sessions(0)?
-            .open_session(OpenSessionRequest::default())
-            .await?;
+        // Nothing keeps it alive, and a busy machine takes longer than the default TTL.
+        let lasting = OpenSessionRequest {
+            ttl_ms: 3_600_000,
+            ..OpenSessionRequest::default()
+        };
+        let opened = cluster.sessions(0)?.open_session(lasting).await?;
         let session = opened.into_inner().session_id;
         let mut findings = Findings::default();
         sessions(cluster.sessions(0)?, &mut client, &mut findings).await;
