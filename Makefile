@@ -1,7 +1,7 @@
 # Lockstep's entry points. `make` alone lists them.
 #
 # All targets use one profile and one target directory, so that dependencies are compiled once. RocksDB comes from
-# scripts/rocksdb, which takes a few minutes; a plain `cargo build` compiles it in its own, much slower way.
+# .ci/rocksdb, which takes a few minutes; a plain `cargo build` compiles it in its own, much slower way.
 
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -21,7 +21,7 @@ export ROCKSDB_INCLUDE_DIR := $(ROCKSDB)/include
 export RUSTFLAGS := -C link-arg=-Wl,-rpath,$(ROCKSDB)/lib
 else
 # Empty if the command line, the environment or cargo's configuration has chosen a RocksDB.
-OWN_ROCKSDB := $(shell ROCKSDB_LIB_DIR='$(ROCKSDB_LIB_DIR)' ROCKSDB_COMPILE='$(ROCKSDB_COMPILE)' scripts/rocksdb --used)
+OWN_ROCKSDB := $(shell ROCKSDB_LIB_DIR='$(ROCKSDB_LIB_DIR)' ROCKSDB_COMPILE='$(ROCKSDB_COMPILE)' .ci/rocksdb --used)
 endif
 ifneq ($(OWN_ROCKSDB),)
 export ROCKSDB_LIB_DIR := $(OWN_ROCKSDB)
@@ -40,12 +40,12 @@ test: export RUST_MIN_STACK := 16000000
 endif
 BIN := $(CARGO_TARGET_DIR)/release
 # Cargo workspaces beside the root's.
-APART := check operator proto/generate
+APART := e2e/check operator libs/proto/generate
 
 # An environment with the Python client, installed as its users do, and with the tools of tests and lints.
 PYTHON := $(CARGO_TARGET_DIR)/python
 # Runs all test suites, or the one that follows.
-SUITES := CARGO_FLAGS='$(CARGO_FLAGS)' ROOT_FLAGS='$(ROOT_FLAGS)' LOCKSTEP_BIN='$(BIN)' '$(PYTHON)/bin/python' scripts/suites.py
+SUITES := CARGO_FLAGS='$(CARGO_FLAGS)' ROOT_FLAGS='$(ROOT_FLAGS)' LOCKSTEP_BIN='$(BIN)' '$(PYTHON)/bin/python' .ci/suites.py
 
 # Where `make install` puts programs.
 PREFIX = $(HOME)/.local
@@ -61,8 +61,8 @@ E2E_DRILLS := model:3 queue:5 queue:3:power-loss cache:3 kill:5 partition:3 paus
 
 # Where benchmarks unpack the systems that they compare with.
 PEERS := $(CARGO_TARGET_DIR)/peers
-WITH_REDIS := LOCKSTEP_REDIS="$$(bench/peer redis '$(PEERS)')"
-WITH_PROMETHEUS := LOCKSTEP_PROMETHEUS="$$(bench/peer prometheus '$(PEERS)')"
+WITH_REDIS := LOCKSTEP_REDIS="$$(e2e/bench/peer redis '$(PEERS)')"
+WITH_PROMETHEUS := LOCKSTEP_PROMETHEUS="$$(e2e/bench/peer prometheus '$(PEERS)')"
 
 # How many nodes `make compose-scale` leaves.
 N =
@@ -77,13 +77,13 @@ help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 setup: ## Install what the build needs, or say what is missing
-	@scripts/setup.sh
+	@.ci/setup.sh
 
 rocksdb: setup
-	@$(if $(OWN_ROCKSDB),scripts/rocksdb)
+	@$(if $(OWN_ROCKSDB),.ci/rocksdb)
 
 nextest: setup
-	@scripts/setup.sh nextest
+	@.ci/setup.sh nextest
 
 build: rocksdb ## Build all programs
 	cargo build $(ROOT_FLAGS) --workspace --bins --examples
@@ -108,7 +108,7 @@ endif
 
 .PHONY: coverage
 coverage: rocksdb nextest ## Run the root workspace's tests, and say which share of each crate's lines ran
-	$(WITH_REDIS) scripts/coverage $(ARGS)
+	$(WITH_REDIS) .ci/coverage $(ARGS)
 
 # Only what drills need, because ASSERTIONS=1 compiles it again.
 .PHONY: drill-programs
@@ -116,7 +116,7 @@ drill-programs: rocksdb fault-tools
 	cargo build $(ROOT_FLAGS) --workspace --bin lockstep-node --bin lockstepctl --bin lockstep-drill --example fuzz_codecs
 
 e2e: drill-programs ## Run short drills on real processes under load, about ten minutes (ASSERTIONS=1: with debug assertions)
-	@scripts/drills '$(BIN)/lockstep-drill' $(E2E_DRILLS)
+	@.ci/drills '$(BIN)/lockstep-drill' $(E2E_DRILLS)
 
 # Its script exits with 77, for "skipped", where there is no Docker engine.
 e2e-compose: build ## Break a cluster of containers under load (ARGS="up kill": these scenarios)
@@ -134,24 +134,24 @@ test-operator: nextest python-environment ## Test the operator (ARGS="-- NAME")
 
 .PHONY: python-environment python-client
 python-environment:
-	@scripts/setup.sh python
+	@.ci/setup.sh python
 	@[ -x '$(PYTHON)/bin/pip' ] && [ -x '$(PYTHON)/bin/python' ] || python3 -m venv --clear '$(PYTHON)'
 
 python-client: python-environment
 	'$(PYTHON)/bin/pip' install --quiet --disable-pip-version-check './clients/python[test]' \
-		--requirement scripts/requirements.txt --requirement loadtest/requirements.txt
+		--requirement .ci/requirements.txt --requirement e2e/loadtest/requirements.txt
 
 test-python: build python-client ## Test the Python client (ARGS="-k queues")
 	@$(SUITES) python $(ARGS)
 
 # Python that can start nodes of `build`, as the client's tests do.
 WITH_NODES := LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' '$(PYTHON)/bin/python'
-LOCUST := cd loadtest && $(WITH_NODES) -m lockstep_load --users 50 --spawn-rate 20
+LOCUST := cd e2e/loadtest && $(WITH_NODES) -m lockstep_load --users 50 --spawn-rate 20
 .PHONY: locust loadtest loadtest-ui test-loadtest
 locust: python-client
 
 loadtest: build locust ## Load three nodes with Locust for a minute, and judge them (ARGS="-u 200 -t 3m --tags kill")
-	@mkdir -p bench/results
+	@mkdir -p e2e/bench/results
 	@$(LOCUST) --headless --only-summary --run-time 1m \
 		--html ../bench/results/loadtest.html --csv ../bench/results/loadtest $(ARGS)
 
@@ -166,11 +166,11 @@ test-interfaces: build operator python-client ## Compare the interfaces with tho
 	@$(SUITES) interfaces $(ARGS)
 
 record-interfaces: build operator python-client ## Record this commit's interfaces as a release's: NAME=<commit>
-	cd interfaces && $(WITH_NODES) record.py '$(NAME)'
+	cd e2e/interfaces && $(WITH_NODES) record.py '$(NAME)'
 
 .PHONY: gen-dashboards test-monitoring
-gen-dashboards: ## Generate the Grafana dashboards from monitoring/dashboards.py
-	python3 monitoring/dashboards.py
+gen-dashboards: ## Generate the Grafana dashboards from e2e/monitoring/dashboards.py
+	python3 e2e/monitoring/dashboards.py
 
 # Debian's Prometheus is fetched where there is none.
 test-monitoring: build python-client ## Test alerts and dashboards, with Prometheus on three nodes
@@ -178,17 +178,17 @@ test-monitoring: build python-client ## Test alerts and dashboards, with Prometh
 
 # The browser that test-console drives.
 chromium:
-	@scripts/setup.sh chromium
+	@.ci/setup.sh chromium
 
 node-modules:
-	@scripts/setup.sh node
-	npm --prefix console ci --ignore-scripts --no-audit --no-fund
+	@.ci/setup.sh node
+	npm --prefix node/console ci --ignore-scripts --no-audit --no-fund
 
 test-console: chromium node-modules python-environment ## Test the web console in a browser; after `make build`, on a real cluster too
 	@$(SUITES) console $(ARGS)
 
 check-model: setup ## Explore every order of events in small clusters, about 8 minutes (ARGS=--quick: two)
-	cargo run $(CARGO_FLAGS) --manifest-path check/Cargo.toml -- $(ARGS)
+	cargo run $(CARGO_FLAGS) --manifest-path e2e/check/Cargo.toml -- $(ARGS)
 
 test-check: nextest python-environment ## Test the model check, which includes its quick run
 	@$(SUITES) check $(ARGS)
@@ -217,27 +217,27 @@ compose-scale: ## Scale it to N=5 nodes; nodes that leave are emptied first
 	@docker/scale '$(N)'
 
 # Debian's etcd is fetched where there is none; where that fails, Lockstep is measured alone.
-bench-locks: build ## Measure locks beside etcd's, about 8 minutes; figures and picture: bench/results/ (ARGS)
-	@LOCKSTEP_ETCD="$$(bench/peer etcd '$(PEERS)')" '$(BIN)/bench-locks' $(ARGS)
+bench-locks: build ## Measure locks beside etcd's, about 8 minutes; figures and picture: e2e/bench/results/ (ARGS)
+	@LOCKSTEP_ETCD="$$(e2e/bench/peer etcd '$(PEERS)')" '$(BIN)/bench-locks' $(ARGS)
 
 # Debian's JetStream and RabbitMQ are fetched where there are none, and left out where that fails. A newer
 # nats-server in the PATH is compared with its log synced, too.
 bench-queue: build ## Measure queues beside JetStream's and RabbitMQ's, about 9 minutes; results as above (ARGS)
-	@LOCKSTEP_NATS="$$(bench/peer nats '$(PEERS)')" LOCKSTEP_RABBITMQ="$$(bench/peer rabbitmq '$(PEERS)')" \
+	@LOCKSTEP_NATS="$$(e2e/bench/peer nats '$(PEERS)')" LOCKSTEP_RABBITMQ="$$(e2e/bench/peer rabbitmq '$(PEERS)')" \
 		PATH="$$PATH:$(PEERS)/usr/lib/erlang/bin" '$(BIN)/bench-queue' $(ARGS)
 
 # Debian's Redis is fetched where there is none; where that fails, Lockstep is measured alone.
-bench-cache: build ## Measure the cache beside Redis, about 6 minutes; figures: bench/results/ (ARGS)
+bench-cache: build ## Measure the cache beside Redis, about 6 minutes; figures: e2e/bench/results/ (ARGS)
 	@$(WITH_REDIS) '$(BIN)/bench-cache' $(ARGS)
 
 bench-state: build ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")
 	@'$(BIN)/bench-state' $(ARGS)
 
 fault-tools:
-	@scripts/setup.sh faults
+	@.ci/setup.sh faults
 
 # Builds the last release from git history, unless the environment names its programs. Exits with 77 without the history.
-WITH_LAST_RELEASE := from=$${LOCKSTEP_RELEASE_PROGRAMS:-$$(scripts/release-programs)}; LOCKSTEP_RELEASE_PROGRAMS=$$from
+WITH_LAST_RELEASE := from=$${LOCKSTEP_RELEASE_PROGRAMS:-$$(.ci/release-programs)}; LOCKSTEP_RELEASE_PROGRAMS=$$from
 
 drill: drill-name drill-programs ## Run a drill: NAME=kill ARGS="--cycles 100 --clients 64"
 	@$(if $(filter upgrade,$(NAME)),$(WITH_LAST_RELEASE)) $(if $(filter evict,$(NAME)),$(WITH_REDIS)) '$(BIN)/lockstep-drill' '$(NAME)' $(ARGS)
@@ -248,8 +248,8 @@ drill-name:
 fuzz: setup ## Feed the decoders random bytes for SECONDS=600
 	cargo run $(ROOT_FLAGS) -p lockstep-model --example fuzz_codecs -- --seconds $(SECONDS)
 
-gen: setup ## Generate proto/src/gen from the .proto files
-	LOCKSTEP_GEN=write cargo test $(CARGO_FLAGS) --manifest-path proto/generate/Cargo.toml
+gen: setup ## Generate libs/proto/src/gen from the .proto files
+	LOCKSTEP_GEN=write cargo test $(CARGO_FLAGS) --manifest-path libs/proto/generate/Cargo.toml
 
 fmt: ## Format the Rust code
 	for workspace in . $(APART); do cargo fmt --manifest-path $$workspace/Cargo.toml --all; done
@@ -271,18 +271,18 @@ lint-python: python-client ## Run ruff on all Python, and mypy on the client's s
 	cd clients/python && '$(PYTHON)/bin/mypy'
 
 lint-js: node-modules ## Run eslint on new JavaScript files
-	scripts/new-files js | xargs console/node_modules/.bin/eslint --config console/eslint.config.js --max-warnings 0
+	.ci/new-files js | xargs node/console/node_modules/.bin/eslint --config node/console/eslint.config.js --max-warnings 0
 
 lint-shell: ## Run shellcheck on new shell scripts
-	@scripts/setup.sh shellcheck
-	scripts/new-files shell | xargs shellcheck --external-sources --shell bash
+	@.ci/setup.sh shellcheck
+	.ci/new-files shell | xargs shellcheck --external-sources --shell bash
 
 .PHONY: test-install dist
 test-install: rocksdb ## Check `cargo install --git` of the CLI and the node, and `cargo package` of the SDK
-	@scripts/try-install
+	@.ci/try-install
 
 dist: setup $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel charts": these)
-	@scripts/dist '$(BIN)' $(ARGS)
+	@.ci/dist '$(BIN)' $(ARGS)
 
 deny: ## Check dependencies' licences, duplicates and sources (needs cargo-deny)
 	@command -v cargo-deny >/dev/null || { echo 'cargo-deny is missing: cargo install --locked cargo-deny'; exit 1; }
@@ -293,4 +293,4 @@ ci: ## Run everything that has to pass before a change lands
 
 clean: ## Remove everything that was built, RocksDB included, and the demo's data
 	cargo clean
-	rm -rf data dist "$$(scripts/rocksdb --dir)"
+	rm -rf data dist "$$(.ci/rocksdb --dir)"

@@ -1,4 +1,4 @@
-# A Lockstep cluster in containers: three nodes, or as many as --scale says. See docs/compose.md, and
+# A Lockstep cluster in containers: three nodes, or as many as --scale says. See docs/start/compose.md, and
 # .env.example for every variable.
 #
 #   docker compose up -d                     three nodes
@@ -134,7 +134,7 @@ services:
     mem_limit: ${LOCKSTEP_MEMORY:-1g}
     pids_limit: 256
 
-  # docker compose --profile observability up -d; see docs/monitoring.md. History goes with the containers.
+  # docker compose --profile observability up -d; see docs/operate/monitoring.md. History goes with the containers.
   prometheus:
     <<: *hardened
     profiles: [observability]

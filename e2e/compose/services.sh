@@ -37,7 +37,7 @@ interrupt() {
     await "$ready_limit" "$victim is ready again" not_ready
 }
 
-# As docs/compose.md has it.
+# As docs/start/compose.md has it.
 scenario_redis() {
     local container password
     password=$(<"$LOCKSTEP_REDIS_PASSWORD_FILE")

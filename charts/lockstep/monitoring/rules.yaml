@@ -1,5 +1,5 @@
 # Prometheus rules, shipped by the chart and by docker compose. A cluster is the targets of one `job`.
-# Each alert has a runbook in docs/monitoring.md, and a case in monitoring/tests/test_rules.py.
+# Each alert has a runbook in docs/operate/monitoring.md, and a case in e2e/monitoring/tests/test_rules.py.
 groups:
   - name: lockstep-cluster
     rules:
@@ -17,7 +17,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node of {{ $labels.job }} answers."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepclusterdown
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepclusterdown
 
       - alert: LockstepNodeDown
         expr: up == 0 and on (job) lockstep_disk_level
@@ -25,7 +25,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} of {{ $labels.job }} does not answer."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepnodedown
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepnodedown
 
       - alert: LockstepShardUnavailable
         expr: |-
@@ -36,7 +36,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Shard {{ $labels.shard }} of {{ $labels.job }} has no leader or no majority."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepshardunavailable
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepshardunavailable
 
       - alert: LockstepReplicasMissing
         expr: |-
@@ -47,7 +47,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.shard }} of {{ $labels.job }} has only {{ $value }} replicas."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepreplicasmissing
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepreplicasmissing
 
       - alert: LockstepReplicaStopped
         expr: lockstep_replica_stopped == 1
@@ -55,7 +55,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The replica of shard {{ $labels.shard }} on {{ $labels.instance }} has stopped."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepreplicastopped
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepreplicastopped
 
       - alert: LockstepElectionsFrequent
         expr: changes(shard:lockstep_raft_term:max[15m]) >= 4
@@ -63,7 +63,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.shard }} of {{ $labels.job }} keeps electing leaders."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepelectionsfrequent
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepelectionsfrequent
 
       - alert: LockstepSyncSlow
         expr: rate(lockstep_storage_fsync_time_seconds[5m]) / rate(lockstep_storage_fsyncs[5m]) > 0.1
@@ -71,7 +71,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A synced write on {{ $labels.instance }} takes {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepsyncslow
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepsyncslow
 
       - alert: LockstepDiskFilling
         expr: predict_linear(lockstep_disk_free_bytes[1h], 4 * 3600) < 0
@@ -79,7 +79,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within four hours."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepdiskfilling
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepdiskfilling
 
       - alert: LockstepDiskLow
         expr: lockstep_disk_level > 0
@@ -87,7 +87,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.instance }} refuses writes for lack of disk space."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepdisklow
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepdisklow
 
       - alert: LockstepMemoryHigh
         expr: lockstep_memory_used_bytes / (lockstep_memory_limit_bytes > 0) > 0.65
@@ -95,7 +95,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepmemoryhigh
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepmemoryhigh
 
       - alert: LockstepSnapshotsFailing
         expr: rate(lockstep_snapshot_builds_failed_total[5m]) > 0
@@ -103,7 +103,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} cannot write snapshots."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepsnapshotsfailing
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepsnapshotsfailing
 
       - alert: LockstepOverloaded
         expr: sum by (namespace, job, reason) (rate(lockstep_refusals_total{reason=~"OVERLOADED|MEMORY_LOW"}[5m])) > 1
@@ -111,7 +111,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} refuses requests with {{ $labels.reason }}."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepoverloaded
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepoverloaded
 
       - alert: LockstepCredentialsRefused
         expr: lockstep_files_refused == 1
@@ -119,28 +119,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} cannot use its new {{ $labels.what }}."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcredentialsrefused
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepcredentialsrefused
 
       - alert: LockstepCertificateOld
         expr: (lockstep_certificate_expires_at_seconds > 0) - time() >= 3 * 86400 < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} of {{ $labels.job }} has less than 14 days left."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcertificateold
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepcertificateold
 
       - alert: LockstepCertificateExpiring
         expr: (lockstep_certificate_expires_at_seconds > 0) - time() < 3 * 86400
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} of {{ $labels.job }} has less than 3 days left."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcertificateexpiring
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepcertificateexpiring
 
       - alert: LockstepAuditIncomplete
         expr: increase(lockstep_audit_dropped_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} loses lines of its audit log."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepauditincomplete
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepauditincomplete
 
   - name: lockstep-services
     rules:
@@ -156,7 +156,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Clients of {{ $labels.job }} keep deadlocking."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepdeadlocksfrequent
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepdeadlocksfrequent
 
       - alert: LockstepQueueStalled
         expr: |-
@@ -166,7 +166,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} of {{ $labels.job }} has messages, and none is acknowledged."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepqueuestalled
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepqueuestalled
 
       - alert: LockstepQueueBehind
         expr: |-
@@ -177,21 +177,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The consumers of queue {{ $labels.queue }} of {{ $labels.job }} are over an hour behind."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepqueuebehind
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepqueuebehind
 
       - alert: LockstepMessagesDying
         expr: delta(queue:lockstep_queue_messages:sum{state="dead"}[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} of {{ $labels.job }} gives up messages."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepmessagesdying
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepmessagesdying
 
       - alert: LockstepCacheWritesLost
         expr: sum by (namespace, job) (increase(lockstep_cache_lost_writes[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "The cache of {{ $labels.job }} has dropped acknowledged writes."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcachewriteslost
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepcachewriteslost
 
       - alert: LockstepCacheDirtyOld
         expr: lockstep_cache_dirty_bytes > 0 and increase(lockstep_cache_write_backs[3m]) == 0
@@ -199,7 +199,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} does not commit its cache's writes."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepcachedirtyold
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepcachedirtyold
 
       - alert: LockstepRedisDown
         expr: min by (namespace, job, exported_namespace) (lockstep_cache_redis_up) == 0
@@ -207,7 +207,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} cannot use the Redis behind {{ or $labels.exported_namespace $labels.namespace }}."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepredisdown
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepredisdown
 
   - name: lockstep-operator
     rules:
@@ -219,7 +219,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No operator of {{ $labels.job }} is acting."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepoperatordown
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepoperatordown
 
       - alert: LockstepReconcilesFailing
         expr: sum by (namespace, job, outcome) (rate(lockstep_operator_reconciles_total{outcome!="ok"}[10m])) > 0
@@ -227,7 +227,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Reconciles of {{ $labels.job }} keep failing: {{ $labels.outcome }}."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepreconcilesfailing
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepreconcilesfailing
 
       - alert: LockstepBackupsFailing
         expr: lockstep_operator_schedules_failing > 0
@@ -235,4 +235,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Scheduled backups fail, so the newest good one is getting old."
-          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/monitoring.md#lockstepbackupsfailing
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepbackupsfailing

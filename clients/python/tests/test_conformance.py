@@ -1,4 +1,4 @@
-"""The cases that every client passes; conformance/README.md explains them."""
+"""The cases that every client passes; clients/conformance/README.md explains them."""
 
 import asyncio
 import json
@@ -14,7 +14,7 @@ from lockstep import RefusedError, SessionLostError, aio
 
 CASES = {
     f"{file.stem}: {name}": steps
-    for file in sorted((Path(__file__).parents[3] / "conformance").glob("*.json"))
+    for file in sorted((Path(__file__).parents[2] / "conformance").glob("*.json"))
     for name, steps in json.loads(file.read_text(encoding="utf-8")).items()
 }
 assert CASES, "no cases were found"

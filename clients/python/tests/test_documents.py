@@ -9,7 +9,7 @@ import pytest
 from cluster import Cluster
 
 PACKAGE = Path(__file__).parents[1]
-DOCUMENTS = [*sorted((PACKAGE / "../../docs").glob("*.md")), PACKAGE / "README.md"]
+DOCUMENTS = [*sorted((PACKAGE / "../../docs").rglob("*.md")), PACKAGE / "README.md"]
 EXAMPLES = [
     pytest.param(example, id=f"{document.name}-{at}")
     for document in DOCUMENTS

@@ -1,4 +1,4 @@
-//! The console's pages: files of `console/pages`, which are part of this program.
+//! The console's pages: files of `node/console/pages`, which are part of this program.
 //!
 //! Invariant: what is served was there when the program was built; no path leads to a disk.
 
@@ -21,7 +21,7 @@ macro_rules! files {
     ($($path:literal),* $(,)?) => {
         &[$(File {
             path: $path,
-            bytes: include_bytes!(concat!("../../../console/pages/", $path)),
+            bytes: include_bytes!(concat!("../../console/pages/", $path)),
         }),*]
     };
 }
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn every_file_of_the_folder_is_served() {
         let pages = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap());
-        let pages = pages.parent().unwrap().join("console/pages");
+        let pages = pages.parent().unwrap().join("node/console/pages");
         let mut folders = vec![pages.clone()];
         let mut found = BTreeSet::new();
         while let Some(folder) = folders.pop() {

@@ -38,7 +38,7 @@ pub(crate) fn excerpt(text: &str) -> String {
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Refusal {
     code: &'static str,
-    /// As in docs/errors.md; empty if there is none.
+    /// As in docs/reference/errors.md; empty if there is none.
     reason: String,
     message: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -157,7 +157,7 @@ mod tests {
     fn histories() -> Vec<(Vec<Vec<u8>>, Vec<u8>)> {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../testdata/releases/7544b96/histories.zlib"
+            "/../e2e/testdata/releases/7544b96/histories.zlib"
         );
         let mut bytes = Vec::new();
         let mut file = ZlibDecoder::new(std::fs::File::open(path).unwrap());

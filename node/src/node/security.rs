@@ -61,7 +61,7 @@ impl Security {
             ),
         };
         if let Some(danger) = danger {
-            tracing::warn!("NOT SECURE: {danger} (docs/security.md)");
+            tracing::warn!("NOT SECURE: {danger} (docs/operate/security.md)");
         }
         let keys = config
             .encryption_key_file

@@ -49,7 +49,7 @@ struct Kept {
 }
 
 impl Queues {
-    /// As nodes do; see `model/src/meta/queues.rs`.
+    /// As nodes do; see `libs/model/src/meta/queues.rs`.
     fn define(
         &mut self,
         mut queue: pb::Queue,

@@ -52,7 +52,7 @@ class Written:
 
 
 class RedisSettings(TypedDict, total=False):
-    """The Redis behind a namespace; docs/cache.md explains it. Certificates and the key are texts in PEM."""
+    """The Redis behind a namespace; docs/use/cache.md explains it. Certificates and the key are texts in PEM."""
 
     url: Required[str]
     password: str
@@ -124,7 +124,7 @@ class Cache:
     ) -> None:
         """Create the namespace: that is no error if it exists with the same settings.
 
-        `default_ttl` is for values whose writer names none; 0 is for ever. docs/cache.md explains the write policies.
+        `default_ttl` is for values whose writer names none; 0 is for ever. docs/use/cache.md explains the write policies.
         `max_bytes` limits keys and values in each shard; 0 is no limit. A write beyond it is refused, unless
         `eviction="lru"` deletes the least recently used keys to make room. `redis` puts a Redis behind it.
         """

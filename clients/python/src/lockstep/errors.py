@@ -78,7 +78,7 @@ class RefusedError(LockstepError):
         """Keep what the server said."""
         super().__init__(f"{message} ({reason or code.name})")
         self.reason = reason
-        """Stable and machine-readable; empty if the error comes from the connection. docs/errors.md lists them."""
+        """Stable and machine-readable; empty if the error comes from the connection. docs/reference/errors.md lists them."""
         self.metadata = metadata
         """Facts that belong to the reason."""
         self.retry_after = retry_after

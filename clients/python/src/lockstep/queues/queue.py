@@ -65,7 +65,7 @@ class Queue:
 
         `visibility` is how long a delivery is leased to a consumer that does not extend the lease, in seconds.
         `max_length` holds for each partition.
-        docs/queues.md explains the others, and `lockstepctl queue update` has more.
+        docs/use/queues.md explains the others, and `lockstepctl queue update` has more.
         """
         settings = queue.QueueSettings(
             partitions=partitions,

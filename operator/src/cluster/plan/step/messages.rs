@@ -102,7 +102,7 @@ impl fmt::Display for Refusal {
                 left,
             } => write!(
                 out,
-                "shards {} have no majority, because {} do not answer: bring them back. If they are gone for good, you have to decide what to give up: `kubectl lockstep recover` makes a new cluster of the remaining nodes ({}); see \"Lost quorum\" in docs/kubernetes.md",
+                "shards {} have no majority, because {} do not answer: bring them back. If they are gone for good, you have to decide what to give up: `kubectl lockstep recover` makes a new cluster of the remaining nodes ({}); see \"Lost quorum\" in docs/start/kubernetes.md",
                 List(shards),
                 nodes.join(", "),
                 left.join(", ")

@@ -82,12 +82,12 @@ impl fmt::Display for Obstacle {
                 version,
             } => write!(
                 out,
-                "the image {image} is not used: it needs cluster version {} or later, and cannot migrate this cluster's volumes from version {version}. Set spec.image to the release that the cluster runs, or to one that upgrades from it (docs/upgrades.md)",
+                "the image {image} is not used: it needs cluster version {} or later, and cannot migrate this cluster's volumes from version {version}. Set spec.image to the release that the cluster runs, or to one that upgrades from it (docs/operate/upgrades.md)",
                 support.min
             ),
             Self::Lacks { image, field } => write!(
                 out,
-                "the image {image} holds release 7544b96, which does not support {field}. Remove that field, or upgrade first (docs/upgrades.md)"
+                "the image {image} holds release 7544b96, which does not support {field}. Remove that field, or upgrade first (docs/operate/upgrades.md)"
             ),
             Self::NeedsFullStop { image, version } => write!(
                 out,

@@ -1,0 +1,130 @@
+#!/usr/bin/env bash
+# Installs what a target needs: .ci/setup.sh [NEED...]. The default, `build`, is a C++ compiler and libclang for
+# RocksDB, and a check of Rust's version. The others are the cases of `missing`, and `nextest`.
+#
+# On Debian and its relatives it installs what is missing; elsewhere, and for Rust everywhere, it
+# says what to install. It says nothing when nothing is missing, and changes nothing else.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+PATH=$PATH:$HOME/.cargo/bin
+
+# Tests that need one of these are skipped where it cannot be installed.
+readonly OPTIONAL=' chromium faults '
+
+# True if one of the patterns names a file.
+exists() {
+    local pattern
+    for pattern in "$@"; do
+        if compgen -G "$pattern" >/dev/null; then
+            return 0
+        fi
+    done
+    return 1
+}
+
+# bindgen loads libclang when RocksDB's bindings are generated, and libclang reads its own headers.
+has_libclang() {
+    [[ -n ${LIBCLANG_PATH:-} ]] && return 0
+    exists '/usr/lib/llvm-*/lib/libclang*.so*' '/usr/lib*/libclang*.so*' '/usr/lib/*/libclang*.so*' \
+        '/usr/local/lib/libclang*.so*' '/opt/homebrew/opt/llvm/lib/libclang.dylib' \
+        '/Library/Developer/CommandLineTools/usr/lib/libclang.dylib' &&
+        exists '/usr/lib/llvm-*/lib/clang/*/include/stddef.h' '/usr/lib*/clang/*/include/stddef.h' \
+            '/usr/local/lib/clang/*/include/stddef.h' '/opt/homebrew/opt/llvm/lib/clang/*/include/stddef.h' \
+            '/Library/Developer/CommandLineTools/usr/lib/clang/*/include/stddef.h'
+}
+
+has() { command -v "$1" >/dev/null; }
+
+# missing NEED: the Debian packages that it lacks, one a line.
+missing() {
+    case $1 in
+        build)
+            local compiler=${CXX:-c++}
+            has "${compiler%% *}" || echo g++
+            has_libclang || echo libclang-dev
+            has make || echo make
+            has curl || echo curl
+            has jq || echo jq
+            has git || echo git
+            exists /etc/ssl/certs/ca-certificates.crt /etc/ssl/cert.pem /etc/pki/tls/certs/ca-bundle.crt ||
+                echo ca-certificates
+            ;;
+        python) python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv ;;
+        node)
+            has node || echo nodejs
+            has npm || echo npm
+            ;;
+        chromium)
+            [[ -n ${LOCKSTEP_CHROMIUM:-} ]] || has chromium || has chromium-browser || has google-chrome ||
+                printf '%s\n' chromium fonts-dejavu-core
+            ;;
+        # Drills shift the wall clock of a node with libfaketime, and cut the power of its disk with xfs_io.
+        faults)
+            exists '/usr/lib/*/faketime/libfaketimeMT.so.1' || echo faketime
+            exists /sbin/mkfs.ext4 /usr/sbin/mkfs.ext4 || echo e2fsprogs
+            exists /sbin/xfs_io /usr/sbin/xfs_io || echo xfsprogs
+            ;;
+        shellcheck) has shellcheck || echo shellcheck ;;
+        nextest) ;;
+        *)
+            echo "setup: unknown need: $1" >&2
+            return 1
+            ;;
+    esac
+}
+
+as_root() {
+    if ((EUID == 0)); then "$@"; else sudo "$@"; fi
+}
+
+# True if the second version is the first or a later one.
+at_least() {
+    [[ $(printf '%s\n' "$1" "$2" | sort -V | head -n 1) == "$1" ]]
+}
+
+needs=("${@:-build}")
+packages=()
+required=
+for need in "${needs[@]}"; do
+    lacking=$(missing "$need")
+    [[ -n $lacking ]] || continue
+    mapfile -t -O "${#packages[@]}" packages <<<"$lacking"
+    [[ $OPTIONAL == *" $need "* ]] || required=1
+done
+if ((${#packages[@]} > 0)); then
+    if has apt-get && as_root true 2>/dev/null; then
+        echo "setup: installing ${packages[*]}"
+        as_root apt-get update -qq
+        as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
+            "${packages[@]}" >/dev/null
+    elif [[ -n $required ]]; then
+        echo "setup: missing: ${packages[*]} (names of Debian packages); install them, then try again" >&2
+        exit 1
+    else
+        echo "setup: cannot install ${packages[*]} (names of Debian packages); tests that need them are skipped" >&2
+    fi
+fi
+
+if [[ " ${needs[*]} " == *' build '* ]]; then
+    oldest=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+    if ! has cargo; then
+        echo "setup: cargo is missing: install Rust $oldest or later, see https://rustup.rs" >&2
+        exit 1
+    fi
+    found=$(cargo --version | cut -d ' ' -f 2)
+    if ! at_least "$oldest" "$found"; then
+        echo "setup: cargo $found is too old: $oldest or later is needed; try: rustup update" >&2
+        exit 1
+    fi
+fi
+
+# Debian has no package of nextest. This version builds with our oldest Rust, and without optimization in a few minutes.
+if [[ " ${needs[*]} " == *' nextest '* ]]; then
+    oldest=$(sed -n 's/^nextest-version = "\(.*\)"$/\1/p' .config/nextest.toml)
+    found=$(cargo nextest --version 2>/dev/null | awk 'NR == 1 { print $2 }') || found=0
+    if ! at_least "$oldest" "$found"; then
+        echo "setup: installing cargo-nextest $oldest"
+        env -u CARGO_TARGET_DIR -u RUSTFLAGS CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
+            cargo install --locked --debug --force --version "$oldest" cargo-nextest
+    fi
+fi

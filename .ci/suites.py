@@ -1,0 +1,249 @@
+"""Runs test suites side by side, and ends with one line that counts all their tests.
+
+Usage: suites.py [SUITE [ARGUMENT...]]. Without a suite it runs all; arguments go to the suite's test runner. The
+Makefile calls it, after building the programs and installing the tools.
+
+Invariant: a test that did not run is never counted as passed, and a suite that fails counts at least one failure.
+"""
+
+import contextlib
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+from xml.etree import ElementTree
+
+ROOT = Path(__file__).resolve().parent.parent
+# Time limits, in seconds. Those of Rust's tests are in .config/.
+TEST_LIMIT = 300
+SUITE_LIMIT = 1800
+# How long a suite has to stop its processes after SIGTERM.
+GRACE = 20
+
+# Suites of one lane run in turn, and the lanes run side by side. The first two mostly wait for real clusters; the third
+# only computes, at the lowest priority, so that it takes the processor time that the others leave.
+LANES = (
+    ("workspace",),
+    ("console", "python", "loadtest", "monitoring", "interfaces"),
+    ("check", "operator", "generate", "doctests"),
+)
+
+
+@dataclass(frozen=True)
+class Suite:
+    """How to run a suite, and where its results are."""
+
+    command: Sequence[str]
+    directory: Path = ROOT
+    environment: Mapping[str, str] = field(default_factory=dict)
+    # JUnit XML. Without it, the counts are read from libtest's output.
+    report: Path | None = None
+    # The tool that it needs and this machine lacks.
+    missing: str | None = None
+
+
+@dataclass
+class Results:
+    """How many tests passed, and the names of the others."""
+
+    passed: int = 0
+    failed: list[str] = field(default_factory=list)
+    skipped: list[str] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        """Return the line that .ci/run reads."""
+        return f"{self.passed} passed, {len(self.failed)} failed, {len(self.skipped)} skipped"
+
+
+def nextest(workspace: str, arguments: Sequence[str]) -> Suite:
+    """Describe the tests of a cargo workspace."""
+    flags = os.environ["ROOT_FLAGS" if workspace == "." else "CARGO_FLAGS"].split()
+    config = ROOT / ".config" / ("nextest.toml" if workspace == "." else "nextest-apart.toml")
+    flags += ["--manifest-path", f"{workspace}/Cargo.toml", "--workspace", "--config-file", str(config)]
+    command = ["cargo", "nextest", "run", *flags, *arguments]
+    return Suite(command, report=ROOT / workspace / "target/nextest/default/junit.xml")
+
+
+def pytest(folder: str, report: Path, arguments: Sequence[str], missing: str | None = None) -> Suite:
+    """Describe Python tests. Only named plugins are loaded, because Locust's would patch the standard library."""
+    plugins = ["--disable-plugin-autoload", "-p", "timeout", "-p", "asyncio"]
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        *plugins,
+        f"--timeout={TEST_LIMIT}",
+        f"--junit-xml={report}",
+        "--verbose",
+    ]
+    environment = {"PYTHONPATH": str(ROOT / "clients/python/tests"), "PYTHONUNBUFFERED": "1"}
+    return Suite([*command, *arguments], ROOT / folder, environment, report, missing)
+
+
+def console(report: Path, arguments: Sequence[str]) -> Suite:
+    """Describe the tests of the web console."""
+    command = ["node", "--test", "--test-concurrency=1", "--test-reporter=spec", "--test-reporter-destination=stdout"]
+    command += ["--test-reporter=junit", f"--test-reporter-destination={report}"]
+    # Node 20 applies this to each file as a whole. Node 18 lacks the option, and has only the limit of the suite.
+    if "--test-timeout" in subprocess.run(["node", "--help"], capture_output=True, text=True, check=True).stdout:
+        command.append(f"--test-timeout={2 * TEST_LIMIT * 1000}")
+    files = sorted(map(str, (ROOT / "node/console/tests").glob("*.test.js")))
+    browsers = map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))
+    missing = None if os.environ.get("LOCKSTEP_CHROMIUM") or any(browsers) else "Chromium"
+    return Suite([*command, *arguments, *files], ROOT / "node/console", report=report, missing=missing)
+
+
+def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
+    """Describe the suite of this name."""
+    prometheus = None if os.environ.get("LOCKSTEP_PROMETHEUS") else "Prometheus"
+    doctests = ["cargo", "test", *os.environ["ROOT_FLAGS"].split(), "--workspace", "--doc", "--no-fail-fast"]
+    return {
+        "workspace": lambda: nextest(".", arguments),
+        "operator": lambda: nextest("operator", arguments),
+        "check": lambda: nextest("e2e/check", arguments),
+        "generate": lambda: nextest("libs/proto/generate", arguments),
+        "doctests": lambda: Suite([*doctests, *arguments]),
+        "python": lambda: pytest("clients/python", report, arguments),
+        "loadtest": lambda: pytest("e2e/loadtest", report, arguments),
+        "monitoring": lambda: pytest("e2e/monitoring", report, arguments, prometheus),
+        # On a new machine one of its tests compiles the SDK's dependencies.
+        "interfaces": lambda: pytest("e2e/interfaces", report, [f"--timeout={3 * TEST_LIMIT}", *arguments]),
+        "console": lambda: console(report, arguments),
+    }[name]()
+
+
+def read_junit(report: Path) -> Results:
+    """Count a report's tests. Rust's cannot skip themselves: they print `skipped: REASON` and return."""
+    results = Results()
+    try:
+        cases = list(ElementTree.parse(report).iter("testcase"))
+    except (OSError, ElementTree.ParseError):
+        return results
+    for case in cases:
+        name = case.get("name", "")
+        output = f"{case.findtext('system-out', '')}\n{case.findtext('system-err', '')}"
+        if case.find("failure") is not None or case.find("error") is not None:
+            results.failed.append(name)
+        elif (skipped := case.find("skipped")) is not None:
+            results.skipped.append(f"{name} ({skipped.get('message', 'no reason given')})")
+        elif said := re.search(r"(?:^|\.\.\. )skipped: (.*)", output, re.MULTILINE):
+            results.skipped.append(f"{name} ({said[1]})")
+        else:
+            results.passed += 1
+    return results
+
+
+def read_libtest(lines: Iterable[str]) -> Results:
+    """Count the tests in the output of `cargo test`."""
+    results = Results()
+    for line in lines:
+        if found := re.match(r"test (.*) \.\.\. (ok|FAILED|ignored)", line):
+            if found[2] == "ok":
+                results.passed += 1
+            else:
+                (results.failed if found[2] == "FAILED" else results.skipped).append(found[1])
+    return results
+
+
+def signal_group(process: subprocess.Popen[str], number: int) -> None:
+    """Signal all that is left of a suite's process group."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, number)
+
+
+def execute(name: str, suite: Suite, stop: threading.Event, *, is_background: bool) -> tuple[int, list[str]]:
+    """Run a suite in a process group of its own, and return its exit code and its output."""
+    process = subprocess.Popen(
+        [*(["nice", "-n", "19"] if is_background else []), *suite.command],
+        cwd=suite.directory,
+        env={**os.environ, **suite.environment},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        errors="replace",
+        process_group=0,
+    )
+    lines: list[str] = []
+
+    def relay() -> None:
+        for line in process.stdout or ():
+            lines.append(line)
+            say(f"{name:10} | {line.rstrip()}")
+
+    reader = threading.Thread(target=relay, daemon=True)
+    reader.start()
+    deadline = time.monotonic() + SUITE_LIMIT
+    while process.poll() is None and time.monotonic() < deadline and not stop.wait(0.1):
+        pass
+    if process.poll() is None:
+        say(f"{name:10} | " + ("interrupted" if stop.is_set() else f"not finished within {SUITE_LIMIT} s"))
+        signal_group(process, signal.SIGTERM)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(GRACE)
+    signal_group(process, signal.SIGKILL)
+    reader.join(GRACE)
+    return process.wait(), lines
+
+
+def run(name: str, arguments: Sequence[str], stop: threading.Event, *, is_background: bool) -> Results:
+    """Run a suite, and count its tests."""
+    with tempfile.TemporaryDirectory() as scratch:
+        suite = describe(name, Path(scratch) / "junit.xml", arguments)
+        if suite.missing:
+            return Results(skipped=[f"all tests (there is no {suite.missing})"])
+        if suite.report:
+            suite.report.unlink(missing_ok=True)
+        began = time.monotonic()
+        code, lines = execute(name, suite, stop, is_background=is_background)
+        results = read_junit(suite.report) if suite.report else read_libtest(lines)
+    if not results.failed and code != 0:
+        results.failed.append(f"the suite exited with {code}")
+    elif not arguments and results == Results():
+        results.failed.append("the suite ran no test")
+    say(f"{name:10} | finished after {time.monotonic() - began:.0f} s")
+    return results
+
+
+def say(line: str) -> None:
+    """Print a line in one write, so that the lanes do not mix theirs."""
+    sys.stdout.write(f"{line}\n")
+    sys.stdout.flush()
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the suites, and return the exit code."""
+    stop = threading.Event()
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, lambda *_: stop.set())
+
+    def run_lane(lane: Sequence[str]) -> dict[str, Results]:
+        is_background = lane is LANES[-1]
+        return {name: run(name, arguments[1:], stop, is_background=is_background) for name in lane if not stop.is_set()}
+
+    with ThreadPoolExecutor(len(LANES)) as pool:
+        lanes = list(pool.map(run_lane, [arguments[:1]] if arguments else LANES))
+    total = Results(failed=["interrupted"] if stop.is_set() else [])
+    say("")
+    for name, results in (suite for lane in lanes for suite in lane.items()):
+        say(f"{name:10} | {results}")
+        total.passed += results.passed
+        total.failed += [f"{name}: {test}" for test in results.failed]
+        total.skipped += [f"{name}: {test}" for test in results.skipped]
+    for line in [*(f"SKIPPED {test}" for test in total.skipped), *(f"FAILED {test}" for test in total.failed)]:
+        say(line)
+    say(str(total))
+    return 1 if total.failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

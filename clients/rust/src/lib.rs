@@ -1,0 +1,149 @@
+//! The Rust SDK of Lockstep: locks, queues and a cache on a cluster.
+//!
+//! ```no_run
+//! use lockstep_client::{Client, ClientConfig, SessionOptions};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let client = Client::connect(ClientConfig::new(["10.0.0.1:7400", "10.0.0.2:7400"])).await?;
+//! let session = client.open_session(SessionOptions::default()).await?;
+//! let guard = session.lock("orders/42").acquire().await?;
+//! if let Err(loss) = guard.run(work_with(guard.token())).await {
+//!     eprintln!("stopped: {loss}");
+//! }
+//! guard.release().await?;
+//! # Ok(())
+//! # }
+//! # async fn work_with(_: lockstep_client::FencingToken) {}
+//! ```
+//!
+//! - [`Client`] knows the cluster's nodes, shards and leaders. It asks the right node and, if that
+//!   fails, another.
+//! - [`Session`] is a leased identity. It keeps itself alive, survives the loss of nodes, and knows
+//!   when it is over.
+//! - [`LockGuard`] is a held lock, with its fencing token and a future that resolves when it is lost.
+//!   [`PermitGuard`] and [`Leadership`] are the same for semaphores and elections;
+//!   [`Session::barrier`] lets parties wait for each other. A [`Candidate`] campaigns again when its session is lost.
+//! - [`Client::watch`] reports who holds what as it changes, [`Client::observe`] who leads.
+//! - [`Client::cache`] reads and writes keys that every node keeps in memory.
+//! - [`Client::queues`] leads to message queues, their [`Producer`]s and [`Consumer`]s.
+//!
+//! # Deadlocks
+//!
+//! If waits form a cycle, the cluster fails one of them with [`AcquireError::Deadlock`]; its session
+//! lives on. Cycles are found between *owners*. An owner stands for one thread of control in a
+//! session, so use the same [`LockRequest::owner`] for all locks that a thread takes one after another:
+//!
+//! ```no_run
+//! # async fn example(session: lockstep_client::Session) -> Result<(), lockstep_client::AcquireError> {
+//! let from = session.lock("account/1").owner("transfer-7").acquire().await?;
+//! let to = session.lock("account/2").owner("transfer-7").acquire().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Locks that are taken together, with [`Session::lock_many`], need no owner for this.
+//!
+//! Invariant: a lock counts as held only while the cluster cannot have given it to anybody else, and
+//! an operation takes effect at most once, however often it is sent.
+
+mod accounts;
+mod acquire;
+mod active_hold;
+mod address;
+mod backoff;
+mod backup;
+mod barrier;
+mod cache;
+mod cache_pipe;
+mod channels;
+mod client;
+mod cluster;
+pub mod config;
+mod contents;
+mod deadlock;
+mod election;
+mod error;
+#[cfg(feature = "fake")]
+#[doc(hidden)]
+pub mod fake;
+mod guard;
+mod labels;
+mod lease_time;
+mod lock;
+mod millis;
+mod mode;
+mod placement;
+mod queues;
+mod security;
+mod semaphore;
+mod session;
+mod status;
+mod trace;
+mod trunk;
+mod view;
+mod watch;
+
+pub use lockstep_model::{
+    accounts::TokenHash,
+    cache::id::Version as CacheVersion,
+    id::{
+        ClusterId, FencingToken, NameError, NodeId, Priority, Revision, SessionEpoch, SessionId,
+        ShardId,
+    },
+    locks::{change::ChangeKind, mode::Mode},
+    queue::Overflow,
+    rule::{BadRule, Rule},
+    subject,
+};
+
+pub use self::{
+    accounts::{Accounts, Caller, Token, User},
+    acquire::Wait,
+    address::AddressError,
+    backup::{
+        Backup, BackupContents, BackupOrder, BackupPart, BackupPartKind, RestoreProgress, Restored,
+    },
+    barrier::BarrierRequest,
+    cache::{
+        Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
+        CacheRow, CacheWatch, Delete, Eviction, Increment, LineState, Namespace,
+        NamespaceDescription, NamespaceInfo, NamespaceSettings, Namespaces, NearCacheStats, Put,
+        Redis, RedisStatus, TypedCache, TypedEntry, TypedReadError, WritePolicy, Written,
+    },
+    client::{Client, Release},
+    config::ClientConfig,
+    contents::{Content, ContentError, ContentKind, SeenIds},
+    deadlock::{Deadlock, Deadlocks, WaitFor},
+    election::{Candidate, ElectionRequest, Leader, Leadership, Observer},
+    error::{
+        AcquireError, BackupError, CloseError, ConnectError, DowngradeError, Loss, ProclaimError,
+        Reason, ReleaseError, RenewError, RequestError, ServerError, UpgradeError,
+    },
+    guard::LockGuard,
+    lock::{LockManyRequest, LockRequest},
+    queues::{
+        Confirmation, Consumer, Delivery, Depth, Message, Origin, PartitionInfo, PeekedDetails,
+        PeekedMessage, PeekedState, Producer, PublishError, Published, Queue, QueueInfo,
+        QueueSettings, QueueTotals, Queues, Received, Redriven, SettleError,
+    },
+    security::SecurityError,
+    semaphore::{PermitGuard, SemaphoreRequest},
+    session::{Session, SessionOptions, SessionState},
+    status::{
+        ClusterStatus, Lifecycle, NodeSecurity, NodeStatus, ReplicaStatus, ShardStatus,
+        Transferred, UpgradeStatus,
+    },
+    view::{Holder, LockInfo, Page, SessionInfo, SessionView, Waiter},
+    watch::{Change, Position, Target, Watch, WatchEvent},
+};
+
+/// The examples in the documents, as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/use/sdk.md")]
+struct Documented;
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/use/cache.md")]
+struct DocumentedCache;
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/use/queues.md")]
+struct DocumentedQueues;

@@ -1,0 +1,13 @@
+//! What users have of a release keeps working: their data, and their programs. See e2e/testdata/releases/README.md.
+
+#[cfg(test)]
+mod backups;
+mod cluster_version;
+#[cfg(test)]
+mod migration;
+#[cfg(test)]
+mod old_clients;
+#[cfg(test)]
+mod stored;
+#[cfg(test)]
+mod testdata;

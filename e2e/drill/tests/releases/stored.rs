@@ -1,0 +1,269 @@
+//! The directories and backups that `.ci/record-data` has kept of each release open, whole.
+
+use std::{fs, process::Command, time::Duration};
+
+use anyhow::{Context as _, ensure};
+use lockstep_harness::{
+    cluster::{Cluster, ClusterOptions, READY_LIMIT, with_cluster},
+    poll::until,
+};
+use serde_json::Value;
+
+use crate::testdata::{folder, releases};
+
+/// For a scenario, on a busy machine.
+const LIMIT: Duration = Duration::from_secs(150);
+
+/// One recorded cluster.
+pub(crate) struct Recorded {
+    release: String,
+    /// `plain` or `encrypted`.
+    name: &'static str,
+}
+
+impl Recorded {
+    pub(crate) fn new(release: &str, name: &'static str) -> Self {
+        let release = release.to_owned();
+        Self { release, name }
+    }
+
+    /// Of every release but the first, whose data the migration's tests read.
+    fn all(name: &'static str) -> Vec<Self> {
+        let releases = releases().into_iter().skip(1);
+        releases.map(|release| Self { release, name }).collect()
+    }
+
+    fn file(&self, name: &str) -> String {
+        folder(&self.release).join(name).display().to_string()
+    }
+
+    fn keys(&self) -> Option<String> {
+        (self.name == "encrypted").then(|| self.file("test.keys"))
+    }
+
+    /// Starts this build's nodes on a copy of the directories.
+    pub(crate) async fn open(&self) -> anyhow::Result<Cluster> {
+        let mut cluster = Cluster::prepare(ClusterOptions::new("stored").with_shards(4)).await?;
+        let archive = self.file(&format!("{}.tar.gz", self.name));
+        let mut tar = Command::new("tar");
+        tar.args(["-xzf", &archive]).current_dir(cluster.dir());
+        ensure!(tar.status()?.success(), "{archive} cannot be unpacked");
+        self.start_all(&mut cluster).await?;
+        Ok(cluster)
+    }
+
+    /// Starts the nodes that do not run, under the addresses that the directories know.
+    pub(crate) async fn start_all(&self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        let known = |at: usize| format!("node-{}.invalid:7401", at + 1);
+        let founders: Vec<_> = (0..cluster.size()).map(known).collect();
+        let dial = (0..cluster.size())
+            .map(|at| Ok(format!("{}={}", known(at), cluster.peer_endpoint(at)?)));
+        let (founders, dial) = (
+            founders.join(","),
+            dial.collect::<anyhow::Result<Vec<_>>>()?.join(","),
+        );
+        let keys = self.keys();
+        for at in 0..cluster.size() {
+            let own = known(at);
+            let mut env = vec![
+                ("LOCKSTEP_PEER_ADVERTISE", own.as_str()),
+                ("LOCKSTEP_INITIAL_NODES", &founders),
+                ("LOCKSTEP_DIAL", &dial),
+            ];
+            env.extend(
+                keys.as_deref()
+                    .map(|keys| ("LOCKSTEP_ENCRYPTION_KEY_FILE", keys)),
+            );
+            if !cluster.is_running(at) {
+                cluster.spawn_with(at, &env)?;
+            }
+        }
+        let started = async {
+            cluster.wait_all_ready().await?;
+            wait_described(cluster).await
+        };
+        started.await.map_err(|error| cluster.explain(error))
+    }
+
+    /// The arguments that the release's `lockstepctl` was given, and its answers.
+    fn answers(&self) -> anyhow::Result<Vec<(String, Value)>> {
+        let lines = fs::read_to_string(self.file(&format!("{}.jsonl", self.name)))?;
+        let answers = lines.lines().map(|line| {
+            let mut line: Value = serde_json::from_str(line)?;
+            let asked = line["asked"].as_str().context("arguments")?.to_owned();
+            Ok((asked, line["answer"].take()))
+        });
+        answers.collect()
+    }
+
+    /// Checks that the cluster answers as the release did.
+    pub(crate) async fn check_answers(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        for (asked, mut then) in self.answers()? {
+            name_origins(&asked, &mut then);
+            let now = ask(cluster, &asked).await?;
+            ensure!(
+                includes(&now, &then),
+                "{}: {asked}\n was {then}\n is {now}",
+                self.release
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks that locks get tokens above those that the release gave, and that messages come in their order.
+    async fn check_goes_on(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        for (asked, then) in self.answers()? {
+            if let Some(name) = asked.strip_prefix("lock show ") {
+                let take =
+                    format!("lockstepctl lock run {name} --timeout 20s -- printenv LOCKSTEP_TOKEN");
+                let token: u64 = cluster.script(&take, cluster.dir()).await?.trim().parse()?;
+                let before = then["holders"][0]["token"].as_u64().context("a token")?;
+                ensure!(token > before, "{name}: token {token} came after {before}");
+            }
+        }
+        let long: Vec<_> = (1..=1_200).map(|nth| nth.to_string()).collect();
+        let mut expected: Vec<_> = (11..=60).map(|nth| nth.to_string()).collect();
+        expected.push(long.join(","));
+        for queue in ["early", "late"] {
+            let take = ["queue", "consume", queue, "--count", "51", "--wait", "20s"];
+            let taken = cluster.lockstepctl(&take).await?;
+            ensure!(taken.lines().eq(&expected), "{queue} gave {taken}");
+        }
+        Ok(())
+    }
+}
+
+/// Waits until every node knows where clients reach all of them now.
+async fn wait_described(cluster: &Cluster) -> anyhow::Result<()> {
+    for at in 0..cluster.size() {
+        let described = until(
+            "the nodes have their new addresses",
+            READY_LIMIT,
+            || async {
+                let status = cluster
+                    .status(at)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                let known: Vec<_> = status
+                    .nodes
+                    .into_iter()
+                    .map(|node| node.client_address)
+                    .collect();
+                (known == cluster.endpoints())
+                    .then_some(())
+                    .ok_or(format!("{known:?}"))
+            },
+        );
+        described.await?;
+    }
+    Ok(())
+}
+
+/// What `lockstepctl` answers, as JSON.
+pub(crate) async fn ask(cluster: &Cluster, asked: &str) -> anyhow::Result<Value> {
+    let arguments: Vec<_> = asked.split(' ').chain(["-o", "json"]).collect();
+    Ok(serde_json::from_str(
+        &cluster.lockstepctl(&arguments).await?,
+    )?)
+}
+
+/// Corrects a wrong result of d300cc9, which gave the origin of a dead letter as a queue's id. The dead-letter queue of
+/// `NAME` is `NAME-failed`.
+fn name_origins(asked: &str, then: &mut Value) {
+    let queue = asked.strip_prefix("queue peek ");
+    let Some(source) = queue.and_then(|queue| queue.strip_suffix("-failed")) else {
+        return;
+    };
+    let messages = then.get_mut("messages").and_then(Value::as_array_mut);
+    for origin in messages
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.pointer_mut("/origin/queue"))
+    {
+        *origin = source.into();
+    }
+}
+
+/// Equal, but for ages, and for fields that were added since.
+fn includes(now: &Value, then: &Value) -> bool {
+    match (now, then) {
+        (Value::Object(now), Value::Object(then)) => then
+            .iter()
+            .filter(|(key, _)| !["age_ms", "oldest_ms"].contains(&key.as_str()))
+            .all(|(key, then)| now.get(key).is_some_and(|now| includes(now, then))),
+        (Value::Array(now), Value::Array(then)) => {
+            now.len() == then.len() && now.iter().zip(then).all(|(now, then)| includes(now, then))
+        }
+        _ => now == then,
+    }
+}
+
+async fn directories_open(name: &'static str) -> anyhow::Result<()> {
+    for recorded in Recorded::all(name) {
+        let cluster = recorded.open().await?;
+        recorded.check_answers(&cluster).await?;
+        let sessions = ask(&cluster, "session ls").await?;
+        for session in sessions["sessions"].as_array().context("sessions")? {
+            let id = session["session"].as_str().context("an id")?;
+            cluster
+                .lockstepctl(&["session", "close", id, "--now"])
+                .await?;
+        }
+        recorded.check_goes_on(&cluster).await?;
+    }
+    Ok(())
+}
+
+async fn backups_restore(name: &'static str) -> anyhow::Result<()> {
+    for recorded in Recorded::all(name) {
+        with_cluster(ClusterOptions::new("restored"), LIMIT, async |cluster| {
+            let (backup, keys) = (recorded.file(&format!("{name}.backup")), recorded.keys());
+            let mut restore = vec!["backup", "restore", &backup];
+            restore.extend(keys.iter().flat_map(|keys| ["--encryption-key-file", keys]));
+            cluster.lockstepctl(&restore).await?;
+            // Versions, sequences and times are given anew.
+            for (asked, then) in recorded.answers()? {
+                let (list, fields) = match asked.split(' ').nth(1) {
+                    Some("scan") => ("keys", ["key", "value"]),
+                    Some("peek") => ("messages", ["key", "data"]),
+                    _ => continue,
+                };
+                let contents = |answer: &Value| -> Option<Vec<[Value; 2]>> {
+                    let rows = answer[list].as_array().filter(|rows| !rows.is_empty())?;
+                    rows.iter()
+                        .map(|row| Some([row.get(fields[0])?.clone(), row.get(fields[1])?.clone()]))
+                        .collect()
+                };
+                let now = ask(cluster, &asked).await?;
+                let before = contents(&then).context("the release had some")?;
+                ensure!(
+                    contents(&now) == Some(before),
+                    "{asked}\n was {then}\n is {now}"
+                );
+            }
+            recorded.check_goes_on(cluster).await
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directories_of_each_release_open() -> anyhow::Result<()> {
+    directories_open("plain").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_encrypted_directories_of_each_release_open() -> anyhow::Result<()> {
+    directories_open("encrypted").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_of_each_release_restores() -> anyhow::Result<()> {
+    backups_restore("plain").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_encrypted_backup_of_each_release_restores() -> anyhow::Result<()> {
+    backups_restore("encrypted").await
+}

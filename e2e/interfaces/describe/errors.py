@@ -1,0 +1,15 @@
+"""Error reasons and their gRPC codes, from the table that e2e/tidy/ compares with the node's code."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+
+def reasons(source: Path) -> Iterator[str]:
+    """Describe each reason."""
+    page = source / "docs/reference/errors.md"
+    # The first release has the table in another place.
+    text = (page if page.exists() else source / "ARCHITECTURE.md").read_text()
+    for reason, codes in re.findall(r"^\| `([A-Z_]+)` \| ([^|]+) \|", text, re.MULTILINE):
+        for code in re.findall(r"[A-Z_]{4,}", codes):
+            yield f"{reason}: {code}"

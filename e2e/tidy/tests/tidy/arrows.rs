@@ -1,0 +1,439 @@
+//! Which rooms of a crate may use which.
+//!
+//! A room is a folder or file of `src`, named by its path; a module belongs to the room with the longest
+//! name that its own path begins with. The layers of a crate are written here from the ground up: a
+//! module may use its own room, and rooms of lower layers. So no two rooms can ever need each other, and
+//! each can be read, tested and changed knowing only those below it.
+
+use std::collections::BTreeSet;
+
+use super::{Source, Token, conclude, lex, sources};
+
+/// The rooms of a crate, in layers.
+struct Crate {
+    src: &'static str,
+    /// From the ground up. A room of several folders or files names them all: `one + other`.
+    layers: &'static [&'static [&'static str]],
+}
+
+const MODEL: Crate = Crate {
+    src: "libs/model/src/",
+    layers: &[
+        // The format, and the texts that it checks.
+        &["id/name_error"],
+        &["codec"],
+        &[
+            "cluster_version",
+            "id",
+            "number",
+            "name",
+            "rule",
+            "subject",
+            "text",
+            "cow_map",
+            "sequence_set",
+        ],
+        // What is spoken of.
+        &[
+            "accounts",
+            "clock",
+            "value",
+            "rows",
+            "body",
+            "page",
+            "request",
+            "locks/mode",
+            "meta/record",
+        ],
+        &["session", "locks/deadlock", "ring", "live_bodies"],
+        // Need nothing of sessions, and so not the kernel.
+        &["queue", "cache"],
+        &["meta/reply"],
+        &["meta/register"],
+        &["meta/queues", "meta/namespaces"],
+        &["backup"],
+        // What each service is asked and answers.
+        &["locks/query", "locks/reply", "locks/change", "meta/query"],
+        &["query", "reply", "placement"],
+        // What each is told.
+        &["locks/command", "meta/command", "outcome"],
+        &["command", "applied", "kernel"],
+        // The services.
+        &["locks", "locks/chase", "meta"],
+        // All together.
+        &["shard"],
+        &["machine"],
+        &["snapshot"],
+    ],
+};
+
+const NODE: Crate = Crate {
+    src: "node/src/",
+    layers: &[
+        &["text_file"],
+        // The process, and what it counts.
+        &[
+            "boot_time",
+            "clock",
+            "config",
+            "crash",
+            "directory",
+            "keygen",
+            "memory",
+            "metrics",
+            "signals",
+            "throttle",
+            "traces",
+            "version",
+        ],
+        // What is asked of a shard, and why that fails.
+        &["request", "route_error"],
+        &["fault", "served", "reload", "log_filter"],
+        // Raft's types and messages, the disk, and the network.
+        &["raft"],
+        &[
+            "locks/legacy",
+            "migration/first_entries + migration/old_peers",
+        ],
+        &["storage", "transport"],
+        &["access", "identity", "peer"],
+        &["migration"],
+        &["recover"],
+        // A shard's copy, and what the router knows beside it.
+        &["replica", "placement_progress", "state_turns"],
+        &["coherence"],
+        &["router"],
+        &["replication"],
+        // What asks shards, wherever they are.
+        &[
+            "everywhere",
+            "execute",
+            "follow",
+            "neighbours",
+            "scrape",
+            "session_ends",
+            "shard_state",
+            "status",
+            "telling",
+            "watch",
+        ],
+        &["placement", "formation"],
+        &["entry"],
+        // The services.
+        &["accounts", "cache", "locks", "queues"],
+        // All together.
+        &["api", "replica_host"],
+        &["gateway"],
+        &["console"],
+        &["http"],
+        &["peer_service"],
+        &["node"],
+    ],
+};
+
+const CLIENT: Crate = Crate {
+    src: "clients/rust/src/",
+    layers: &[
+        &[
+            "address",
+            "config",
+            "labels",
+            "lease_time",
+            "millis",
+            "mode",
+            "status",
+            "trace",
+        ],
+        &["backoff", "security", "view"],
+        &["channels", "deadlock", "error"],
+        &["backup", "placement", "trunk"],
+        &["cluster"],
+        // A client has the stream of its cache.
+        &["cache_pipe"],
+        &["client"],
+        // The services.
+        &["accounts", "cache", "queues", "session", "watch"],
+        &["active_hold", "contents"],
+        &["acquire"],
+        &["barrier", "election", "guard", "semaphore"],
+        &["lock"],
+        // For tests; uses nothing of the client.
+        &["fake"],
+    ],
+};
+
+const CLI: Crate = Crate {
+    src: "clients/cli/src/",
+    layers: &[
+        &[
+            "backup_file",
+            "boot_time",
+            "exit",
+            "new_file",
+            "progress",
+            "row",
+            "span",
+        ],
+        &["environment", "text_file"],
+        &["args"],
+        &["output"],
+        &["refresh", "supervisor", "table"],
+        &["child"],
+        &["command"],
+    ],
+};
+
+const HARNESS: Crate = Crate {
+    src: "e2e/harness/src/",
+    layers: &[
+        &["console", "credentials", "figure", "link", "poll"],
+        &["cluster"],
+        &["redis"],
+    ],
+};
+
+const DRILL: Crate = Crate {
+    src: "e2e/drill/src/",
+    layers: &[
+        &["channel"],
+        &["history", "model_based", "queues"],
+        &["linear", "resource"],
+        &["caches", "checker"],
+        &["load"],
+        &["demo", "drill"],
+    ],
+};
+
+const BENCH: Crate = Crate {
+    src: "e2e/bench/src/",
+    layers: &[
+        &["counters", "program", "usage"],
+        &["servers"],
+        &["peer"],
+        &["scenario"],
+        &["load"],
+        &["bench"],
+        &["quantity"],
+        &["picture", "report"],
+        &["cache", "herd", "queues"],
+        &["state"],
+    ],
+};
+
+const OPERATOR: Crate = Crate {
+    src: "operator/src/",
+    layers: &[
+        &[
+            "cluster/identity + cluster/observed",
+            "cluster/ports",
+            "controller/pace",
+            "crd",
+            "events",
+            "finalizer",
+            "health",
+            "hex",
+            "kubernetes",
+            "lease",
+            "metrics",
+            "secret",
+            "served",
+            "telemetry",
+        ],
+        &["cluster/memory", "http", "members", "token", "transfer"],
+        &["job", "sentinel"],
+        &["context"],
+        &["cluster"],
+        &["external"],
+        &["backup", "cache", "queue", "schedule", "user"],
+        &["controller"],
+        &["run"],
+    ],
+};
+
+const CHECK: Crate = Crate {
+    src: "e2e/check/src/",
+    layers: &[
+        &["piece", "run"],
+        &["cache", "group", "locks", "near", "queue"],
+    ],
+};
+
+const CRATES: &[Crate] = &[
+    MODEL, NODE, CLIENT, CLI, HARNESS, DRILL, BENCH, OPERATOR, CHECK,
+];
+
+/// A path that some module names.
+struct Use {
+    path: Vec<String>,
+    line: usize,
+}
+
+#[test]
+fn arrows_between_rooms_go_down() {
+    let sources = sources();
+    let mut complaints = Vec::new();
+    for one in CRATES {
+        let inside: Vec<(String, &Source)> = sources
+            .iter()
+            .filter(|source| !source.is_test())
+            .filter_map(|source| Some((module(source, one.src)?, source)))
+            .collect();
+        let modules: BTreeSet<&str> = inside.iter().map(|(module, _)| module.as_str()).collect();
+        complaints.extend(one.unknown(&modules));
+        for (module, source) in &inside {
+            complaints.extend(one.wrong_arrows(module, source, &modules));
+        }
+    }
+    conclude(&complaints);
+}
+
+impl Crate {
+    /// The room that a module belongs to, and its layer.
+    fn room_of(&self, module: &str) -> Option<(usize, &'static str)> {
+        let rooms = self.layers.iter().enumerate();
+        let rooms = rooms.flat_map(|(layer, rooms)| rooms.iter().map(move |room| (layer, *room)));
+        let paths =
+            rooms.flat_map(|(layer, room)| paths(room).map(move |path| (layer, room, path)));
+        let of = paths.filter(|(_, _, path)| is_in(module, path));
+        let of = of.max_by_key(|(_, _, path)| path.len());
+        of.map(|(layer, room, _)| (layer, room))
+    }
+
+    /// Modules without a room, and rooms without a module.
+    fn unknown(&self, modules: &BTreeSet<&str>) -> Vec<String> {
+        let homeless = modules
+            .iter()
+            .filter(|module| self.room_of(module).is_none());
+        let homeless = homeless.map(|module| {
+            format!(
+                "{}{module}.rs: belongs to no room: add one to its layers",
+                self.src
+            )
+        });
+        let paths = self
+            .layers
+            .iter()
+            .copied()
+            .flatten()
+            .flat_map(|room| paths(room));
+        let empty = paths.filter(|path| !modules.iter().any(|module| is_in(module, path)));
+        let empty = empty.map(|room| format!("{}{room}: there is no such room", self.src));
+        homeless.chain(empty).collect()
+    }
+
+    fn wrong_arrows(&self, module: &str, source: &Source, modules: &BTreeSet<&str>) -> Vec<String> {
+        let Some((layer, room)) = self.room_of(module) else {
+            return Vec::new();
+        };
+        let tokens = lex(source.production()).tokens;
+        let mut wrong = Vec::new();
+        for Use { path, line } in uses(&tokens, module) {
+            let Some(used) = resolve(&path, modules) else {
+                continue;
+            };
+            let Some((of, other)) = self.room_of(used) else {
+                continue;
+            };
+            if other != room && of >= layer {
+                wrong.push(format!(
+                    "{}:{line}: `{room}` uses `{other}`, which is not below it",
+                    source.path
+                ));
+            }
+        }
+        wrong
+    }
+}
+
+/// The path of a module inside its crate; none for the roots of a crate and its programs, and for other
+/// crates' files.
+fn module(source: &Source, src: &str) -> Option<String> {
+    let path = source.path.strip_prefix(src)?.strip_suffix(".rs")?;
+    let is_root = matches!(path, "lib" | "main") || path.starts_with("bin/");
+    (!is_root).then(|| path.to_owned())
+}
+
+/// The folders and files of a room.
+fn paths(room: &'static str) -> impl Iterator<Item = &'static str> {
+    room.split(" + ")
+}
+
+fn is_in(module: &str, room: &str) -> bool {
+    let rest = module.strip_prefix(room);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// The module that a path leads into: the longest that it begins with.
+fn resolve<'a>(path: &[String], modules: &BTreeSet<&'a str>) -> Option<&'a str> {
+    (1..=path.len()).rev().find_map(|length| {
+        let name = path.get(..length)?.join("/");
+        modules.get(name.as_str()).copied()
+    })
+}
+
+/// All paths inside the crate that a module names, from the crate's root.
+fn uses(tokens: &[Token<'_>], module: &str) -> Vec<Use> {
+    let mut found = Vec::new();
+    let mut at = 0;
+    while let Some(token) = tokens.get(at) {
+        let before = at.checked_sub(1).and_then(|before| tokens.get(before));
+        let begins = before.is_none_or(|before| before.text != ":");
+        if begins && matches!(token.text, "crate" | "super" | "self") && follows(tokens, at) {
+            at = tree(tokens, at, &parent_path(module), &mut found);
+        } else {
+            at += 1;
+        }
+    }
+    found
+}
+
+/// A module's own path, in parts.
+fn parent_path(module: &str) -> Vec<String> {
+    module.split('/').map(str::to_owned).collect()
+}
+
+/// True if `::` follows.
+fn follows(tokens: &[Token<'_>], at: usize) -> bool {
+    let is_colon = |at: usize| tokens.get(at).is_some_and(|token| token.text == ":");
+    is_colon(at + 1) && is_colon(at + 2)
+}
+
+/// Reads a path, or a tree of them, that continues `from`; gives where it ends.
+fn tree(tokens: &[Token<'_>], mut at: usize, from: &[String], found: &mut Vec<Use>) -> usize {
+    let mut path = from.to_vec();
+    while let Some(Token { text, line }) = tokens.get(at) {
+        match *text {
+            "{" => {
+                at += 1;
+                while let Some(token) = tokens.get(at) {
+                    match token.text {
+                        "}" => return at + 1,
+                        "," => at += 1,
+                        _ => at = tree(tokens, at, &path, found),
+                    }
+                }
+                return at;
+            }
+            "crate" => path.clear(),
+            "super" => {
+                path.pop();
+            }
+            "self" => {}
+            word => path.push(word.to_owned()),
+        }
+        if !follows(tokens, at) {
+            found.push(Use { path, line: *line });
+            return skip_alias(tokens, at + 1);
+        }
+        at += 3;
+    }
+    at
+}
+
+/// Steps over `as name`.
+fn skip_alias(tokens: &[Token<'_>], at: usize) -> usize {
+    match tokens.get(at) {
+        Some(token) if token.text == "as" => at + 2,
+        _ => at,
+    }
+}

@@ -1,9 +1,0 @@
-# The image of the load test. Build it from the root of the repository:
-#
-#   docker build --file loadtest/Dockerfile --tag lockstep-loadtest:dev .
-FROM python:3.11-slim-bookworm
-WORKDIR /src/loadtest
-COPY . /src
-RUN pip install --no-cache-dir ../clients/python --requirement requirements.txt
-USER 65532:65532
-ENTRYPOINT ["python", "-m", "lockstep_load"]

@@ -1,1 +1,0 @@
-"""Load on locks, queues and the cache from Locust, with a checker in it. See docs/loadtest.md."""

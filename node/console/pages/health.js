@@ -1,0 +1,143 @@
+// What is wrong with the cluster, and what to do: from its status alone, which a node tells without a majority.
+
+import { list, several } from './words.js';
+
+/** How bad it is, the worst first. */
+const LEVELS = ['down', 'warning', 'busy', 'good'];
+
+/** Most obstacles that are named here; the page of the cluster has all. */
+const MAX_OBSTACLES = 5;
+
+/** The nodes that a shard's majority is counted by, and how many of them answer. */
+function quorum(shard, isThere) {
+  const voters = shard.replicas.filter((replica) => replica.voter);
+  const there = voters.filter((replica) => isThere(replica.nodeId));
+  return { voters: voters.length, there: there.length, has: there.length * 2 > voters.length };
+}
+
+export const nameOf = (nodes, id) => nodes.find((node) => node.nodeId === id)?.name || `node ${id}`;
+
+/** Shard 0 keeps what the cluster is made of. */
+export const shardName = (shard) => (shard === 0 ? 'meta' : String(shard));
+
+const isAre = (number, one, many) => (number === 1 ? one : many);
+
+/** Shards without a majority, or without a leader for a moment. */
+function unserved(status, away) {
+  const isThere = (id) => status.nodes.some((node) => node.nodeId === id && node.reachable);
+  const stuck = status.shards.filter((shard) => !quorum(shard, isThere).has);
+  const electing = status.shards.filter((shard) => shard.leader === '0' && !stuck.includes(shard));
+  const of = (some, has) =>
+    some.length === 1
+      ? `Shard ${shardName(some[0].shard)} has ${has}`
+      : `${some.length} of ${status.shards.length} shards have ${has}`;
+  const found = [];
+  if (stuck.length > 0) {
+    const what = stuck.length === status.shards.length ? 'No shard has a majority' : of(stuck, 'no majority');
+    const why = away.length > 0 ? `, because ${list(away)} ${isAre(away.length, 'does', 'do')} not answer` : '';
+    found.push({
+      level: 'down',
+      words: `${what}${why}.`,
+      advice:
+        'Start the missing nodes with their data: nothing is lost. If they can never come back, the manual says how to ' +
+        'recover (docs/operate/operating.md, “When a majority is lost for good”).',
+    });
+  }
+  if (electing.length > 0) {
+    found.push({
+      level: 'warning',
+      words: `${of(electing, 'no leader')}.`,
+      advice: 'An election takes about two seconds. If it lasts, the logs of the nodes say why.',
+    });
+  }
+  return found;
+}
+
+/** Nodes that do not answer, while all shards are served. */
+function missing(status, away) {
+  const isThere = (id) => status.nodes.some((node) => node.nodeId === id && node.reachable);
+  const edge = status.shards.filter((shard) => {
+    const { voters, there, has } = quorum(shard, isThere);
+    return has && (there - 1) * 2 <= voters;
+  });
+  const next = edge.length ? ` If one more fails, ${several(edge.length, 'shard')} may stop.` : '';
+  const one = away.length === 1;
+  return {
+    level: 'warning',
+    words: `${list(away)} ${one ? 'does' : 'do'} not answer. All shards are served.${next}`,
+    advice: one ? 'Start it again. If it will not come back, have its replicas replaced:' : 'Start them again.',
+    command: one ? `lockstepctl node replace ${operand(away[0])}` : undefined,
+  };
+}
+
+/** What a single node says of itself. */
+function ofNode(node) {
+  if (node.lifecycle === 'NODE_LIFECYCLE_LOST') {
+    return node.shardsPlaced > 0
+      ? [{ level: 'busy', words: `${node.name} was given up; ${several(node.shardsPlaced, 'replica')} of it are being replaced.` }]
+      : [];
+  }
+  const found = [];
+  if (node.reachable && !node.ready) {
+    found.push({ level: 'warning', words: `${node.name} is not ready: ${node.notReady || 'it does not say why'}.` });
+  }
+  if (node.diskLow) found.push({ level: 'warning', words: `${node.name}: ${node.diskLow}.` });
+  if (node.lifecycle === 'NODE_LIFECYCLE_DRAINING') {
+    found.push(
+      node.shardsPlaced > 0
+        ? { level: 'busy', words: `${node.name} is being emptied: ${several(node.shardsPlaced, 'replica')} to go.` }
+        : {
+            level: 'busy',
+            words: `${node.name} is empty.`,
+            advice: 'Stop it, and take it out of the cluster:',
+            command: `lockstepctl node remove ${operand(node.name)}`,
+          },
+    );
+  }
+  return found;
+}
+
+/** Replicas on their way: they learn before they vote. */
+export const moves = (status) =>
+  status.shards.flatMap((shard) =>
+    shard.replicas.filter((one) => !one.voter).map((one) => ({ shard: shard.shard, node: one.nodeId, lag: Number(one.lag) })),
+  );
+
+const CONTROL = /(?!\n)[\p{Cc}\u202a-\u202e\u2066-\u2069]/u;
+const escaped = (sign) => Array.from(new TextEncoder().encode(sign), (byte) => `\\${byte.toString(8).padStart(3, '0')}`).join('');
+
+/** A text as a shell takes it. Control characters are spelt out: a terminal would obey them when the line is pasted. */
+export function quoted(text) {
+  if (/^[\w./:@%+-]+$/.test(text)) return text;
+  if (!CONTROL.test(text)) return `'${text.replaceAll("'", "'\\''")}'`;
+  return `$'${Array.from(text, (sign) => (CONTROL.test(sign) || "'\\".includes(sign) ? escaped(sign) : sign)).join('')}'`;
+}
+
+/** A name as the last argument of `lockstepctl`, which must not take it for an option. */
+export const operand = (name) => `${name.startsWith('-') ? '-- ' : ''}${quoted(name)}`;
+
+/** All that is to be said of a cluster, the worst first; never empty. */
+export function health(status) {
+  const { nodes, shards } = status;
+  const gone = nodes.filter((node) => !node.reachable && node.lifecycle !== 'NODE_LIFECYCLE_LOST');
+  const away = gone.map((node) => node.name);
+  const found = unserved(status, away);
+  if (away.length > 0 && found.every((one) => one.level !== 'down')) found.push(missing(status, away));
+  found.push(...nodes.flatMap(ofNode));
+  // While nodes are away, replicas wait for them: that says nothing new.
+  for (const obstacle of away.length > 0 ? [] : status.obstacles.slice(0, MAX_OBSTACLES)) {
+    found.push({ level: 'warning', words: `Replicas are not where they should be: ${obstacle}.` });
+  }
+  const moving = moves(status);
+  if (moving.length > 0) {
+    const targets = [...new Set(moving.map((one) => nameOf(nodes, one.node)))];
+    found.push({ level: 'busy', words: `${several(moving.length, 'replica')} ${isAre(moving.length, 'is', 'are')} on the way to ${list(targets)}.` });
+  }
+  if (found.length === 0) {
+    found.push({
+      level: 'good',
+      words: `${nodes.length === 1 ? 'The only node is' : `All ${nodes.length} nodes are`} ready, and all ${several(shards.length, 'shard')} are served.`,
+    });
+  }
+  return found.sort((one, other) => LEVELS.indexOf(one.level) - LEVELS.indexOf(other.level));
+}
