@@ -32,20 +32,19 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # ASSERTIONS=1 turns on the debug assertions of openraft and of our crates: make e2e ASSERTIONS=1
 ASSERTIONS ?=
-CARGO_FLAGS := --release --locked
-ROOT_FLAGS := $(CARGO_FLAGS)$(if $(filter 1,$(ASSERTIONS)), --config .config/assertions.toml)
+# With `--workspace` and an example, cargo always chooses the same features, and compiles no dependency twice.
+CARGO_FLAGS := --release --locked --workspace$(if $(filter 1,$(ASSERTIONS)), --config .config/assertions.toml)
 ifeq ($(ASSERTIONS),1)
 # Test programs are then not optimized, and their futures need larger stacks.
 test: export RUST_MIN_STACK := 16000000
 endif
 BIN := $(CARGO_TARGET_DIR)/release
-# Cargo workspaces beside the root's.
-APART := e2e/check operator libs/proto/generate
+ONLY := cargo build $(CARGO_FLAGS) --example fuzz_codecs
 
 # An environment with the Python client, installed as its users do, and with the tools of tests and lints.
 PYTHON := $(CARGO_TARGET_DIR)/python
 # Runs all test suites, or the one that follows.
-SUITES := CARGO_FLAGS='$(CARGO_FLAGS)' ROOT_FLAGS='$(ROOT_FLAGS)' LOCKSTEP_BIN='$(BIN)' '$(PYTHON)/bin/python' .ci/suites.py
+SUITES := CARGO_FLAGS='$(CARGO_FLAGS)' LOCKSTEP_BIN='$(BIN)' '$(PYTHON)/bin/python' .ci/suites.py
 
 # Where `make install` puts programs.
 PREFIX = $(HOME)/.local
@@ -85,21 +84,19 @@ rocksdb: setup
 nextest: setup
 	@.ci/setup.sh nextest
 
-build: rocksdb ## Build all programs
-	cargo build $(ROOT_FLAGS) --workspace --bins --examples
+build: rocksdb ## Build all programs but the operator and the model check
+	$(ONLY) --examples $(foreach name,lockstep-node lockstepctl lockstep-demo lockstep-drill bench-locks bench-queue bench-cache bench-state,--bin $(name))
 
-# Only what it needs, because the first build takes long. `--workspace` and an example keep cargo from choosing
-# other features than `build` does, for which it would compile many dependencies again.
+# Only what it needs, because the first build takes long.
 run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: then exit)
-	cargo build $(ROOT_FLAGS) --workspace --bin lockstep-node --bin lockstepctl --bin lockstep-demo --example fuzz_codecs
+	$(ONLY) --bin lockstep-node --bin lockstepctl --bin lockstep-demo
 	@'$(BIN)/lockstep-demo' $(ARGS)
 
 # Tests with real processes run the programs of `build`. Everything is compiled before the first test starts, so that
 # no compiler competes with a cluster.
 ifeq ($(ARGS),)
-test: build operator nextest python-client node-modules chromium fault-tools ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": the root workspace's whose names contain NAME)
-	cargo test $(ROOT_FLAGS) --workspace --no-run
-	for workspace in $(APART); do cargo test $(CARGO_FLAGS) --manifest-path $$workspace/Cargo.toml --workspace --no-run; done
+test: build operator nextest python-client node-modules chromium fault-tools ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": Rust's whose names contain NAME)
+	cargo test $(CARGO_FLAGS) --no-run
 	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
 else
 test: build nextest python-environment
@@ -107,13 +104,13 @@ test: build nextest python-environment
 endif
 
 .PHONY: coverage
-coverage: rocksdb nextest ## Run the root workspace's tests, and say which share of each crate's lines ran
+coverage: rocksdb nextest ## Run Rust's tests, and say which share of each crate's lines ran
 	$(WITH_REDIS) .ci/coverage $(ARGS)
 
 # Only what drills need, because ASSERTIONS=1 compiles it again.
 .PHONY: drill-programs
 drill-programs: rocksdb fault-tools
-	cargo build $(ROOT_FLAGS) --workspace --bin lockstep-node --bin lockstepctl --bin lockstep-drill --example fuzz_codecs
+	$(ONLY) --bin lockstep-node --bin lockstepctl --bin lockstep-drill
 
 e2e: drill-programs ## Run short drills on real processes under load, about ten minutes (ASSERTIONS=1: with debug assertions)
 	@.ci/drills '$(BIN)/lockstep-drill' $(E2E_DRILLS)
@@ -122,14 +119,13 @@ e2e: drill-programs ## Run short drills on real processes under load, about ten 
 e2e-compose: build ## Break a cluster of containers under load (ARGS="up kill": these scenarios)
 	@e2e/compose/run '$(BIN)' $(ARGS)
 
-# With `--examples` cargo chooses the features that tests have too, so tokio and all above it are compiled once.
 operator: setup ## Build the Kubernetes operator and the kubectl plugin
-	cargo build $(CARGO_FLAGS) --manifest-path operator/Cargo.toml --bins --examples
+	$(ONLY) --bin lockstep-operator --bin kubectl-lockstep
 
 install: build operator ## Install lockstepctl and the kubectl plugin (PREFIX=~/.local)
 	install -D -m 0755 -t '$(PREFIX)/bin' '$(BIN)/lockstepctl' '$(BIN)/kubectl-lockstep'
 
-test-operator: nextest python-environment ## Test the operator (ARGS="-- NAME")
+test-operator: rocksdb nextest python-environment ## Test the operator (ARGS="-- NAME")
 	@$(SUITES) operator $(ARGS)
 
 .PHONY: python-environment python-client
@@ -188,9 +184,10 @@ test-console: chromium node-modules python-environment ## Test the web console i
 	@$(SUITES) console $(ARGS)
 
 check-model: setup ## Explore every order of events in small clusters, about 8 minutes (ARGS=--quick: two)
-	cargo run $(CARGO_FLAGS) --manifest-path e2e/check/Cargo.toml -- $(ARGS)
+	$(ONLY) --bin lockstep-check
+	@'$(BIN)/lockstep-check' $(ARGS)
 
-test-check: nextest python-environment ## Test the model check, which includes its quick run
+test-check: rocksdb nextest python-environment ## Test the model check, which includes its quick run
 	@$(SUITES) check $(ARGS)
 
 gen-crds: operator ## Generate the CRDs from their types
@@ -246,24 +243,23 @@ drill-name:
 	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(sort upgrade evict $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill)))))'; exit 2; }
 
 fuzz: setup ## Feed the decoders random bytes for SECONDS=600
-	cargo run $(ROOT_FLAGS) -p lockstep-model --example fuzz_codecs -- --seconds $(SECONDS)
+	$(ONLY)
+	@'$(BIN)/examples/fuzz_codecs' --seconds $(SECONDS)
 
 gen: setup ## Generate libs/proto/src/gen from the .proto files
-	LOCKSTEP_GEN=write cargo test $(CARGO_FLAGS) --manifest-path libs/proto/generate/Cargo.toml
+	LOCKSTEP_GEN=write cargo test --release --locked --package lockstep-proto-generate
 
 fmt: ## Format the Rust code
-	for workspace in . $(APART); do cargo fmt --manifest-path $$workspace/Cargo.toml --all; done
+	cargo fmt --all
 
 fmt-check: ## Fail if the Rust code is not formatted
-	for workspace in . $(APART); do cargo fmt --manifest-path $$workspace/Cargo.toml --all --check; done
+	cargo fmt --all --check
 
 .PHONY: lint-rust lint-python lint-js lint-shell
 lint: lint-rust lint-python lint-js lint-shell ## Run all of the following lints
 
-lint-rust: rocksdb fmt-check ## Run rustfmt and clippy on all workspaces
-	for workspace in . $(APART); do \
-		cargo clippy $(CARGO_FLAGS) --manifest-path $$workspace/Cargo.toml --workspace --all-targets -- -D warnings; \
-	done
+lint-rust: rocksdb fmt-check ## Run rustfmt and clippy
+	cargo clippy --release --locked --workspace --all-targets -- -D warnings
 
 lint-python: python-client ## Run ruff on all Python, and mypy on the client's source
 	git ls-files --cached --others --exclude-standard '*.py' | xargs '$(PYTHON)/bin/ruff' format --check

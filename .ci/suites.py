@@ -34,7 +34,7 @@ GRACE = 20
 LANES = (
     ("workspace",),
     ("console", "python", "loadtest", "monitoring", "interfaces"),
-    ("check", "operator", "generate", "doctests"),
+    ("check", "operator", "doctests"),
 )
 
 
@@ -64,13 +64,10 @@ class Results:
         return f"{self.passed} passed, {len(self.failed)} failed, {len(self.skipped)} skipped"
 
 
-def nextest(workspace: str, arguments: Sequence[str]) -> Suite:
-    """Describe the tests of a cargo workspace."""
-    flags = os.environ["ROOT_FLAGS" if workspace == "." else "CARGO_FLAGS"].split()
-    config = ROOT / ".config" / ("nextest.toml" if workspace == "." else "nextest-apart.toml")
-    flags += ["--manifest-path", f"{workspace}/Cargo.toml", "--workspace", "--config-file", str(config)]
-    command = ["cargo", "nextest", "run", *flags, *arguments]
-    return Suite(command, report=ROOT / workspace / "target/nextest/default/junit.xml")
+def nextest(profile: str, arguments: Sequence[str]) -> Suite:
+    """Describe the Rust tests that a profile of .config/nextest.toml selects."""
+    command = ["cargo", "nextest", "run", *os.environ["CARGO_FLAGS"].split(), "--profile", profile, *arguments]
+    return Suite(command, report=ROOT / "target/nextest" / profile / "junit.xml")
 
 
 def pytest(folder: str, report: Path, arguments: Sequence[str], missing: str | None = None) -> Suite:
@@ -105,12 +102,11 @@ def console(report: Path, arguments: Sequence[str]) -> Suite:
 def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
     """Describe the suite of this name."""
     prometheus = None if os.environ.get("LOCKSTEP_PROMETHEUS") else "Prometheus"
-    doctests = ["cargo", "test", *os.environ["ROOT_FLAGS"].split(), "--workspace", "--doc", "--no-fail-fast"]
+    doctests = ["cargo", "test", *os.environ["CARGO_FLAGS"].split(), "--doc", "--no-fail-fast"]
     return {
-        "workspace": lambda: nextest(".", arguments),
+        "workspace": lambda: nextest("default" if arguments else "workspace", arguments),
         "operator": lambda: nextest("operator", arguments),
-        "check": lambda: nextest("e2e/check", arguments),
-        "generate": lambda: nextest("libs/proto/generate", arguments),
+        "check": lambda: nextest("check", arguments),
         "doctests": lambda: Suite([*doctests, *arguments]),
         "python": lambda: pytest("clients/python", report, arguments),
         "loadtest": lambda: pytest("e2e/loadtest", report, arguments),

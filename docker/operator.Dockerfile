@@ -18,7 +18,7 @@ ARG LOCKSTEP_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/target,sharing=locked \
     RUSTFLAGS="--remap-path-prefix=/usr/local/cargo=/cargo" CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=/target \
-        cargo build --release --locked --manifest-path operator/Cargo.toml --bin lockstep-operator \
+        cargo build --release --locked --package lockstep-operator --bin lockstep-operator \
     && strip --strip-debug -o /lockstep-operator /target/release/lockstep-operator
 
 FROM scratch AS prebuilt

@@ -31,7 +31,7 @@ jobs:
             ~/.cache/lockstep
             ~/.cargo/registry
             ~/.cargo/bin/cargo-nextest
-          key: ci-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('**/Cargo.lock', '.ci/rocksdb', '.config/*', 'e2e/testdata/releases/LIST') }}
+          key: ci-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', '.ci/rocksdb', '.config/*', 'e2e/testdata/releases/LIST') }}
           restore-keys: ci-${{ env.RUSTUP_TOOLCHAIN }}-
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       # Compose runs in the other job: Ubuntu's programs need a newer C library than the images have.
@@ -51,7 +51,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: target/cache
-          key: containers-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('*/Cargo.lock', 'Cargo.lock', '.ci/rocksdb') }}
+          key: containers-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', '.ci/rocksdb') }}
           restore-keys: containers-${{ env.RUSTUP_TOOLCHAIN }}-
       - name: Build on the Debian of the images
         run: |

@@ -34,12 +34,13 @@ const MAX_FUNCTION_LINES: usize = 70;
 const EMPTY_NAMES: [&str; 8] = [
     "common", "helper", "helpers", "manager", "managers", "misc", "util", "utils",
 ];
-/// Workspaces of their own, whose code keeps the same rules.
-const APART: [&str; 2] = ["e2e/check", "operator"];
 /// Macros that mark what is not finished.
 const UNFINISHED: [&str; 2] = ["dbg", "todo"];
 /// Members whose manifests need not take over the workspace's lints.
-const WITHOUT_LINTS: [(&str, &str); 1] = [("libs/proto", "it holds generated code only")];
+const WITHOUT_LINTS: [(&str, &str); 2] = [
+    ("libs/proto", "it holds generated code only"),
+    ("libs/proto/generate", "it is one test"),
+];
 /// All that the model may depend on: nothing that reads a clock, draws a random number or does I/O.
 const MODEL_DEPENDENCIES: [&str; 4] = ["crc32fast", "smol_str", "thiserror", "xxhash-rust"];
 
@@ -106,12 +107,7 @@ fn members() -> Vec<String> {
 fn sources() -> Vec<Source> {
     let root = root();
     let mut found = Vec::new();
-    let apart = APART.map(str::to_owned);
-    let mut folders: Vec<PathBuf> = members()
-        .iter()
-        .chain(&apart)
-        .map(|folder| root.join(folder))
-        .collect();
+    let mut folders: Vec<PathBuf> = members().iter().map(|folder| root.join(folder)).collect();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a member's folder") {
             let path = entry.expect("an entry of a folder").path();
@@ -128,6 +124,8 @@ fn sources() -> Vec<Source> {
         }
     }
     found.sort_by(|one, other| one.path.cmp(&other.path));
+    // One member lies inside another.
+    found.dedup_by(|one, other| one.path == other.path);
     found
 }
 
