@@ -22,11 +22,11 @@ use lockstep_model::{
     },
 };
 use lockstep_node::{
-    boot_time,
-    coherence::{
+    process::boot_time,
+    service::cache::coherence::{
         agent::{Agent, Asked},
-        letter::Letter,
         lines::Policy,
+        message::Letter,
         outbox::outbox,
     },
 };

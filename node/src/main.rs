@@ -5,13 +5,15 @@ use std::{io::Write as _, process::ExitCode, time::Duration};
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use lockstep_node::{
-    config::{self, Flags, LogFormat},
-    keygen::Keygen,
-    log_filter::Thinned,
-    recover::Asked,
-    signals,
-    transport::tls::connect_to_self,
-    version::Describe,
+    net::transport::tls::connect_to_self,
+    process::{
+        config::{self, Flags, LogFormat},
+        keygen::Keygen,
+        signals,
+        version::Describe,
+    },
+    storage::recover::Asked,
+    telemetry::log_filter::Thinned,
 };
 use rustix::fs::Mode;
 use tokio::{
@@ -108,13 +110,13 @@ async fn serve(flags: &Flags) -> anyhow::Result<()> {
         tracing::warn!(variable, "unknown setting, ignored: is it misspelt?");
     }
     signals::stop_on_signals(&stop)?;
-    lockstep_node::node::run(config, stop).await
+    lockstep_node::server::run(config, stop).await
 }
 
 #[tokio::main]
 async fn recover(asked: &Asked) -> anyhow::Result<()> {
     create_private_files();
-    lockstep_node::recover::run(asked).await
+    lockstep_node::storage::recover::run(asked).await
 }
 
 #[tokio::main(flavor = "current_thread")]

@@ -26,13 +26,12 @@ use tokio_util::sync::CancellationToken;
 
 use self::{history::History, staleness::LeaderProgress};
 use crate::{
-    boot_time::BootTime,
-    memory::Memory,
+    net::request::{Request, RequestError, Response},
+    process::{boot_time::BootTime, memory::Memory},
     raft::{
         confirmations::Confirmations,
         types::{TypeConfig, Vote},
     },
-    request::{Request, RequestError, Response},
     storage::{Beat, BodyStore, EffectSink, Level, MachineStore, Space},
 };
 
@@ -48,6 +47,7 @@ pub mod members;
 pub mod proposer;
 pub mod shard_clock;
 pub mod staleness;
+pub mod state_turns;
 mod timers;
 pub mod waiters;
 

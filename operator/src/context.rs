@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
-    cluster::memory::Memory, job::Images, metrics::Metrics, sentinel::Sentinel, served::Served,
+    controllers::cluster::memory::Memory, job::Images, metrics::Metrics, sentinel::Sentinel,
+    served::Served,
 };
 
 /// How the reconciles of an object have gone since it was last as wanted.

@@ -36,13 +36,17 @@ use tokio_util::sync::CancellationToken;
 
 use self::pace::{LONGEST, api, retry_after};
 use crate::{
-    cluster::{
-        self, ReconcileError,
-        build::{CLUSTER_LABEL, INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, pod_monitor_resource},
-    },
     context::Context,
+    controllers::{
+        cluster::{
+            self, ReconcileError,
+            build::{
+                CLUSTER_LABEL, INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, pod_monitor_resource,
+            },
+        },
+        external::{self, External},
+    },
     crd::v1alpha1::{SyncCache, SyncCluster, SyncQueue, SyncUser},
-    external::{self, External},
     health::Health,
     served::Served,
 };

@@ -4,14 +4,11 @@
 //! Invariant: functions without a client make all decisions (`cluster/{validate,plan,build}`, `external/plan`); the
 //! rest reads, writes and says when.
 
-pub mod backup;
-pub mod cache;
-pub mod cluster;
 pub mod context;
 pub mod controller;
+pub mod controllers;
 pub mod crd;
 mod events;
-pub mod external;
 mod finalizer;
 pub mod health;
 mod hex;
@@ -21,16 +18,13 @@ pub mod kubernetes;
 pub mod lease;
 pub mod members;
 pub mod metrics;
-pub mod queue;
 pub mod run;
-pub mod schedule;
 mod secret;
 pub mod sentinel;
 pub mod served;
 pub mod telemetry;
 pub mod token;
 pub mod transfer;
-pub mod user;
 
 /// This build's version and commit, such as `0.2.0+1a2b3c4`.
 pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("LOCKSTEP_COMMIT"));

@@ -21,7 +21,7 @@ use lockstep_proto::cluster::v1::{
 use tonic::transport::Channel;
 
 pub use self::address::{Address, Credentials};
-use crate::cluster::{
+use crate::controllers::cluster::{
     identity::{self, ClusterId, Electorate, Identity, Stranger},
     observed::{ClusterVersion, Lifecycle, Member, Members, Ordinal, Replica, Shard},
 };

@@ -18,7 +18,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cluster::{
+    controllers::cluster::{
         identity::{ClusterId, Electorate},
         observed::{Lifecycle, Members},
     },

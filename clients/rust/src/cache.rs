@@ -36,8 +36,8 @@ pub use self::{
 use self::{near::Near, write::operation};
 pub use crate::error::cache::CacheError;
 use crate::{
-    cache_pipe::odd_answer, channels::Way, client::Client, error::RequestError, placement::Key,
-    view::Page,
+    cache_pipe::odd_answer, channels::Way, client::Client, error::RequestError, locks::view::Page,
+    placement::Key,
 };
 
 /// The keys of one namespace; created by [`Client::cache`]. Cheap to clone.

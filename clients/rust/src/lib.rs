@@ -47,12 +47,9 @@
 //! an operation takes effect at most once, however often it is sent.
 
 mod accounts;
-mod acquire;
-mod active_hold;
 mod address;
 mod backoff;
 mod backup;
-mod barrier;
 mod cache;
 mod cache_pipe;
 mod channels;
@@ -60,28 +57,21 @@ mod client;
 mod cluster;
 pub mod config;
 mod contents;
-mod deadlock;
-mod election;
 mod error;
 #[cfg(feature = "fake")]
 #[doc(hidden)]
 pub mod fake;
-mod guard;
 mod labels;
 mod lease_time;
-mod lock;
+mod locks;
 mod millis;
-mod mode;
 mod placement;
 mod queues;
 mod security;
-mod semaphore;
 mod session;
 mod status;
 mod trace;
 mod trunk;
-mod view;
-mod watch;
 
 pub use lockstep_model::{
     accounts::TokenHash,
@@ -98,12 +88,10 @@ pub use lockstep_model::{
 
 pub use self::{
     accounts::{Accounts, Caller, Token, User},
-    acquire::Wait,
     address::AddressError,
     backup::{
         Backup, BackupContents, BackupOrder, BackupPart, BackupPartKind, RestoreProgress, Restored,
     },
-    barrier::BarrierRequest,
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
         CacheRow, CacheWatch, Delete, Eviction, Increment, LineState, Namespace,
@@ -113,28 +101,32 @@ pub use self::{
     client::{Client, Release},
     config::ClientConfig,
     contents::{Content, ContentError, ContentKind, SeenIds},
-    deadlock::{Deadlock, Deadlocks, WaitFor},
-    election::{Candidate, ElectionRequest, Leader, Leadership, Observer},
     error::{
         AcquireError, BackupError, CloseError, ConnectError, DowngradeError, Loss, ProclaimError,
         Reason, ReleaseError, RenewError, RequestError, ServerError, UpgradeError,
     },
-    guard::LockGuard,
-    lock::{LockManyRequest, LockRequest},
+    locks::{
+        acquire::Wait,
+        barrier::BarrierRequest,
+        deadlock::{Deadlock, Deadlocks, WaitFor},
+        election::{Candidate, ElectionRequest, Leader, Leadership, Observer},
+        guard::LockGuard,
+        lock::{LockManyRequest, LockRequest},
+        semaphore::{PermitGuard, SemaphoreRequest},
+        view::{Holder, LockInfo, Page, SessionInfo, SessionView, Waiter},
+        watch::{Change, Position, Target, Watch, WatchEvent},
+    },
     queues::{
         Confirmation, Consumer, Delivery, Depth, Message, Origin, PartitionInfo, PeekedDetails,
         PeekedMessage, PeekedState, Producer, PublishError, Published, Queue, QueueInfo,
         QueueSettings, QueueTotals, Queues, Received, Redriven, SettleError,
     },
     security::SecurityError,
-    semaphore::{PermitGuard, SemaphoreRequest},
     session::{Session, SessionOptions, SessionState},
     status::{
         ClusterStatus, Lifecycle, NodeSecurity, NodeStatus, ReplicaStatus, ShardStatus,
         Transferred, UpgradeStatus,
     },
-    view::{Holder, LockInfo, Page, SessionInfo, SessionView, Waiter},
-    watch::{Change, Position, Target, Watch, WatchEvent},
 };
 
 /// The examples in the documents, as documentation tests.

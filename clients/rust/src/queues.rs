@@ -34,9 +34,9 @@ use crate::{
     channels::Way,
     client::Client,
     error::{Reason, RequestError},
+    locks::view::Page,
     millis::{millis, to_millis},
     placement::Key,
-    view::Page,
 };
 
 /// How long a purge or a redrive may take in all: a node handles a million messages in seconds.

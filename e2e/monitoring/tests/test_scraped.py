@@ -95,8 +95,8 @@ def test_every_metric_exists(ask: Ask) -> None:
             ["leads", "reconciles_total", "actions_total", "refusals_total", "reconcile_duration_seconds_bucket"],
         ),
         ("operator/src/metrics.rs", "lockstep_operator_", ["schedules_failing"]),
-        ("node/src/scrape/cache.rs", "lockstep_", ["cache_redis_up"]),
-        ("node/src/metrics.rs", "lockstep_", ["files_refused", "certificate_expires_at_seconds"]),
+        ("node/src/frontend/http/scrape/cache.rs", "lockstep_", ["cache_redis_up"]),
+        ("node/src/telemetry/metrics.rs", "lockstep_", ["files_refused", "certificate_expires_at_seconds"]),
     ):
         code = (SHIPPED.parents[2] / file).read_text()
         known |= {prefix + name for name in names if f'"{re.sub("_total|_seconds|_bucket", "", name)}",' in code}

@@ -456,21 +456,21 @@ fn the_reasons_of_errors_are_documented() {
         |text: &&&str| text.len() > 3 && text.chars().all(|c| c.is_ascii_uppercase() || c == '_');
     let is_api = |source: &&Source| {
         [
-            "node/src/access/caller.rs",
-            "node/src/access/gate.rs",
-            "node/src/access/issuers.rs",
-            "node/src/access/limits.rs",
-            "node/src/api/",
-            "node/src/fault.rs",
-            "node/src/locks/",
-            "node/src/queues/consumer/",
-            "node/src/queues/dead_letters.rs",
-            "node/src/queues/deletion.rs",
-            "node/src/queues/stream.rs",
-            "node/src/cache/borrow.rs",
-            "node/src/cache/convert.rs",
-            "node/src/coherence/redis/error.rs",
-            "node/src/entry.rs",
+            "node/src/auth/caller.rs",
+            "node/src/auth/gate.rs",
+            "node/src/auth/issuers.rs",
+            "node/src/auth/limits.rs",
+            "node/src/service/admin/",
+            "node/src/error/fault.rs",
+            "node/src/service/locks/",
+            "node/src/service/queues/consumer/",
+            "node/src/service/queues/dead_letters.rs",
+            "node/src/service/queues/deletion.rs",
+            "node/src/service/queues/stream.rs",
+            "node/src/service/cache/borrow.rs",
+            "node/src/service/cache/convert.rs",
+            "node/src/service/cache/coherence/redis/error.rs",
+            "node/src/cluster/entry.rs",
         ]
         .iter()
         .any(|place| source.path.starts_with(place))
@@ -495,7 +495,7 @@ fn the_reasons_of_errors_are_documented() {
 
 #[test]
 fn the_keys_of_the_configuration_are_documented() {
-    let code = read("node/src/config/raw.rs");
+    let code = read("node/src/process/config/raw.rs");
     let (_, keys) = code.split_once("KEYS: &[&str] = &[").expect("the keys");
     let (keys, _) = keys.split_once("];").expect("the end of the keys");
     let real = lex(keys).texts.iter().map(ToString::to_string).collect();

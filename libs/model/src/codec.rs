@@ -15,7 +15,7 @@ pub mod sections;
 
 pub use reader::Reader;
 
-use crate::id::name_error::NameError;
+use crate::types::id::name_error::NameError;
 
 /// The version of every top-level encoding, and its first byte. Raise it when a layout changes, and
 /// keep the decoders of all older versions.

@@ -46,12 +46,13 @@ use self::{
     wait::{Goal, WaitKey, WaitingRequest},
 };
 use crate::{
-    cow_map::CowMap,
-    id::{FencingToken, LockName, Owner, Revision, Serial, SessionId, ShardTime, WaitEpoch},
-    kernel::Kernel,
-    outcome::Outcome,
-    reply::{Refusal, Reply},
-    rows::Rows,
+    collections::{cow_map::CowMap, rows::Rows},
+    session::kernel::Kernel,
+    shard::{
+        outcome::Outcome,
+        reply::{Refusal, Reply},
+    },
+    types::id::{FencingToken, LockName, Owner, Revision, Serial, SessionId, ShardTime, WaitEpoch},
 };
 
 /// What a session holds in a shard, by lock and owner.

@@ -3,10 +3,12 @@
 //! Invariants: before the founding there is nothing, and afterwards one cluster for ever, whose
 //! settings never change. Every shard has its voters, and every voter is a node of the registry.
 
+pub mod accounts;
 mod change;
 mod codec;
 pub mod command;
 pub(crate) mod namespaces;
+pub mod placement;
 pub(crate) mod query;
 pub(crate) mod queues;
 pub(crate) mod record;
@@ -33,16 +35,20 @@ use namespaces::NamespaceTable;
 use queues::QueueTable;
 
 use crate::{
-    accounts::{AccountChange, Accounts},
-    applied::Applied,
-    backup::{BackupAnswer, BackupQuery, Found, Progress},
-    cluster_version::ClusterVersion,
     codec::{DecodeError, check_bounds},
-    command::{Batch, Command},
-    id::{ClusterId, NodeId, ShardId, ShardTime},
-    outcome::Outcome,
-    query::{Answer, Query},
-    reply::{Refusal, Reply},
+    meta::accounts::{AccountChange, Accounts},
+    shard::{
+        applied::Applied,
+        backup::{BackupAnswer, BackupQuery, Found, Progress},
+        command::{Batch, Command},
+        outcome::Outcome,
+        query::{Answer, Query},
+        reply::{Refusal, Reply},
+    },
+    types::{
+        cluster_version::ClusterVersion,
+        id::{ClusterId, NodeId, ShardId, ShardTime},
+    },
 };
 
 /// The meta shard's state. Its encoding is its snapshot.

@@ -20,7 +20,7 @@
 //! due, and then the one of its sequence.
 //!
 //! # Time
-//! That of the shard's [expiry clock](crate::clock). TTLs and delays end when it advances. Leases run out only by
+//! That of the shard's [expiry clock](crate::types::clock). TTLs and delays end when it advances. Leases run out only by
 //! [`QueueCommand::ExpireDue`], so that a new leader can give consumers time to find it.
 
 mod attach;
@@ -73,9 +73,8 @@ pub use window::{MAX_IDS, MAX_PRODUCERS, MAX_WINDOW, PRODUCER_LIFE, PRODUCER_SIL
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
-    cow_map::CowMap,
-    id::{LogIndex, ShardTime},
-    sequence_set::SequenceSet,
+    collections::{cow_map::CowMap, sequence_set::SequenceSet},
+    types::id::{LogIndex, ShardTime},
 };
 use failure::Failures;
 use id::{ConsumerEpoch, MessageId, PartitionId, QueueId};

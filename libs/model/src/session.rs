@@ -1,9 +1,10 @@
 //! The vocabulary of sessions: commands, queries and answers.
 //!
-//! What a shard knows of a session, and the rules that it keeps, are in [`crate::kernel`].
+//! What a shard knows of a session, and the rules that it keeps, are in [`crate::session::kernel`].
 
 mod command;
 mod end_reason;
+pub mod kernel;
 pub(crate) mod labels;
 mod query;
 mod reply;

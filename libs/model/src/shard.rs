@@ -3,24 +3,35 @@
 //! Invariants: a command is the business of one service; a session that ends is let go of by every
 //! service before the kernel ends it; and each pending request is known to exactly one service.
 
+pub mod applied;
+pub mod backup;
+pub mod command;
+pub mod machine;
+pub mod outcome;
+pub mod query;
+pub mod reply;
 mod restore;
+pub mod snapshot;
 mod view;
 
 use crate::{
-    applied::Applied,
-    backup::Progress,
     cache::{Memory, memory::Place},
-    clock::{Clock, ClockCommand},
     codec::{Decode, DecodeError, Encode, Reader, sections},
-    command::{Batch, Command},
-    id::{LogIndex, ShardId, ShardTime},
-    kernel::Kernel,
+    collections::rows::{Scope, last},
     locks::Locks,
-    outcome::{Effect, Outcome},
     queue::{self, Queues},
-    reply::{Refusal, Reply},
-    rows::{Scope, last},
-    session::SessionCommand,
+    session::{SessionCommand, kernel::Kernel},
+    shard::{
+        applied::Applied,
+        backup::Progress,
+        command::{Batch, Command},
+        outcome::{Effect, Outcome},
+        reply::{Refusal, Reply},
+    },
+    types::{
+        clock::{Clock, ClockCommand},
+        id::{LogIndex, ShardId, ShardTime},
+    },
 };
 
 /// The tag of the expiry clock in a snapshot.

@@ -8,7 +8,7 @@ import { GET_STATUS, NOW, Refused } from './fixtures.js';
 
 const PAGES = new URL('../pages/', import.meta.url);
 const KINDS = { '.html': 'text/html; charset=utf-8', '.css': 'text/css', '.js': 'text/javascript', '.svg': 'image/svg+xml' };
-/** As in node/src/gateway/host_check.rs. */
+/** As in node/src/frontend/http/gateway/host_check.rs. */
 const HEADERS = {
   'content-security-policy': "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; object-src 'none'",
   'x-content-type-options': 'nosniff',

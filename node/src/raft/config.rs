@@ -8,10 +8,10 @@ use std::{sync::Arc, time::Duration};
 use lockstep_model::ShardId;
 use openraft::{ConfigError, SnapshotPolicy};
 
-use crate::config::Timing;
+use crate::process::config::Timing;
 
 /// Most entries in one AppendEntries: with batches of at most 1 MiB, a message stays below
-/// [`crate::transport::MAX_PEER_MESSAGE_BYTES`].
+/// [`crate::net::transport::MAX_PEER_MESSAGE_BYTES`].
 pub const MAX_PAYLOAD_ENTRIES: u64 = 32;
 /// openraft's internal queues. Its callers here are bounded by the proposer, so they never fill.
 const CHANNEL: u64 = 4_096;

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{types::LeaderId, wire::AppendResult};
-use crate::boot_time::BootTime;
+use crate::process::boot_time::BootTime;
 
 /// The confirmations of one replica in the latest term that it led.
 #[derive(Debug, Default)]

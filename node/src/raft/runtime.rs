@@ -7,7 +7,7 @@ use std::{future::Future, time::Duration};
 
 use openraft::{AsyncRuntime, OptionalSend, impls::TokioRuntime};
 
-use crate::boot_time::BootTime;
+use crate::process::boot_time::BootTime;
 
 impl openraft::Instant for BootTime {
     fn now() -> Self {

@@ -17,7 +17,7 @@ use super::{
     types::{Snapshot, SnapshotMeta, StoredMembership},
     wire,
 };
-use crate::metrics;
+use crate::telemetry::metrics;
 
 /// How long a leader may take to send the next chunk: longer than a round of many transfers at the
 /// lowest rate.

@@ -20,7 +20,7 @@ use lockstep_model::{Millis, SessionId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::boot_time::BootTime;
+use crate::process::boot_time::BootTime;
 
 /// A session is checkpointed again when its remaining time has shrunk by an eighth of its TTL,
 /// within these bounds.

@@ -64,7 +64,7 @@ pub struct Consumers {
     state: Mutex<State>,
     /// Notified when offers wait that are worth a batch.
     pub wanted: Notify,
-    /// Notified when the leader has something to do by itself: see [`crate::queues::chores`].
+    /// Notified when the leader has something to do by itself: see [`crate::service::queues::chores`].
     pub due: Notify,
 }
 

@@ -40,7 +40,7 @@ use std::{
 use openraft::raft::VoteRequest;
 
 use crate::{
-    boot_time::BootTime,
+    process::boot_time::BootTime,
     raft::types::{LogId, TypeConfig, Vote},
 };
 

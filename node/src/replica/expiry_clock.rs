@@ -18,7 +18,7 @@ use lockstep_model::{ClockCommand, Millis, ShardTime};
 use parking_lot::Mutex;
 
 use super::shard_clock::ShardClock;
-use crate::boot_time::BootTime;
+use crate::process::boot_time::BootTime;
 
 /// See the module.
 pub struct ExpiryClock {

@@ -26,9 +26,8 @@ use parking_lot::{Mutex, RwLock};
 
 use super::Group;
 use crate::{
-    migration::first_entries,
     raft::log_floor::LogFloor,
-    storage::{Level, LogUse, SnapshotUse, Space},
+    storage::{Level, LogUse, SnapshotUse, Space, migration::first_entries},
 };
 
 /// How many entries that a snapshot covers are kept for slow followers, as a share of the distance

@@ -29,14 +29,14 @@ use super::{
     waiters::{Answer, Key, Waiters},
 };
 use crate::{
-    clock, crash, metrics,
+    net::request::RequestError,
+    process::{clock, crash},
     raft::{
         responder::OnComplete,
         types::{BatchBytes, TypeConfig},
     },
-    request::RequestError,
     storage::Beat,
-    traces::Span,
+    telemetry::{metrics, traces::Span},
 };
 use in_flight::{Fill, InFlight};
 

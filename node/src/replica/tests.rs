@@ -2,7 +2,7 @@
 
 use lockstep_model::{Command, SessionCommand, SessionId};
 
-use crate::{replica_host::tests::Alone, request::RequestError};
+use crate::{net::request::RequestError, server::replica_host::tests::Alone};
 
 /// Its end would be in the log right after the resumption, whose answer promises a whole TTL.
 #[tokio::test]

@@ -5,7 +5,7 @@
 use lockstep_model::{Answer, Command, Machine, Query, ShardTime};
 
 use super::Replica;
-use crate::request::RequestError;
+use crate::net::request::RequestError;
 
 impl Replica {
     /// Ends the TTLs and delays that are over now. Takes no log entry if there are none.

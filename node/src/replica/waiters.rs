@@ -10,7 +10,7 @@ use lockstep_model::{Reply, Serial, SessionId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::request::RequestError;
+use crate::net::request::RequestError;
 
 /// Where an answer goes.
 pub type Answer = oneshot::Sender<Result<Reply, RequestError>>;

@@ -22,7 +22,7 @@ use super::{
     tail::Found,
 };
 use crate::{
-    crash::{self, Point},
+    process::crash::{self, Point},
     raft::{
         batch_bytes::BatchBytes,
         types::{Entry, Payload},

@@ -36,7 +36,7 @@ use super::{
     trim::Step,
     writer::{Relocated, Relocator},
 };
-use crate::crash;
+use crate::process::crash;
 
 /// The shortest pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);

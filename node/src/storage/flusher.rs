@@ -13,7 +13,7 @@ use super::{
     engine::{Engine, EngineError},
     space::{Space, Writes},
 };
-use crate::crash;
+use crate::process::crash;
 
 /// See the module.
 pub(crate) struct Flusher {

@@ -23,7 +23,7 @@ use super::{
     writer::{Durability, Request},
 };
 use crate::{
-    crash::{self, Point},
+    process::crash::{self, Point},
     raft::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote},
 };
 

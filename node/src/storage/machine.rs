@@ -38,8 +38,7 @@ use super::{
     snapshot_store::{Kept, Origin, SnapshotStore, SnapshotUse},
 };
 use crate::{
-    crash, metrics,
-    migration::first_entries,
+    process::crash,
     raft::{
         snapshot_content::SnapshotContent,
         types::{
@@ -47,6 +46,8 @@ use crate::{
             StoredMembership, TypeConfig,
         },
     },
+    storage::migration::first_entries,
+    telemetry::metrics,
 };
 
 /// A machine's [`Machine::now`] and [`Machine::reported_time`].

@@ -45,7 +45,7 @@ use super::{
     writer::Durability,
 };
 use crate::{
-    crash::{self, Point},
+    process::crash::{self, Point},
     raft::types::{LogId, SnapshotMeta},
 };
 

@@ -28,8 +28,8 @@ use super::{
     writer::{Durability, WriteFailed},
 };
 use crate::{
-    migration::first_entries,
     raft::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, Vote},
+    storage::migration::first_entries,
 };
 
 /// How many bytes of entries are in memory at a time.

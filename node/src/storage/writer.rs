@@ -39,7 +39,7 @@ use super::{
     space::{self, Space, Writes},
     stats::{GroupSize, StorageStats},
 };
-use crate::crash::{self, Point};
+use crate::process::crash::{self, Point};
 
 /// Most requests that wait. A shard has a few under way at a time; beyond this, callers wait.
 const QUEUE_REQUESTS: usize = 1_024;

@@ -23,11 +23,13 @@ use super::{
     pace::{self, LAST_RETRY, LONGEST},
 };
 use crate::{
-    backup,
     context::Context,
+    controllers::{
+        backup,
+        schedule::{self, SCHEDULE_LABEL},
+    },
     crd::v1alpha1::{SyncBackup, SyncBackupSchedule},
     health::Health,
-    schedule::{self, SCHEDULE_LABEL},
 };
 
 /// Reconciles the object of a namespace and a name.

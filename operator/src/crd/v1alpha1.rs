@@ -1,7 +1,7 @@
 //! `SyncCluster`: what a user says about a cluster of Lockstep.
 //!
 //! Invariant: every field is documented with its unit, default and bounds, and what the schema can
-//! check it checks. [`crate::cluster::validate`] checks everything once more, because an old API
+//! check it checks. [`crate::controllers::cluster::validate`] checks everything once more, because an old API
 //! server or a stale definition may not.
 
 #![expect(

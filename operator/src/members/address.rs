@@ -8,7 +8,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use lockstep_authority::Pair;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
-use crate::cluster::ports::CLIENT_PORT;
+use crate::controllers::cluster::ports::CLIENT_PORT;
 
 /// How long a connection may take to open.
 const CONNECT: Duration = Duration::from_secs(1);

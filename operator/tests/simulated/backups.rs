@@ -1,7 +1,7 @@
 //! Backups, their schedules, and clusters that start from one. The tests play the Jobs.
 
 use kube::Client;
-use lockstep_operator::{backup, schedule};
+use lockstep_operator::controllers::{backup, schedule};
 use serde_json::{Value, json};
 
 use crate::{

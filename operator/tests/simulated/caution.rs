@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lockstep_operator::cluster::reconcile;
+use lockstep_operator::controllers::cluster::reconcile;
 use serde_json::{Value, json};
 
 use crate::{objects::condition, operator, settle, states::settled, world::Shared};

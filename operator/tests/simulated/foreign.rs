@@ -6,7 +6,7 @@
 use std::{net::Ipv4Addr, sync::Arc};
 
 use kube::Client;
-use lockstep_operator::cluster::build::CLUSTER_ID_ANNOTATION;
+use lockstep_operator::controllers::cluster::build::CLUSTER_ID_ANNOTATION;
 use lockstep_proto::cluster::v1::{GetStatusResponse, NodeLifecycle};
 use parking_lot::Mutex;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
-use lockstep_operator::{cluster, crd::v1alpha1::SyncCluster};
+use lockstep_operator::{controllers::cluster, crd::v1alpha1::SyncCluster};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

@@ -31,7 +31,8 @@ use kube::{
     },
 };
 use lockstep_operator::{
-    cluster, context::Context, crd::v1alpha1::SyncCluster, sentinel::Sentinel, served::Served,
+    context::Context, controllers::cluster, crd::v1alpha1::SyncCluster, sentinel::Sentinel,
+    served::Served,
 };
 
 use world::Shared;

@@ -3,7 +3,7 @@
 use std::{net::Ipv4Addr, sync::Arc};
 
 use futures::stream::Empty;
-use lockstep_operator::cluster::ports::CLIENT_PORT;
+use lockstep_operator::controllers::cluster::ports::CLIENT_PORT;
 use lockstep_proto::cluster::v1::{
     ActivateNodeRequest, ActivateNodeResponse, BackupRequest, BackupResponse, DrainNodeRequest,
     DrainNodeResponse, FinishRestoreRequest, FinishRestoreResponse, GetStatusRequest,

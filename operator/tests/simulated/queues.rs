@@ -9,8 +9,8 @@ use kube::{
     runtime::{controller::Action as Requeue, reflector::ObjectRef},
 };
 use lockstep_operator::{
+    controllers::external::{self, External},
     crd::v1alpha1::SyncQueue,
-    external::{self, External},
 };
 use lockstep_proto::queue::v1::{
     self as pb,

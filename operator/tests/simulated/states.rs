@@ -3,7 +3,7 @@
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
 use kube::{Client, runtime::controller::Action as Requeue};
-use lockstep_operator::cluster::{
+use lockstep_operator::controllers::cluster::{
     build::{OPERATOR_ANNOTATION, ZONE_ANNOTATION},
     reconcile,
 };

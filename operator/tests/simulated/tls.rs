@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
 use lockstep_authority::PrivateKey;
-use lockstep_operator::cluster::{ports::CLIENT_PORT, reconcile};
+use lockstep_operator::controllers::cluster::{ports::CLIENT_PORT, reconcile};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{

@@ -254,7 +254,7 @@ async fn a_user_and_the_nodes_trust_each_other_through_a_new_authority() {
         world.lock().tick();
         let before = world.lock().cluster();
         let cluster = std::sync::Arc::new(serde_json::from_value(before.clone()).unwrap());
-        Box::pin(lockstep_operator::cluster::reconcile(
+        Box::pin(lockstep_operator::controllers::cluster::reconcile(
             cluster,
             context.clone(),
         ))

@@ -11,7 +11,7 @@ use std::{
 };
 
 use k8s_openapi::jiff::Timestamp;
-use lockstep_operator::cluster::validate::bytes;
+use lockstep_operator::controllers::cluster::validate::bytes;
 use lockstep_proto::cluster::v1::{
     GetStatusResponse, NodeLifecycle, NodeSecurity, NodeStatus, ReplicaStatus, ShardStatus,
 };

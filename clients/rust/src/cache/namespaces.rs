@@ -16,8 +16,8 @@ use super::{call, call_for};
 use crate::{
     client::Client,
     error::{Reason, RequestError, ServerError},
+    locks::view::Page,
     millis::{millis, to_millis},
-    view::Page,
 };
 
 /// How often a namespace is looked at anew because somebody else has changed it meanwhile.

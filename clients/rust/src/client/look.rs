@@ -12,11 +12,13 @@ use lockstep_proto::{
 
 use super::Client;
 use crate::{
-    deadlock::Deadlocks,
     error::RequestError,
+    locks::{
+        deadlock::Deadlocks,
+        view::{LockInfo, Page, SessionInfo, SessionView},
+    },
     placement::Key,
     status::ClusterStatus,
-    view::{LockInfo, Page, SessionInfo, SessionView},
 };
 
 impl Client {

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_count, fields, tagged},
-    id::Serial,
+    types::id::Serial,
 };
 
 /// Most answers that are kept with a key: as many writers as may share a hot one. A repeat that comes after more than

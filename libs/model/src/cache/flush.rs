@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 
 use super::id::{BootTime, Change};
-use crate::id::Millis;
+use crate::types::id::Millis;
 
 /// After what time Redis has what it was told on its disk and its replicas, or never will: it syncs its log every second,
 /// and makes a snapshot each minute under load.

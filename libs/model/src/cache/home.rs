@@ -19,7 +19,7 @@ use super::{
     lease::{Renewal, Timing},
     message::{LineToAgent, Mode, ToHome},
 };
-use crate::id::Millis;
+use crate::types::id::Millis;
 use agents::Agents;
 use entry::{DirectoryEntry, Holder, Request};
 

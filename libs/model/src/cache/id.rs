@@ -4,12 +4,14 @@
 
 use std::{fmt, sync::Arc};
 
-pub use crate::name::Name as NamespaceName;
+pub use crate::types::name::Name as NamespaceName;
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, put_count},
-    id::{Millis, NodeId},
-    number::number,
+    types::{
+        id::{Millis, NodeId},
+        number::number,
+    },
 };
 
 /// Longest key in bytes: it is kept in memory wherever its line is, and at its home.

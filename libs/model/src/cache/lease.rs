@@ -11,7 +11,7 @@
 //! was sent, the agent begins a new lease: so there is one way to recover, and nothing is sent twice.
 
 use super::id::{BootTime, LeaseNumber, Term};
-use crate::id::Millis;
+use crate::types::id::Millis;
 
 /// By how much the rates of two machines' clocks may differ, in parts of a hundred: a hundred times what
 /// quartz does.

@@ -15,7 +15,7 @@ use super::{
     lease::{Link, Timing},
     line::{Access, Line, LineEffect},
 };
-use crate::id::{Millis, ShardId};
+use crate::types::id::{Millis, ShardId};
 
 /// A child's lease. With its margin it is below a home's patience, so no child can cost its agent a lease.
 pub const CHILD_LEASE: Millis = Millis(400);

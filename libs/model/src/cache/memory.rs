@@ -5,7 +5,7 @@
 //! value; no value is deleted because of another one's age; and what the Redis behind a namespace may lack is here
 //! ([`saving`]).
 //!
-//! Values never enter the machine: it knows where each is ([`crate::body::BodyRef`]). Who holds which line is no part of
+//! Values never enter the machine: it knows where each is ([`crate::types::body::BodyRef`]). Who holds which line is no part of
 //! this state: see [`super::home`].
 
 pub mod backup;
@@ -33,9 +33,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::id::{AgentId, CacheKey, Change, NamespaceId, Term, Version};
 use crate::{
-    cow_map::CowMap,
-    id::{LogIndex, Millis, ShardTime},
-    sequence_set::SequenceSet,
+    collections::{cow_map::CowMap, sequence_set::SequenceSet},
+    types::id::{LogIndex, Millis, ShardTime},
 };
 use history::History;
 use row::Row;

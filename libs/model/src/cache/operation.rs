@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, tagged},
-    id::{Millis, Serial},
+    types::id::{Millis, Serial},
 };
 
 /// An operation on one key, and who waits for its answer.

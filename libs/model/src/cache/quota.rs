@@ -17,7 +17,7 @@ use super::{
     id::{BootTime, CacheKey, CacheValue},
     operation::Store,
 };
-use crate::id::Millis;
+use crate::types::id::Millis;
 
 /// How long an agent keeps unspent credit. Near the limit, a writer on another node waits for that long.
 const CREDIT_LIFE: Millis = Millis(200);

@@ -10,8 +10,6 @@ use super::{
     once::{Kind, fingerprint},
 };
 use crate::{
-    id::{FencingToken, LockName, Owner, Serial, SessionId},
-    kernel::Kernel,
     locks::{
         change::ChangeKind,
         command::LockSpec,
@@ -20,10 +18,16 @@ use crate::{
         reply::{Grant, LockRefusal, LockReply},
         wait::{Acquisition, Goal},
     },
-    outcome::Outcome,
-    reply::{Refusal, Reply},
-    request::{RequestId, Wait},
-    value::Value,
+    session::kernel::Kernel,
+    shard::{
+        outcome::Outcome,
+        reply::{Refusal, Reply},
+    },
+    types::{
+        id::{FencingToken, LockName, Owner, Serial, SessionId},
+        request::{RequestId, Wait},
+        value::Value,
+    },
 };
 
 /// Where an acquisition stands before the lock it takes next.

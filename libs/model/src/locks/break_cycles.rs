@@ -8,8 +8,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Locks;
 use crate::{
-    id::{LockName, Owner, Party, Serial, SessionId, ShardTime, WaitEpoch},
-    kernel::Kernel,
     locks::{
         deadlock::{
             self, Blocked, Deadlock, Edge, Holds, MAX_CYCLE, MAX_HOLDERS, MAX_PARTIES,
@@ -20,7 +18,9 @@ use crate::{
         reply::LockRefusal,
         wait::{Goal, WaitingRequest},
     },
-    reply::{Refusal, Reply},
+    session::kernel::Kernel,
+    shard::reply::{Refusal, Reply},
+    types::id::{LockName, Owner, Party, Serial, SessionId, ShardTime, WaitEpoch},
 };
 
 impl Locks {

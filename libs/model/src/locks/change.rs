@@ -5,9 +5,11 @@
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, decode_versioned, encode_versioned, fields},
-    id::{FencingToken, LockName, Owner, Revision, SessionId, Timestamp},
     locks::mode::Mode,
-    value::Value,
+    types::{
+        id::{FencingToken, LockName, Owner, Revision, SessionId, Timestamp},
+        value::Value,
+    },
 };
 
 /// A change of a lock's holders.

@@ -20,10 +20,9 @@ use question::{blocked, is_confirmed, to_confirm, to_homes, to_shards};
 
 use super::deadlock::{Edge, Waits, Walk, victim};
 use crate::{
-    command::Command,
-    id::{Party, SessionId, ShardId},
     locks::command::LockCommand,
-    query::Answer,
+    shard::{command::Command, query::Answer},
+    types::id::{Party, SessionId, ShardId},
 };
 
 /// The next step of a chase.

@@ -7,10 +7,12 @@ mod codec;
 
 use super::{deadlock::Edge, mode::Mode};
 use crate::{
-    id::{FencingToken, LockName, Owner, Serial, SessionId, WaitEpoch},
-    reply::Refusal,
-    request::{RequestId, Wait},
-    value::Value,
+    shard::reply::Refusal,
+    types::{
+        id::{FencingToken, LockName, Owner, Serial, SessionId, WaitEpoch},
+        request::{RequestId, Wait},
+        value::Value,
+    },
 };
 
 /// Most locks in one acquisition: they are taken one after another, and each makes the whole wait

@@ -11,8 +11,6 @@ use super::{
     once::{Kind, fingerprint},
 };
 use crate::{
-    id::{FencingToken, LockName},
-    kernel::Kernel,
     locks::{
         change::ChangeKind,
         lock::{Hold, Upgrader},
@@ -20,9 +18,15 @@ use crate::{
         reply::{Grant, LockRefusal, LockReply},
         wait::Goal,
     },
-    outcome::Outcome,
-    reply::{Refusal, Reply},
-    request::{RequestId, Wait},
+    session::kernel::Kernel,
+    shard::{
+        outcome::Outcome,
+        reply::{Refusal, Reply},
+    },
+    types::{
+        id::{FencingToken, LockName},
+        request::{RequestId, Wait},
+    },
 };
 
 /// The refusal if a hold is taken more than once, by acquisitions under way too.

@@ -24,7 +24,9 @@ use std::{cmp::Reverse, fmt::Write as _};
 pub use walk::{MAX_LEVELS, MAX_PARTIES, Walk};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::id::{FencingToken, LockName, Party, Priority, Serial, ShardId, Timestamp, WaitEpoch};
+use crate::types::id::{
+    FencingToken, LockName, Party, Priority, Serial, ShardId, Timestamp, WaitEpoch,
+};
 
 /// Most waits in a circle that is broken. Longer ones are left to their time-outs: at 20 ms an edge
 /// they would take longer to find than most of those.

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 pub(crate) use held::{Held, Hold, ReentryError};
 
 use crate::{
-    id::{FencingToken, Owner, Serial, SessionId, Timestamp},
     locks::mode::{Mode, Usage},
+    types::id::{FencingToken, Owner, Serial, SessionId, Timestamp},
 };
 
 /// Most waiters in the queue of one lock: beyond it a lock is a bottleneck that no queue cures,

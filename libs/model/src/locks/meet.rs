@@ -7,15 +7,15 @@
 
 use super::{Locks, Step};
 use crate::{
-    id::{FencingToken, LockName, Serial, SessionId},
-    kernel::Kernel,
     locks::{
         lock::{Lock, MAX_WAITERS, Waiter},
         mode::Mode,
         reply::{Grant, LockRefusal, LockReply},
         wait::{Acquisition, Goal},
     },
-    reply::{Refusal, Reply},
+    session::kernel::Kernel,
+    shard::reply::{Refusal, Reply},
+    types::id::{FencingToken, LockName, Serial, SessionId},
 };
 
 impl Lock {

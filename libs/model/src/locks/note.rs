@@ -4,13 +4,13 @@
 
 use super::Locks;
 use crate::{
-    id::{FencingToken, LockName, Revision},
-    kernel::Kernel,
     locks::{
         change::{Change, ChangeKind},
         lock::{Hold, Lock},
         mode::Mode,
     },
+    session::kernel::Kernel,
+    types::id::{FencingToken, LockName, Revision},
 };
 
 impl Locks {

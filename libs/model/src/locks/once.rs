@@ -8,10 +8,12 @@ use super::{
 };
 use crate::{
     codec::Encode,
-    id::{Serial, SessionId, ShardTime},
-    kernel::{self, Kernel},
-    outcome::Outcome,
-    request::{RequestId, Wait},
+    session::kernel::{self, Kernel},
+    shard::outcome::Outcome,
+    types::{
+        id::{Serial, SessionId, ShardTime},
+        request::{RequestId, Wait},
+    },
 };
 
 /// A kind of operation, for fingerprints. Kept in snapshots: a value keeps its meaning.

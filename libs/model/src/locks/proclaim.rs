@@ -8,13 +8,14 @@ use super::{
     once::{Kind, fingerprint},
 };
 use crate::{
-    id::{FencingToken, LockName},
-    kernel::Kernel,
     locks::change::ChangeKind,
-    outcome::Outcome,
-    reply::Reply,
-    request::{RequestId, Wait},
-    value::Value,
+    session::kernel::Kernel,
+    shard::{outcome::Outcome, reply::Reply},
+    types::{
+        id::{FencingToken, LockName},
+        request::{RequestId, Wait},
+        value::Value,
+    },
 };
 
 impl Locks {

@@ -8,11 +8,14 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields, put, tagged},
-    id::{
-        FencingToken, LockName, MAX_LOCK_NAME_BYTES, Owner, Party, Revision, SessionId, Timestamp,
+    types::{
+        id::{
+            FencingToken, LockName, MAX_LOCK_NAME_BYTES, Owner, Party, Revision, SessionId,
+            Timestamp,
+        },
+        page::{Page, decode_limit},
+        value::Value,
     },
-    page::{Page, decode_limit},
-    value::Value,
 };
 
 /// Most holders listed for one lock; 65,536 of a semaphore would make an answer of 300 MiB.
@@ -34,7 +37,7 @@ pub enum LockQuery {
         prefix: String,
         /// Only names greater than this.
         after: Option<LockName>,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
     /// Is this token that of a present holder?
@@ -66,7 +69,7 @@ pub enum LockQuery {
     OfSession {
         /// The session.
         session: SessionId,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
 }

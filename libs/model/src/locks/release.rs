@@ -10,18 +10,24 @@ use super::{
     once::{Kind, fingerprint},
 };
 use crate::{
-    id::{FencingToken, LockName, Owner, Serial, SessionId},
-    kernel::{Abandoned, Kernel, MAX_IN_FLIGHT},
     locks::{
         command::GiveBack,
         lock::{Hold, Upgrader},
         mode::Mode,
         reply::{Grant, LockRefusal, LockReply},
     },
-    outcome::Outcome,
-    reply::{Refusal, Reply},
-    request::{RequestId, Wait},
-    session::SessionRefusal,
+    session::{
+        SessionRefusal,
+        kernel::{Abandoned, Kernel, MAX_IN_FLIGHT},
+    },
+    shard::{
+        outcome::Outcome,
+        reply::{Refusal, Reply},
+    },
+    types::{
+        id::{FencingToken, LockName, Owner, Serial, SessionId},
+        request::{RequestId, Wait},
+    },
 };
 
 impl Locks {

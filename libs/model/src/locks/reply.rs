@@ -5,7 +5,7 @@
 use super::mode::{Mode, Usage};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
-    id::{FencingToken, LockName, ShardId},
+    types::id::{FencingToken, LockName, ShardId},
 };
 
 /// The answer to a command about locks.

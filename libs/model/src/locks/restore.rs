@@ -17,9 +17,9 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, put_count},
-    id::{FencingToken, LockName, Serial, SessionId, Timestamp},
-    kernel::{Kernel, LAST_COUNT},
-    rows::{Scope, decode_rows, last},
+    collections::rows::{Scope, decode_rows, last},
+    session::kernel::{Kernel, LAST_COUNT},
+    types::id::{FencingToken, LockName, Serial, SessionId, Timestamp},
 };
 
 const NOT_HELD: DecodeError = DecodeError::Inconsistent {
@@ -32,7 +32,7 @@ impl Locks {
         self.table.len()
     }
 
-    /// See [`Rows::hand_marks_to`](crate::rows::Rows::hand_marks_to).
+    /// See [`Rows::hand_marks_to`](crate::collections::rows::Rows::hand_marks_to).
     pub(crate) fn hand_marks_to(&mut self, point: &mut Self, goes_on: bool) {
         self.table.hand_marks_to(&mut point.table, goes_on);
     }

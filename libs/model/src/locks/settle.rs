@@ -6,12 +6,12 @@
 
 use super::{Locks, Step, acquire::Turn};
 use crate::{
-    id::{LockName, Serial, SessionId},
-    kernel::Kernel,
     locks::{
         lock::{Upgrader, Waiter},
         wait::{Goal, WaitingRequest},
     },
+    session::kernel::Kernel,
+    types::id::{LockName, Serial, SessionId},
 };
 
 /// Who goes next.

@@ -10,10 +10,10 @@
 
 use super::{LAST_START, Locks};
 use crate::{
-    id::FencingToken,
-    kernel::Kernel,
     locks::reply::LockRefusal,
-    reply::{Refusal, Reply},
+    session::kernel::Kernel,
+    shard::reply::{Refusal, Reply},
+    types::id::FencingToken,
 };
 
 /// How far tokens jump ahead, to cover those granted after the last known state: 127 days at

@@ -1,6 +1,6 @@
 //! Answering questions about locks.
 //!
-//! Invariant: an answer is bounded, whatever was asked for: lists are pages ([`crate::page`]), and of a
+//! Invariant: an answer is bounded, whatever was asked for: lists are pages ([`crate::types::page`]), and of a
 //! lock the first [`MAX_LISTED_HOLDERS`] holders and [`MAX_LISTED_WAITERS`] waiters are listed.
 
 use std::{collections::BTreeSet, ops::Bound};
@@ -15,9 +15,11 @@ use super::{
     },
 };
 use crate::{
-    id::{FencingToken, LockName, SessionId},
-    kernel::Kernel,
-    page::Page,
+    session::kernel::Kernel,
+    types::{
+        id::{FencingToken, LockName, SessionId},
+        page::Page,
+    },
 };
 
 impl Locks {

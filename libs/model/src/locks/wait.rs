@@ -5,13 +5,15 @@
 //! owners that hold nothing else cannot form a cycle.
 
 use crate::{
-    id::{FencingToken, LockName, Owner, Serial, SessionId, ShardTime, Timestamp, WaitEpoch},
     locks::{
         command::{LockSpec, MAX_LOCKS_PER_ACQUIRE},
         lock::Arrival,
         mode::Mode,
     },
-    value::Value,
+    types::{
+        id::{FencingToken, LockName, Owner, Serial, SessionId, ShardTime, Timestamp, WaitEpoch},
+        value::Value,
+    },
 };
 
 /// The session that waits, and with which request.

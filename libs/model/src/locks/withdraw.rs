@@ -5,10 +5,10 @@
 
 use super::Locks;
 use crate::{
-    id::{LockName, Serial, SessionId},
-    kernel::Kernel,
     locks::{reply::LockRefusal, wait::Goal},
-    reply::{Refusal, Reply},
+    session::kernel::Kernel,
+    shard::reply::{Refusal, Reply},
+    types::id::{LockName, Serial, SessionId},
 };
 
 impl Locks {

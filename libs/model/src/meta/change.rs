@@ -5,11 +5,13 @@
 
 use super::{Founded, Lifecycle, MAX_NODES, NodeRecord};
 use crate::{
-    cluster_version::ClusterVersion,
     codec::DecodeError,
-    id::{NodeId, ShardId},
     meta::reply::{MetaRefusal, MetaReply},
-    reply::{Refusal, Reply},
+    shard::reply::{Refusal, Reply},
+    types::{
+        cluster_version::ClusterVersion,
+        id::{NodeId, ShardId},
+    },
 };
 
 impl Founded {

@@ -4,9 +4,9 @@
 
 use super::{Founded, Meta};
 use crate::{
-    accounts::Accounts,
-    cluster_version::ClusterVersion,
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, put, sections},
+    meta::accounts::Accounts,
+    types::cluster_version::ClusterVersion,
 };
 
 const NOT_FOUNDED: u8 = 0;

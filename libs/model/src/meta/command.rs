@@ -6,16 +6,18 @@ mod codec;
 
 use super::record::{Lifecycle, NodeRecord, Placement, Settings};
 use crate::{
-    accounts::AccountChange,
     cache::{
         self,
         id::{NamespaceId, NamespaceName},
     },
-    cluster_version::ClusterVersion,
-    id::{ClusterId, NodeId, Serial, SessionId, ShardId},
+    meta::accounts::AccountChange,
     queue::{
         Definition,
         id::{QueueId, QueueName},
+    },
+    types::{
+        cluster_version::ClusterVersion,
+        id::{ClusterId, NodeId, Serial, SessionId, ShardId},
     },
 };
 

@@ -12,8 +12,7 @@ use crate::{
         memory::Definition,
     },
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
-    name::Name,
-    page::Page,
+    types::{name::Name, page::Page},
 };
 
 /// Most namespaces of a cluster: each is in the memory of every node.

@@ -8,13 +8,15 @@ use super::{
     record::{Lifecycle, NodeRecord, Placement, Settings},
 };
 use crate::{
-    accounts::Accounts,
     cache::id::NamespaceName,
-    cluster_version::ClusterVersion,
     codec::{Decode, DecodeError, Encode, Reader, put},
-    id::{ClusterId, NodeId},
-    page::{Page, decode_limit},
+    meta::accounts::Accounts,
     queue::id::{QueueId, QueueName},
+    types::{
+        cluster_version::ClusterVersion,
+        id::{ClusterId, NodeId},
+        page::{Page, decode_limit},
+    },
 };
 
 /// A question to the meta shard.
@@ -41,12 +43,12 @@ pub enum MetaQuery {
     Queues {
         /// Only those after this name.
         after: Option<QueueName>,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
     /// Changes of queues that not every shard is known to have.
     UntoldQueues {
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
     /// The queue that had a name, if not every shard knows that it is gone.
@@ -63,12 +65,12 @@ pub enum MetaQuery {
     Namespaces {
         /// Only those after this name.
         after: Option<NamespaceName>,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
     /// Changes of namespaces that not every shard is known to have.
     UntoldNamespaces {
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
 }

@@ -8,12 +8,11 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
-    name::Name,
-    page::Page,
     queue::{
         Definition,
         id::{QueueId, QueueName},
     },
+    types::{name::Name, page::Page},
 };
 
 /// Most queues of a cluster: some 300 bytes each, in the meta shard's memory and in each of its snapshots.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds},
-    id::{NodeId, ShardId},
+    types::id::{NodeId, ShardId},
 };
 
 /// Fewest data shards of a cluster.
@@ -35,7 +35,7 @@ pub struct Settings {
     pub shards: u32,
     /// Replicas of each data shard: 1, 3 or 5.
     pub replication_factor: u32,
-    /// How keys are mapped to shards: [`crate::ring::RING_VERSION`] when the cluster was founded.
+    /// How keys are mapped to shards: [`crate::types::ring::RING_VERSION`] when the cluster was founded.
     pub ring_version: u32,
 }
 

@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Founded, Meta, Placement};
 use crate::{
-    cluster_version::ClusterVersion,
     codec::DecodeError,
-    id::{ClusterId, NodeId, ShardId},
+    types::{
+        cluster_version::ClusterVersion,
+        id::{ClusterId, NodeId, ShardId},
+    },
 };
 
 /// Why there are no tables for a cluster of the survivors.

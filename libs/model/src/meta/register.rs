@@ -12,9 +12,11 @@ use std::{collections::BTreeMap, ops::Bound};
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader},
-    name::Name,
-    number::LAST_COUNT,
-    page::{MAX_PAGE, Page},
+    types::{
+        name::Name,
+        number::LAST_COUNT,
+        page::{MAX_PAGE, Page},
+    },
 };
 
 /// Longest name of who manages something, in bytes: the kind, namespace and name of a Kubernetes object.

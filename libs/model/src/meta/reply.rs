@@ -3,11 +3,11 @@
 //! Invariant: every refusal changed nothing.
 
 use crate::{
-    accounts::AccountRefusal,
     cache::id::{NamespaceId, NamespaceName},
     codec::{Decode, DecodeError, Encode, Reader, tagged},
-    id::{NodeId, ShardId},
+    meta::accounts::AccountRefusal,
     queue::id::{QueueId, QueueName},
+    types::id::{NodeId, ShardId},
 };
 
 /// The answer to a command of the meta shard.

@@ -5,10 +5,12 @@
 
 use super::{Founded, MAX_NAMESPACES, MAX_QUEUES, MetaCommand, MetaRefusal, QueueRecord};
 use crate::{
-    accounts::Accounts,
-    backup::{Phase, Piece, Progress, RestoreCommand, ShardSummary},
-    cluster_version::ClusterVersion,
-    reply::{Refusal, Reply},
+    meta::accounts::Accounts,
+    shard::{
+        backup::{Phase, Piece, Progress, RestoreCommand, ShardSummary},
+        reply::{Refusal, Reply},
+    },
+    types::cluster_version::ClusterVersion,
 };
 
 impl Founded {

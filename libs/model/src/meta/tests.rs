@@ -3,14 +3,14 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::{
     codec::{decode_versioned, encode_versioned},
-    id::{Millis, ShardTime, Timestamp},
     locks::command::LockCommand,
     meta::{
+        placement::place,
         query::{MetaAnswer, MetaQuery},
         reply::{MetaRefusal, MetaReply},
     },
-    placement::place,
     session::{SessionCommand, SessionQuery},
+    types::id::{Millis, ShardTime, Timestamp},
 };
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);

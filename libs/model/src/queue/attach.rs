@@ -12,7 +12,7 @@ use super::{
     index::{DeliveryAt, Due},
     lease::{CONSUMER_LIFE, Consumer, MAX_CONSUMERS},
 };
-use crate::id::Millis;
+use crate::types::id::Millis;
 
 /// A consumer that a partition remembers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,9 +10,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::id::Sequence;
 use crate::{
-    body::BodyRef,
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, put_count, put_varint},
-    id::{LogIndex, ShardTime},
+    types::{
+        body::BodyRef,
+        id::{LogIndex, ShardTime},
+    },
 };
 
 /// Messages of a block: looking one up reads half of it, 50 ns; what a block takes beside its bytes, 80

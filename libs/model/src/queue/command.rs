@@ -15,7 +15,7 @@ use super::{
     },
     suspect::Oldest,
 };
-use crate::{body::Body, cluster_version::ClusterVersion, id::Millis};
+use crate::types::{body::Body, cluster_version::ClusterVersion, id::Millis};
 
 /// Most messages in one command: bounds the work of one step, and what one answer says.
 pub const MAX_MESSAGES: usize = 4_096;

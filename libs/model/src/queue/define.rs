@@ -11,7 +11,7 @@ use super::{
     index::Due,
     message::End,
 };
-use crate::id::ShardTime;
+use crate::types::id::ShardTime;
 
 /// When a removed queue is due to be swept: at once.
 pub(super) const AT_ONCE: ShardTime = ShardTime(0);

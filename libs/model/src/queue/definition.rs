@@ -11,7 +11,7 @@ use crate::{
         Decode, DecodeError, Encode, Reader, check_bounds, check_count, flags, put_count,
         put_flags, tagged,
     },
-    id::Millis,
+    types::id::Millis,
 };
 
 /// Most partitions of a queue: one for each data shard that there may be.

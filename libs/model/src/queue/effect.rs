@@ -12,10 +12,8 @@ use super::{
     },
 };
 use crate::{
-    body::BodyRef,
-    codec::fields,
-    codec::{Decode, DecodeError, Encode, Reader},
-    id::ShardTime,
+    codec::{Decode, DecodeError, Encode, Reader, fields},
+    types::{body::BodyRef, id::ShardTime},
 };
 
 /// Something for the leader to do.

@@ -11,7 +11,7 @@ use super::{
     message::{End, Lifted},
     row::{MessageAt, Standing},
 };
-use crate::id::{Millis, ShardTime};
+use crate::types::id::{Millis, ShardTime};
 
 impl Queues {
     pub(super) fn expire_due(&mut self) -> QueueReply {

@@ -15,10 +15,8 @@ use super::{
     window::{Numberer, Window},
 };
 use crate::{
-    body::BodyRef,
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
-    id::ShardTime,
-    page::MAX_PAGE_BYTES,
+    types::{body::BodyRef, id::ShardTime, page::MAX_PAGE_BYTES},
 };
 
 /// Where a page of a partition ended. The default is before the first.

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, put_text, sections},
-    cow_map::CowMap,
+    collections::cow_map::CowMap,
 };
 
 /// Longest error text in bytes: the last line of an exception, not its stack trace.

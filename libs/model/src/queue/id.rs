@@ -5,12 +5,14 @@
 
 use std::{cmp::Ordering, fmt, sync::Arc};
 
-pub use crate::name::Name as QueueName;
+pub use crate::types::name::Name as QueueName;
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, put_text},
-    number::number,
-    ring::{Kind, hash},
+    types::{
+        number::number,
+        ring::{Kind, hash},
+    },
 };
 
 /// Longest ordering key in bytes: it is kept in memory with each message that has one.

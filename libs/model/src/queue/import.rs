@@ -14,7 +14,7 @@ use super::{
     succeed::GAP,
     window::{Numberer, RememberedId, Window},
 };
-use crate::{body::BodyRef, id::ShardTime, number::LAST_COUNT};
+use crate::types::{body::BodyRef, id::ShardTime, number::LAST_COUNT};
 
 /// The greatest number that a backup may hold: leaves room to go on counting.
 const MAX_NUMBER: u64 = LAST_COUNT / 2;

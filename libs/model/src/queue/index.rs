@@ -17,7 +17,7 @@ use super::{
     row::{MessageAt, Row, Standing, State},
     window::Numberer,
 };
-use crate::id::ShardTime;
+use crate::types::id::ShardTime;
 
 /// Something that is done when its time has come.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,7 @@
 use super::id::{ConsumerEpoch, ConsumerId, DeliveryNumber, OfferNumber};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields},
-    id::{Millis, ShardTime},
+    types::id::{Millis, ShardTime},
 };
 
 /// How long a consumer is remembered that has no lease and of whom nothing is heard: long enough to find

@@ -11,7 +11,7 @@ use super::{
     partition::{Partition, Totals},
     row::{MessageAt, Row, Standing, State},
 };
-use crate::id::ShardTime;
+use crate::types::id::ShardTime;
 
 /// A message that is nowhere: to be put back, or dropped.
 pub(super) struct Lifted {

@@ -11,7 +11,7 @@ use super::{
     id::{ConsumerEpoch, OrderingKey, PartitionId, Rank, Sequence},
     partition::Round,
 };
-use crate::id::ShardTime;
+use crate::types::id::ShardTime;
 
 /// The message that is next.
 struct Pick {

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
-    number::LAST_COUNT,
-    sequence_set::SequenceSet,
+    collections::sequence_set::SequenceSet,
+    types::number::LAST_COUNT,
 };
 
 /// See the module.

@@ -23,7 +23,7 @@ use super::{
         RememberedId, Window,
     },
 };
-use crate::{body::BodyRef, id::Millis};
+use crate::types::{body::BodyRef, id::Millis};
 
 /// What a command stores messages with.
 struct Storing {

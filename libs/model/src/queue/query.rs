@@ -12,7 +12,7 @@ use super::{
     },
     partition::{Counts, Totals},
 };
-use crate::{body::BodyRef, id::ShardTime};
+use crate::types::{body::BodyRef, id::ShardTime};
 
 /// A question.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum QueueQuery {
     List {
         /// Only greater ids.
         after: QueueId,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
     /// The messages of a partition by sequence, whatever their state.
@@ -35,7 +35,7 @@ pub enum QueueQuery {
         partition: PartitionId,
         /// Only greater sequences.
         after: Sequence,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
     /// As [`Self::Peek`], with error texts. Nodes know it from cluster version 3 on.
@@ -44,7 +44,7 @@ pub enum QueueQuery {
         partition: PartitionId,
         /// Only greater sequences.
         after: Sequence,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
         /// Only dead letters: messages that are dead or moving, or were given up elsewhere and are not leased.
         dead_only: bool,
@@ -64,7 +64,7 @@ pub enum QueueQuery {
         partition: PartitionId,
         /// Only greater epochs.
         after: ConsumerEpoch,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
 }

@@ -6,7 +6,7 @@
 use super::id::{
     MessageId, MoveNumber, OrderingKey, PartitionId, PartitionNumber, ProducerId, QueueId,
 };
-use crate::{
+use crate::types::{
     id::ShardId,
     ring::{Kind, VIRTUAL_NODES, hash},
 };

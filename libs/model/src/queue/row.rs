@@ -10,9 +10,8 @@ use super::{
     id::{MessagePriority, MoveNumber, OrderingKey, PartitionId, QueueId, Sequence},
 };
 use crate::{
-    body::BodyRef,
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
-    id::ShardTime,
+    types::{body::BodyRef, id::ShardTime},
 };
 
 /// A message of a partition.

@@ -11,7 +11,7 @@ use super::{
     message::{End, Lifted},
     row::{MessageAt, Standing},
 };
-use crate::id::Millis;
+use crate::types::id::Millis;
 
 impl Queues {
     pub(super) fn settle(

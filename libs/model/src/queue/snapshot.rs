@@ -16,8 +16,7 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader},
-    id::ShardTime,
-    number::LAST_COUNT,
+    types::{id::ShardTime, number::LAST_COUNT},
 };
 
 impl Encode for Known {

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
-    id::{Millis, ShardTime},
+    types::id::{Millis, ShardTime},
 };
 
 /// For how long a message is delivered alone after its first lease ran out. Most consumers die for reasons that have

@@ -10,7 +10,7 @@ use super::{
     query::{ConsumerView, MessageState, MessageView, PartitionView, QueueView},
     row::{MessageAt, Row, Standing},
 };
-use crate::{
+use crate::types::{
     body::BodyRef,
     id::{LogIndex, ShardTime},
     page::MAX_PAGE,

@@ -10,8 +10,8 @@
 use super::id::{PartitionId, ProducerEpoch, ProducerId};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, tagged},
-    id::{Millis, ShardTime},
-    sequence_set::SequenceSet,
+    collections::sequence_set::SequenceSet,
+    types::id::{Millis, ShardTime},
 };
 
 /// Most numbers that are remembered of a producer in a partition: so many messages without an answer are

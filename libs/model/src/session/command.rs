@@ -5,7 +5,7 @@
 mod codec;
 
 use super::{EndReason, Labels, Touch};
-use crate::id::{Millis, Priority, SessionId, ShardId, Timestamp};
+use crate::types::id::{Millis, Priority, SessionId, ShardId, Timestamp};
 
 /// Shortest session TTL: with a shorter one, a single lost packet could end a session.
 pub const MIN_SESSION_TTL: Millis = Millis(1_000);
@@ -73,7 +73,7 @@ pub enum SessionCommand {
         shard: ShardId,
     },
     /// Any shard: the session may be used here from now on. Refused at or below the shard's floor,
-    /// because a delayed one must not revive a session that has ended since: see [`crate::kernel`].
+    /// because a delayed one must not revive a session that has ended since: see [`crate::session::kernel`].
     Attach {
         /// The session.
         session: SessionId,
@@ -85,7 +85,7 @@ pub enum SessionCommand {
         touch: Touch,
     },
     /// Any shard: the session is over. Release its locks, drop its waits, and remember its end for
-    /// [`crate::kernel::TOMBSTONE_LIFE`].
+    /// [`crate::session::kernel::TOMBSTONE_LIFE`].
     Detach {
         /// The session.
         session: SessionId,
@@ -131,7 +131,7 @@ impl SessionCommand {
 
     /// The request that may have to wait because of it: never any.
     #[must_use]
-    pub const fn waits(&self) -> Option<(SessionId, crate::id::Serial)> {
+    pub const fn waits(&self) -> Option<(SessionId, crate::types::id::Serial)> {
         match self {
             Self::Open { .. }
             | Self::Resume { .. }

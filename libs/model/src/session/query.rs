@@ -5,8 +5,10 @@
 use super::Labels;
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, fields, put, tagged},
-    id::{Millis, Priority, SessionEpoch, SessionId, ShardId, Timestamp},
-    page::{Page, decode_limit},
+    types::{
+        id::{Millis, Priority, SessionEpoch, SessionId, ShardId, Timestamp},
+        page::{Page, decode_limit},
+    },
 };
 
 /// Most sessions that one question may ask for.
@@ -19,7 +21,7 @@ pub enum SessionQuery {
     Sessions {
         /// Only ids greater than this.
         after: Option<SessionId>,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
     /// The shards in which sessions may hold or wait, for sessions whose home this shard is.

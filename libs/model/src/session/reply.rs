@@ -5,7 +5,7 @@
 use super::{EndReason, Touch};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, tagged},
-    id::{Millis, Priority, SessionEpoch, SessionId, Timestamp},
+    types::id::{Millis, Priority, SessionEpoch, SessionId, Timestamp},
 };
 
 /// The answer to a command about a session.

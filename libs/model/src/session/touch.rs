@@ -2,7 +2,7 @@
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields},
-    id::{ShardId, TouchNumber},
+    types::id::{ShardId, TouchNumber},
 };
 
 /// A touch, as the touched shard knows it.

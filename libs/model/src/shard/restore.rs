@@ -4,17 +4,21 @@
 
 use super::Shard;
 use crate::{
-    backup::{
-        BackupAnswer, BackupQuery, Begin, Found, Moment, Phase, Piece, Progress, RestoreCommand,
-        ShardSummary,
-    },
-    body::Body,
     cache::{CacheCommand, memory::Place},
-    command::Command,
-    id::{FencingToken, LogIndex, Timestamp},
     locks::{LAST_START, reply::LockRefusal},
     queue::QueueCommand,
-    reply::{Refusal, Reply},
+    shard::{
+        backup::{
+            BackupAnswer, BackupQuery, Begin, Found, Moment, Phase, Piece, Progress,
+            RestoreCommand, ShardSummary,
+        },
+        command::Command,
+        reply::{Refusal, Reply},
+    },
+    types::{
+        body::Body,
+        id::{FencingToken, LogIndex, Timestamp},
+    },
 };
 
 impl Shard {

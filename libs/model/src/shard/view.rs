@@ -4,22 +4,25 @@ use std::collections::BTreeSet;
 
 use super::Shard;
 use crate::{
-    body::BodyRef,
     cache::Memory,
-    clock::Clock,
-    id::{
-        FencingToken, LockName, LogIndex, Millis, Party, Revision, Serial, SessionId, ShardId,
-        ShardTime, WaitEpoch,
-    },
-    kernel::{EndingSession, HomeSession},
     locks::change::Change,
-    query::{Answer, Query},
     queue::{
         ErrorText, Head, MoveOrder,
-        id::Sequence,
-        id::{ConsumerEpoch, DeliveryNumber, MoveNumber, PartitionId},
+        id::{ConsumerEpoch, DeliveryNumber, MoveNumber, PartitionId, Sequence},
     },
-    reply::Refusal,
+    session::kernel::{EndingSession, HomeSession},
+    shard::{
+        query::{Answer, Query},
+        reply::Refusal,
+    },
+    types::{
+        body::BodyRef,
+        clock::Clock,
+        id::{
+            FencingToken, LockName, LogIndex, Millis, Party, Revision, Serial, SessionId, ShardId,
+            ShardTime, WaitEpoch,
+        },
+    },
 };
 
 impl Shard {

@@ -18,7 +18,6 @@ use tokio::task::spawn_blocking;
 
 use super::Core;
 use crate::{
-    metrics,
     raft::{
         snapshot_content::SnapshotContent,
         types::{LogId, Snapshot, SnapshotMeta, TypeConfig},
@@ -27,6 +26,7 @@ use crate::{
         snapshot_record::CHUNK_BYTES,
         snapshot_store::{Kept, Origin},
     },
+    telemetry::metrics,
 };
 
 /// With fewer sessions and locks, the whole state is hardly larger than the smallest link.

@@ -6,7 +6,7 @@
 use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Parser, Subcommand, ValueEnum};
-use lockstep_operator::cluster::ports::HTTP_PORT;
+use lockstep_operator::controllers::cluster::ports::HTTP_PORT;
 
 /// The end of the help.
 const OWN: &str = "The plugin's own commands: hibernate on|off, restart, logs, console, report, recover. Each has --help.";

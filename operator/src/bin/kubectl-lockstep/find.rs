@@ -5,7 +5,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt, api::ListParams};
 use lockstep_operator::{
-    cluster::build::{CONTAINER, selector},
+    controllers::cluster::build::{CONTAINER, selector},
     crd::v1alpha1::SyncCluster,
 };
 

@@ -7,7 +7,7 @@ use std::io::Write as _;
 use futures::{AsyncBufReadExt as _, TryStreamExt as _, future::join_all};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt as _, api::LogParams};
-use lockstep_operator::cluster::build::CONTAINER;
+use lockstep_operator::controllers::cluster::build::CONTAINER;
 
 use crate::{find, say};
 

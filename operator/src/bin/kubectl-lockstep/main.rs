@@ -27,7 +27,7 @@ use lockstep_operator::kubernetes;
 use tokio::net::TcpListener;
 
 use arguments::{Arguments, Own};
-use lockstep_operator::cluster::{
+use lockstep_operator::controllers::cluster::{
     build::{admin_secret, speaks_tls},
     ports::{CLIENT_PORT, HTTP_PORT},
 };

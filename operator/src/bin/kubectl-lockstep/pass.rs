@@ -7,7 +7,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
-use lockstep_operator::cluster::build::admin_secret;
+use lockstep_operator::controllers::cluster::build::admin_secret;
 use tempfile::TempDir;
 
 /// What the Secret has, and where lockstepctl is told of it.

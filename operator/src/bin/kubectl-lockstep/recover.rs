@@ -20,7 +20,7 @@ use kube::{
     api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions},
 };
 use lockstep_operator::{
-    cluster::{
+    controllers::cluster::{
         build::{CLUSTER_ID_ANNOTATION, VOLUME, selector},
         identity::ClusterId,
     },

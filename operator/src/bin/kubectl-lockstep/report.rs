@@ -19,7 +19,7 @@ use kube::{
     api::{ApiResource, DynamicObject, ListParams, LogParams},
 };
 use lockstep_operator::{
-    cluster::build::{CLUSTER_LABEL, CONTAINER, INSTANCE_LABEL, SPEC_ANNOTATION},
+    controllers::cluster::build::{CLUSTER_LABEL, CONTAINER, INSTANCE_LABEL, SPEC_ANNOTATION},
     crd::v1alpha1::{SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncUser},
 };
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! `SyncCache`: what a user says about a namespace of a cluster's cache.
 //!
 //! Invariant: as of [`super::SyncCluster`]: every field is documented with its unit, default and bounds, and
-//! [`crate::cache::definition`] checks everything once more.
+//! [`crate::controllers::cache::definition`] checks everything once more.
 
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;

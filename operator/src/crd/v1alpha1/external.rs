@@ -1,6 +1,6 @@
 //! What all objects have that describe a resource of a cluster, such as a queue.
 //!
-//! Invariant: a kind adds only what its resource is; see [`crate::external`].
+//! Invariant: a kind adds only what its resource is; see [`crate::controllers::external`].
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

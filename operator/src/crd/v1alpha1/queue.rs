@@ -1,7 +1,7 @@
 //! `SyncQueue`: what a user says about a queue of a cluster.
 //!
 //! Invariant: as of [`super::SyncCluster`]: every field is documented with its unit, default and bounds, and
-//! [`crate::queue::definition`] checks everything once more.
+//! [`crate::controllers::queue::definition`] checks everything once more.
 
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;

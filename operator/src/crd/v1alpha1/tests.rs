@@ -11,9 +11,8 @@ use super::{
     SyncUser,
 };
 use crate::{
-    cluster::validate,
+    controllers::{cluster::validate, external::External as _},
     crd::{all, chart_template, manifest},
-    external::External as _,
 };
 
 fn root() -> PathBuf {
@@ -104,7 +103,11 @@ fn assert_valid(place: &str, manifest: &str) {
             }
             Some("SyncBackupSchedule") => {
                 let schedule = serde_json::from_value(given.clone()).unwrap();
-                let plan = crate::schedule::plan::plan(&schedule, &[], jiff::Timestamp::now());
+                let plan = crate::controllers::schedule::plan::plan(
+                    &schedule,
+                    &[],
+                    jiff::Timestamp::now(),
+                );
                 (
                     SyncBackupSchedule::crd(),
                     plan.err().map(|problem| vec![problem]),

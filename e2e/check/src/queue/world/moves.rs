@@ -1,4 +1,4 @@
-//! Dead letters and redrives: `node/src/queues/moves.rs` in small.
+//! Dead letters and redrives: `node/src/service/queues/moves.rs` in small.
 //!
 //! Invariant: leaders take the moves from their shards' state, so a change of leaders is only another repetition.
 

@@ -12,7 +12,7 @@ use crate::{
         id::{AgentId, BootTime, LeaseNumber, Term},
         lease::{Renewal, Timing},
     },
-    id::Millis,
+    types::id::Millis,
 };
 
 /// How long an agent without a lease stays admitted: a node that restarts is another agent, so this is for

@@ -10,7 +10,7 @@ use crate::{
         id::BootTime,
         operation::{Change, Store, Ttl},
     },
-    id::Millis,
+    types::id::Millis,
 };
 
 /// A deadline is earlier by one part in so many of the TTL: the home's clock may run faster, by far less than this.

@@ -10,7 +10,7 @@ use crate::{
         memory::saving::LOAD_LIFE,
         operation::{Call, CallReply, Condition, Operation, Outcome},
     },
-    id::Millis,
+    types::id::Millis,
 };
 
 /// How long clients wait at least before they repeat an operation whose answer is missing.

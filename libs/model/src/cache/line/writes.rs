@@ -4,12 +4,14 @@
 //! waits for the write that it depends on.
 
 use super::{LineEffect, Task};
-use crate::cache::{
-    content::{Content, KeptAnswer, Write},
-    id::{GrantNumber, Term, Version},
-    operation::{Call, CallReply, Change, Ttl},
+use crate::{
+    cache::{
+        content::{Content, KeptAnswer, Write},
+        id::{GrantNumber, Term, Version},
+        operation::{Call, CallReply, Change, Ttl},
+    },
+    types::id::Millis,
 };
-use crate::id::Millis;
 
 /// Bytes of overwritten writes after which a line does not wait for its namespace's delay: a log entry's worth.
 const MAX_OVERWRITTEN_BYTES: usize = 1 << 20;

@@ -7,11 +7,9 @@ use std::ops::Bound;
 
 use super::{Memory, Place, TERM_GAP, row::Row};
 use crate::{
-    body::BodyRef,
     cache::id::{CacheKey, NamespaceId, Term, Version},
     codec::{Decode, DecodeError, Encode, Reader, fields},
-    id::ShardTime,
-    page::MAX_PAGE_BYTES,
+    types::{body::BodyRef, id::ShardTime, page::MAX_PAGE_BYTES},
 };
 
 /// Most keys that one page looks at: bounds how long it holds the shard.

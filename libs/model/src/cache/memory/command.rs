@@ -7,14 +7,16 @@ mod codec;
 
 use super::{definition::Definition, redis::Redis};
 use crate::{
-    body::Body,
     cache::{
         content::{Answers, Write},
         id::{AgentId, CacheKey, CacheValue, Change, NamespaceId, Version},
         operation::{Store, Ttl},
     },
-    cluster_version::ClusterVersion,
-    id::{Millis, ShardTime},
+    types::{
+        body::Body,
+        cluster_version::ClusterVersion,
+        id::{Millis, ShardTime},
+    },
 };
 
 /// Longest that a value may live, if it says how long: ten years.

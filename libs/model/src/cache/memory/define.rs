@@ -8,7 +8,7 @@ use std::ops::Bound;
 use super::{CacheRefusal, Definition, Due, Eviction, Known, Memory};
 use crate::{
     cache::id::{CacheKey, NamespaceId},
-    id::ShardTime,
+    types::id::ShardTime,
 };
 
 /// When what a removed namespace has left is due: at once.

@@ -6,9 +6,8 @@
 use super::{command::MAX_TTL, redis::Redis};
 use crate::{
     cache::id::MAX_VALUE_BYTES,
-    cluster_version::ClusterVersion,
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, put},
-    id::Millis,
+    types::{cluster_version::ClusterVersion, id::Millis},
 };
 
 /// Largest value in bytes in a namespace that says nothing of it.

@@ -6,7 +6,7 @@
 use super::{CacheReply, Due, Memory, command::MAX_FORGOTTEN, define::AT_ONCE, row::Row};
 use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
-    id::ShardTime,
+    types::id::ShardTime,
 };
 
 impl Memory {

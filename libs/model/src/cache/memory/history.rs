@@ -16,8 +16,7 @@ use crate::{
         content::Answers,
         id::{CacheKey, NamespaceId},
     },
-    id::LogIndex,
-    page::MAX_PAGE,
+    types::{id::LogIndex, page::MAX_PAGE},
 };
 
 /// Changes that a shard remembers: about half a mebibyte, and several looks of a watch under the heaviest load.

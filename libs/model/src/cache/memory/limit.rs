@@ -7,7 +7,7 @@ use std::ops::Bound;
 use super::{Eviction, Memory};
 use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
-    id::{LogIndex, ShardTime},
+    types::id::{LogIndex, ShardTime},
 };
 
 /// Most expired values that are looked at for one answer.

@@ -4,12 +4,14 @@ mod codec;
 
 use super::{Usage, definition::Definition};
 use crate::{
-    body::BodyRef,
     cache::{
         content::Answers,
         id::{AgentId, CacheKey, NamespaceId, Version},
     },
-    id::{LogIndex, ShardTime},
+    types::{
+        body::BodyRef,
+        id::{LogIndex, ShardTime},
+    },
 };
 
 /// A question.
@@ -24,7 +26,7 @@ pub enum CacheQuery {
     List {
         /// Only greater ids.
         after: NamespaceId,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
     /// One key.
@@ -40,7 +42,7 @@ pub enum CacheQuery {
         prefix: Vec<u8>,
         /// Only greater keys.
         after: Option<CacheKey>,
-        /// At most this many, 1..=[`crate::page::MAX_PAGE`].
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
     /// Who may have leases.

@@ -5,13 +5,12 @@
 
 use super::{Due, Index, Memory, REPEAT_LIFE, Usage, define::AT_ONCE};
 use crate::{
-    body::BodyRef,
     cache::{
         content::Answers,
         id::{CacheKey, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, fields},
-    id::ShardTime,
+    types::{body::BodyRef, id::ShardTime},
 };
 
 /// See the module.

@@ -17,10 +17,12 @@ use super::{
     row::Row,
 };
 use crate::{
-    body::BodyRef,
     cache::id::{CacheKey, Change, NamespaceId, Version},
     codec::DecodeError,
-    id::{Millis, ShardTime},
+    types::{
+        body::BodyRef,
+        id::{Millis, ShardTime},
+    },
 };
 
 /// How old a value from Redis may be when it comes into the memory. A key is listed, or has a row, for longer than this

@@ -7,7 +7,7 @@ use super::{Due, Eviction, Known, Memory, define::AT_ONCE};
 use crate::{
     cache::id::{AgentId, Version},
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
-    number::LAST_COUNT,
+    types::number::LAST_COUNT,
 };
 
 fields!(Known {

@@ -11,13 +11,15 @@ use super::{
     row::Row,
 };
 use crate::{
-    body::BodyRef,
     cache::{
         content::Answers,
         id::{CacheKey, NamespaceId},
     },
-    id::{LogIndex, ShardTime},
-    page::MAX_PAGE,
+    types::{
+        body::BodyRef,
+        id::{LogIndex, ShardTime},
+        page::MAX_PAGE,
+    },
 };
 
 impl Memory {

@@ -9,8 +9,8 @@ use super::{
     row::Row,
 };
 use crate::{
-    body::BodyRef,
     cache::{id::CacheKey, operation::Ttl},
+    types::body::BodyRef,
 };
 
 impl Memory {

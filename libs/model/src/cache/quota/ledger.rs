@@ -11,7 +11,7 @@ use crate::{
         id::{AgentId, BootTime},
         memory::{Eviction, limit::Limit},
     },
-    id::Millis,
+    types::id::Millis,
 };
 
 /// An agent that has not reported for so long has lost its lease too, and with it its uncommitted writes.

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    id::{Party, SessionId, ShardId},
     locks::{
         deadlock::{Blocked, Edge, MAX_ASKED, Walk},
         query::{LockAnswer, LockQuery},
     },
-    query::{Answer, Query},
     session::{SessionAnswer, SessionQuery},
+    shard::query::{Answer, Query},
+    types::id::{Party, SessionId, ShardId},
 };
 
 /// A question, and whom to ask.

@@ -5,8 +5,8 @@
 use super::{GiveBack, LAST_START, LockCommand, LockSpec, MAX_LOCKS_PER_ACQUIRE};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields, put},
-    id::{FencingToken, LockName},
     locks::deadlock::MAX_CYCLE,
+    types::id::{FencingToken, LockName},
 };
 
 mod tag {

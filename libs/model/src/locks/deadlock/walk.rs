@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Blocked, Edge, MAX_CYCLE, Waits};
-use crate::id::{Party, WaitEpoch};
+use crate::types::id::{Party, WaitEpoch};
 
 /// Most parties that one walk looks at: what is left out is met again by the next.
 pub const MAX_PARTIES: usize = 4_096;

@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 
 use super::{MAX_HOLDS, MAX_READERS};
 use crate::{
-    id::{FencingToken, Owner, Party, SessionId, Timestamp},
     locks::mode::{Mode, Usage},
-    value::Value,
+    types::{
+        id::{FencingToken, Owner, Party, SessionId, Timestamp},
+        value::Value,
+    },
 };
 
 /// The holders of a lock.

@@ -5,13 +5,13 @@
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
-    id::Owner,
     locks::{
         command::LockSpec,
         lock::{Arrival, Hold, MAX_HOLDS},
         mode::MAX_PERMITS,
         wait::{Acquisition, Goal, WaitingRequest},
     },
+    types::id::Owner,
 };
 
 fields!(WaitingRequest {

@@ -4,14 +4,13 @@
 
 use super::MetaCommand;
 use crate::{
-    cluster_version::ClusterVersion,
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, put},
-    id::NodeId,
     meta::{
         record::{MAX_NODES, MAX_VOTERS, NodeRecord},
         register::MAX_MANAGER_BYTES,
     },
     queue::Definition,
+    types::{cluster_version::ClusterVersion, id::NodeId},
 };
 
 mod tag {

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields, put, tagged},
-    id::Millis,
     queue::definition::decode_visibility,
+    types::id::Millis,
 };
 
 mod tag {

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, put, tagged},
-    page::decode_limit,
+    types::page::decode_limit,
 };
 
 impl Encode for QueueQuery {

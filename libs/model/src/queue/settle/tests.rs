@@ -6,7 +6,7 @@ use super::{
     },
     *,
 };
-use crate::{
+use crate::types::{
     body::Body,
     id::{LogIndex, ShardTime},
 };

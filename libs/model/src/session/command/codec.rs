@@ -5,8 +5,8 @@
 use super::{MAX_SESSION_TTL, MIN_SESSION_TTL, SessionCommand};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, put},
-    id::Millis,
     session::labels::decode_labels,
+    types::id::Millis,
 };
 
 mod tag {

@@ -11,7 +11,7 @@ use kube::{
     Api,
     api::{DeleteParams, LogParams, PostParams},
 };
-use lockstep_operator::cluster::build::{CONTAINER, VOLUME};
+use lockstep_operator::controllers::cluster::build::{CONTAINER, VOLUME};
 
 use super::{gone, until};
 

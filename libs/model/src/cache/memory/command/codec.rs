@@ -6,7 +6,7 @@ use super::{CacheCommand, Load, MAX_TTL, RowWrite, ValueWrite};
 use crate::{
     cache::operation::Ttl,
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, put, tagged},
-    id::Millis,
+    types::id::Millis,
 };
 
 tagged!(CacheCommand, "cache command", {

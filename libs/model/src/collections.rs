@@ -1,0 +1,6 @@
+//! Collections that keep much state cheaply.
+
+pub(crate) mod cow_map;
+pub mod live_bodies;
+pub(crate) mod rows;
+pub(crate) mod sequence_set;

@@ -1,0 +1,101 @@
+//! The bodies that are alive at one moment, by log entry: what has to be kept of a log when it is purged.
+//!
+//! Invariant: the runs are ascending by entry and ordinal.
+
+use crate::types::{body::BodyRef, id::LogIndex};
+
+/// See the module. A batch of messages takes one run, so a backlog is listed in far less memory than its messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LiveBodies(Vec<Run>);
+
+/// Consecutive bodies of one entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Run {
+    index: LogIndex,
+    first: u32,
+    count: u32,
+    bytes: u32,
+}
+
+/// The live bodies of one entry.
+#[derive(Clone, Copy, Debug)]
+pub struct EntryBodies<'a>(&'a [Run]);
+
+impl FromIterator<BodyRef> for LiveBodies {
+    fn from_iter<I: IntoIterator<Item = BodyRef>>(bodies: I) -> Self {
+        let mut runs: Vec<Run> = Vec::new();
+        for body in bodies {
+            match runs.last_mut() {
+                Some(run) if run.index == body.index && run.end() == body.ordinal => {
+                    run.count += 1;
+                    run.bytes = run.bytes.saturating_add(body.length);
+                }
+                Some(_) | None => runs.push(Run {
+                    index: body.index,
+                    first: body.ordinal,
+                    count: 1,
+                    bytes: body.length,
+                }),
+            }
+        }
+        runs.sort_unstable();
+        Self(runs)
+    }
+}
+
+impl Run {
+    const fn end(&self) -> u32 {
+        self.first.saturating_add(self.count)
+    }
+}
+
+impl LiveBodies {
+    /// The entries that have one, ascending.
+    pub fn entries(&self) -> impl Iterator<Item = LogIndex> + '_ {
+        let entries = self.0.chunk_by(|one, next| one.index == next.index);
+        entries.filter_map(|runs| Some(runs.first()?.index))
+    }
+
+    /// Those of an entry, if it has any.
+    #[must_use]
+    pub fn of(&self, index: LogIndex) -> Option<EntryBodies<'_>> {
+        let from = self.0.partition_point(|run| run.index < index);
+        let runs = self.0.get(from..self.up_to(index))?;
+        (!runs.is_empty()).then_some(EntryBodies(runs))
+    }
+
+    /// The next entry that has one.
+    #[must_use]
+    pub fn entry_after(&self, index: LogIndex) -> Option<LogIndex> {
+        self.0.get(self.up_to(index)).map(|run| run.index)
+    }
+
+    /// Leaves out the entries up to this one, and frees their memory.
+    pub fn forget_up_to(&mut self, index: LogIndex) {
+        self.0.drain(..self.up_to(index));
+        self.0.shrink_to_fit();
+    }
+
+    fn up_to(&self, index: LogIndex) -> usize {
+        self.0.partition_point(|run| run.index <= index)
+    }
+}
+
+impl EntryBodies<'_> {
+    /// How many there are.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.0.iter().map(|run| u64::from(run.count)).sum()
+    }
+
+    /// Their lengths together.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.0.iter().map(|run| u64::from(run.bytes)).sum()
+    }
+
+    /// Their ordinals.
+    pub fn ordinals(&self) -> impl Iterator<Item = u32> + '_ {
+        self.0.iter().flat_map(|run| run.first..run.end())
+    }
+}

@@ -1,0 +1,138 @@
+//! The encodings of what a shard knows of a session.
+//!
+//! Invariants: a tag never changes its meaning, and fields come in the order of their declaration.
+
+use std::collections::BTreeSet;
+
+use super::{Home, Member, Presence, Role};
+use crate::{
+    codec::{Decode, DecodeError, Encode, Reader, bounded_list, fields, tagged},
+    session::{Labels, kernel::requests::MAX_NOTED},
+    types::id::{FencingToken, Serial, ShardId},
+};
+
+fields!(Member { role, requests });
+
+impl Encode for Presence {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Open(member) if member.requests.noted.is_empty() => {
+                out.push(1);
+                member.encode_into(out);
+            }
+            Self::Open(member) => {
+                out.push(4);
+                member.encode_into(out);
+                let noted = member.requests.noted.iter().cloned();
+                noted.collect::<Vec<_>>().encode_into(out);
+            }
+            Self::Ending {
+                home,
+                reason,
+                ended,
+                touch,
+            } => {
+                out.push(2);
+                home.encode_into(out);
+                reason.encode_into(out);
+                ended.encode_into(out);
+                touch.encode_into(out);
+            }
+            Self::Ended {
+                reason,
+                until,
+                touch,
+            } => {
+                out.push(3);
+                reason.encode_into(out);
+                until.encode_into(out);
+                touch.encode_into(out);
+            }
+        }
+    }
+}
+
+impl Decode for Presence {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(match input.byte()? {
+            1 => Self::Open(Decode::decode_from(input)?),
+            2 => Self::Ending {
+                home: Decode::decode_from(input)?,
+                reason: Decode::decode_from(input)?,
+                ended: Decode::decode_from(input)?,
+                touch: Decode::decode_from(input)?,
+            },
+            3 => Self::Ended {
+                reason: Decode::decode_from(input)?,
+                until: Decode::decode_from(input)?,
+                touch: Decode::decode_from(input)?,
+            },
+            4 => {
+                let mut member = Member::decode_from(input)?;
+                let noted: Vec<(Serial, Vec<FencingToken>)> =
+                    bounded_list(input, "number of noted grants", 1, MAX_NOTED)?;
+                member.requests.noted = noted.into();
+                Self::Open(member)
+            }
+            tag => {
+                let what = "session state";
+                return Err(DecodeError::UnknownTag { what, tag });
+            }
+        })
+    }
+}
+
+tagged!(Role, "session role", {
+    1 => Home(home),
+    2 => Attached { priority, opened },
+});
+
+impl Encode for Home {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        let Self {
+            ttl,
+            epoch,
+            priority,
+            labels,
+            opened,
+            checkpoint,
+            revoked,
+            touched,
+        } = self;
+        ttl.encode_into(out);
+        epoch.encode_into(out);
+        priority.encode_into(out);
+        labels.encode_into(out);
+        opened.encode_into(out);
+        checkpoint.encode_into(out);
+        revoked.encode_into(out);
+        touched
+            .iter()
+            .copied()
+            .collect::<Vec<ShardId>>()
+            .encode_into(out);
+    }
+}
+
+impl Decode for Home {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            ttl: Decode::decode_from(input)?,
+            epoch: Decode::decode_from(input)?,
+            priority: Decode::decode_from(input)?,
+            labels: Labels::decode_from(input)?,
+            opened: Decode::decode_from(input)?,
+            checkpoint: Decode::decode_from(input)?,
+            revoked: Decode::decode_from(input)?,
+            touched: touched(input)?,
+        })
+    }
+}
+
+fn touched(input: &mut Reader<'_>) -> Result<BTreeSet<ShardId>, DecodeError> {
+    let shards: Vec<ShardId> = Decode::decode_from(input)?;
+    if !shards.is_sorted_by(|before, after| before < after) {
+        return Err(DecodeError::NotAscending);
+    }
+    Ok(shards.into_iter().collect())
+}

@@ -1,0 +1,313 @@
+//! What a backup reads from shards, and how a restore loads it into the shards of a new cluster.
+//!
+//! Invariants: a shard takes one backup, and only while it is unused. The pieces of a backup are numbered, and a shard
+//! applies each number once, so a restore can be repeated after any interruption. The encoding of [`Piece`] is a file
+//! format.
+
+use crate::{
+    cache::{
+        id::{CacheKey, NamespaceId, Term},
+        memory::backup::SavedValue,
+    },
+    codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
+    meta::{accounts::Accounts, namespaces::NamespaceRecord, queues::QueueRecord},
+    queue::{
+        export::{Cursor, Item},
+        id::{PartitionId, QueueId},
+    },
+    types::{
+        body::{Body, BodyRef},
+        id::{FencingToken, Millis, ShardTime, Timestamp},
+        number::number,
+    },
+};
+
+number! {
+    /// Tells one backup from all others.
+    BackupId(u64)
+}
+
+/// Some of what a cluster holds. The bodies that it refers to travel beside it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Piece {
+    /// Queues, each after its dead-letter queue.
+    Queues(Vec<QueueRecord>),
+    /// Namespaces of the cache.
+    Namespaces(Vec<NamespaceRecord>),
+    /// A page of a partition.
+    Messages {
+        /// The partition.
+        partition: PartitionId,
+        /// When it was read.
+        taken: Moment,
+        /// In the order in which they were read.
+        items: Vec<Item>,
+    },
+    /// Keys of the cache.
+    Values {
+        /// When they were read.
+        taken: Moment,
+        /// What they held.
+        values: Vec<SavedValue>,
+    },
+    /// The greatest id that a queue had. Dead letters name deleted queues too, so no id up to it is given again.
+    LastQueue(QueueId),
+    /// Users and roles.
+    Accounts(Accounts),
+}
+
+/// One moment by two clocks. It gives each deadline of a piece its Unix time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Moment {
+    /// By the shard's expiry clock.
+    pub time: ShardTime,
+    /// By the wall clock.
+    pub wall: Timestamp,
+}
+
+impl Moment {
+    /// Converts a time of this moment's shard into that of the shard of `now`. A wall clock that has gone back counts as
+    /// no time passed.
+    pub(crate) fn convert(self, time: ShardTime, now: Self) -> ShardTime {
+        let passed = Millis(now.wall.0.saturating_sub(self.wall.0));
+        let then = self.time.plus(passed);
+        now.time.plus(time.since(then)).minus(then.since(time))
+    }
+}
+
+impl Piece {
+    /// Where its bodies were in the shard that it was read from, in order.
+    pub fn bodies(&self) -> impl Iterator<Item = BodyRef> + '_ {
+        let (items, values): (&[Item], &[SavedValue]) = match self {
+            Self::Messages { items, .. } => (items, &[]),
+            Self::Values { values, .. } => (&[], values),
+            Self::Queues(_) | Self::Namespaces(_) | Self::LastQueue(_) | Self::Accounts(_) => {
+                (&[], &[])
+            }
+        };
+        let messages = items.iter().filter_map(Item::body);
+        messages.chain(values.iter().filter_map(|value| value.body))
+    }
+}
+
+/// A step of a restore, for a shard of either kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestoreCommand {
+    /// Claims an unused shard for a backup. Repeating it changes nothing.
+    Begin(Begin),
+    /// Loads a piece, unless one with this number or a greater one was loaded.
+    Import {
+        /// The piece's number in its backup, from 1.
+        step: u64,
+        /// The piece.
+        piece: Piece,
+        /// One for each of [`Piece::bodies`]. Their bytes follow in the log entry.
+        bodies: Vec<Body>,
+    },
+    /// Everything is loaded.
+    Finish {
+        /// Nothing happens if the shard has another one.
+        backup: BackupId,
+    },
+}
+
+/// How a restore begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Begin {
+    /// The backup.
+    pub backup: BackupId,
+    /// How its contents arrive.
+    pub phase: Phase,
+    /// New fencing tokens are greater than this.
+    pub tokens_above: FencingToken,
+    /// From where the old cluster counted the terms of its cache; none if it has no namespace.
+    pub terms_before: Option<Term>,
+    /// How long ago the old cluster began. The expiry clock has to reach that far back for the ages of messages.
+    pub history: Millis,
+}
+
+/// How far a restore has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// Pieces are imported. Clients see no queue or namespace yet, and can create none.
+    Importing,
+    /// A client replays a backup of an older format through the public interface.
+    Replaying {
+        /// When it began.
+        since: Timestamp,
+    },
+    /// It is complete.
+    Finished,
+}
+
+/// What a shard remembers of the restore that filled it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// The backup.
+    pub backup: BackupId,
+    /// How far it has come.
+    pub phase: Phase,
+    /// The number of the last piece that was loaded here.
+    pub step: u64,
+    /// True once a client has changed something since.
+    pub is_used: bool,
+}
+
+impl Progress {
+    pub(crate) const fn new(begin: &Begin) -> Self {
+        Self {
+            backup: begin.backup,
+            phase: begin.phase,
+            step: 0,
+            is_used: false,
+        }
+    }
+}
+
+impl RestoreCommand {
+    /// The bodies that come with it, in order.
+    #[must_use]
+    pub fn bodies(&self) -> &[Body] {
+        match self {
+            Self::Import { bodies, .. } => bodies,
+            Self::Begin(_) | Self::Finish { .. } => &[],
+        }
+    }
+
+    /// The bytes that it takes in a log entry, its bodies among them.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        let mut encoded = Vec::new();
+        self.encode_into(&mut encoded);
+        let bodies = self.bodies().iter().map(|body| body.length as usize);
+        encoded.len() + bodies.sum::<usize>()
+    }
+}
+
+/// A question of a backup or a restore. Nodes of cluster version 2 cannot read it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupQuery {
+    /// To any shard: its [`ShardSummary`].
+    Summary,
+    /// A page of a partition.
+    Messages {
+        /// The partition.
+        partition: PartitionId,
+        /// Where the previous page ended.
+        after: Cursor,
+    },
+    /// A page of a namespace.
+    Values {
+        /// The namespace.
+        namespace: NamespaceId,
+        /// Where the previous page ended.
+        after: Option<CacheKey>,
+    },
+}
+
+/// The answer to a [`BackupQuery`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupAnswer {
+    /// The shard's expiry time. Its leader counts it, not the machine.
+    pub now: ShardTime,
+    /// True if the queue or namespace that was asked about requires encryption.
+    pub requires_encryption: bool,
+    /// What was asked for.
+    pub found: Found,
+}
+
+/// What a shard has found for a backup. A queue or namespace that it does not know is empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// See [`BackupQuery::Summary`].
+    Summary(ShardSummary),
+    /// A page of a partition.
+    Messages {
+        /// What is on it.
+        items: Vec<Item>,
+        /// Where it ends; none if it is the last.
+        next: Option<Cursor>,
+    },
+    /// A page of a namespace.
+    Values {
+        /// What is on it.
+        values: Vec<SavedValue>,
+        /// Where it ends; none if it is the last.
+        next: Option<CacheKey>,
+    },
+}
+
+/// A shard's counters, and whether it can take a backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShardSummary {
+    /// The restore that has claimed it.
+    pub restore: Option<Progress>,
+    /// True if a restore could begin.
+    pub is_unused: bool,
+    /// Of a data shard: the greatest token that it has given.
+    pub last_token: FencingToken,
+    /// Of a data shard: from where it counts the terms of its cache.
+    pub terms_before: Term,
+    /// Of the meta shard: the greatest id that a queue has had.
+    pub last_queue: QueueId,
+}
+
+fields!(Moment { time, wall });
+fields!(Begin {
+    backup,
+    phase,
+    tokens_above,
+    terms_before,
+    history
+});
+fields!(Progress {
+    backup,
+    phase,
+    step,
+    is_used
+});
+fields!(BackupAnswer {
+    now,
+    requires_encryption,
+    found
+});
+fields!(ShardSummary {
+    restore,
+    is_unused,
+    last_token,
+    terms_before,
+    last_queue
+});
+
+tagged!(Piece, "piece of a backup", {
+    1 => Queues(records),
+    2 => Namespaces(records),
+    3 => Messages { partition, taken, items },
+    4 => Values { taken, values },
+    5 => LastQueue(queue),
+    6 => Accounts(accounts),
+});
+
+tagged!(RestoreCommand, "restore command", {
+    1 => Begin(begin),
+    2 => Import { step, piece, bodies },
+    3 => Finish { backup },
+});
+
+tagged!(Phase, "phase of a restore", {
+    1 => Importing,
+    2 => Replaying { since },
+    3 => Finished,
+});
+
+tagged!(BackupQuery, "backup query", {
+    1 => Summary,
+    2 => Messages { partition, after },
+    3 => Values { namespace, after },
+});
+
+tagged!(Found, "answer to a backup query", {
+    1 => Summary(summary),
+    2 => Messages { items, next },
+    3 => Values { values, next },
+});

@@ -1,0 +1,89 @@
+//! One replica's state machine, of either kind.
+//!
+//! Invariant: `apply` is total and deterministic: any decoded batch gives one outcome per command
+//! and never panics, and replicas that applied the same batches are equal, byte for byte, in
+//! [`Machine::snapshot`].
+
+use crate::{
+    collections::live_bodies::LiveBodies,
+    meta::Meta,
+    shard::{Shard, applied::Applied, command::Batch},
+    types::id::{LogIndex, ShardTime},
+};
+
+/// The state machine of one replica.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a replica has one, in its place; a box would cost each access"
+)]
+#[derive(Clone, Debug)]
+pub enum Machine {
+    /// Shard 0: nodes, placement, settings.
+    Meta(Meta),
+    /// A data shard.
+    Data(Shard),
+}
+
+impl Machine {
+    /// Applies the committed batch that the log has at `index`.
+    pub fn apply(&mut self, index: LogIndex, batch: Batch) -> Applied {
+        match self {
+            Self::Meta(meta) => meta.apply(batch),
+            Self::Data(shard) => shard.apply(index, batch),
+        }
+    }
+
+    /// The latest time in its batches; the meta shard has none.
+    #[must_use]
+    pub const fn now(&self) -> ShardTime {
+        match self {
+            Self::Meta(_) => ShardTime(0),
+            Self::Data(shard) => shard.now(),
+        }
+    }
+
+    /// The latest time that a leader has reported for the [expiry clock](crate::types::clock); none if none has.
+    #[must_use]
+    pub fn reported_time(&self) -> Option<ShardTime> {
+        match self {
+            Self::Meta(_) => None,
+            Self::Data(shard) => Some(shard.clock().time).filter(|time| time.0 > 0),
+        }
+    }
+
+    /// The bodies that are alive. Looks at every message and value.
+    #[must_use]
+    pub fn live_bodies(&self) -> LiveBodies {
+        match self {
+            Self::Meta(_) => LiveBodies::default(),
+            Self::Data(shard) => shard.bodies_after(LogIndex(0)).collect(),
+        }
+    }
+
+    /// The log entries that brought a body which is alive, ascending: what has to be kept of the log when it is
+    /// purged. Looks at every message and value.
+    #[must_use]
+    pub fn entries_with_bodies(&self) -> Vec<LogIndex> {
+        self.live_bodies().entries().collect()
+    }
+
+    /// About how many bytes the state needs on disk, with its bodies. Looks at every partition and namespace.
+    #[must_use]
+    pub fn live_bytes(&self) -> u64 {
+        /// Roughly what a session, a lock, a message or a key takes beside its body.
+        const ITEM_BYTES: u64 = 64;
+        match self {
+            Self::Meta(_) => 0,
+            Self::Data(shard) => shard.body_bytes() + shard.items() * ITEM_BYTES,
+        }
+    }
+
+    /// Answers a question from the present state.
+    #[must_use]
+    pub fn query(&self, query: &crate::shard::query::Query) -> crate::shard::query::Answer {
+        match self {
+            Self::Meta(meta) => meta.query(query),
+            Self::Data(shard) => shard.query(query),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Checkpoints of large shards: the whole state once, then only the core and the rows that have changed.
+//!
+//! ```text
+//! link: 0xff | format version | length u64 | state or changes | zeros up to a block's end | CRC-32
+//! ```
+//!
+//! Invariants: a chain only grows at its end, by whole blocks. Each checksum continues the one before, so a link fits only
+//! where it was written. A chain has at most twice the bytes of its first link, and restores to the same machine as the
+//! snapshot of the same moment.
+
+use super::{CHECKSUM_BYTES, Point};
+use crate::{
+    codec::{DecodeError, FORMAT_VERSION, Reader},
+    collections::rows::{Scope, last},
+    shard::{Shard, machine::Machine},
+};
+
+/// Where a snapshot has its version.
+pub(super) const MARK: u8 = 0xff;
+/// Mark, version and length.
+const HEAD_BYTES: usize = 10;
+/// No chain grows beyond this, which is half of what a node receives from others at a time.
+const MAX_BYTES: usize = 2 << 30;
+
+/// What has to be known of a chain to continue it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Chain {
+    /// Bytes that further links may have.
+    room: usize,
+    checksum: u32,
+}
+
+/// What a checkpoint writes.
+#[derive(Debug)]
+pub enum Written {
+    /// Replaces what was written before.
+    Whole(Vec<u8>),
+    /// Is appended to it.
+    Changes(Vec<u8>),
+}
+
+/// The state at one moment, and which rows have changed since the checkpoint before.
+#[derive(Debug)]
+pub struct Checkpoint {
+    /// The state.
+    pub point: Point,
+    is_large: bool,
+}
+
+impl Machine {
+    /// Sets the present state aside, in constant time. With fewer than `min_rows` sessions and locks it will be written as
+    /// a plain snapshot, and the machine does not keep track of changes.
+    pub fn checkpoint(&mut self, min_rows: usize) -> Checkpoint {
+        let Self::Data(shard) = self else {
+            return Checkpoint {
+                point: self.point(),
+                is_large: false,
+            };
+        };
+        let (shard, is_large) = shard.checkpoint(min_rows);
+        Checkpoint {
+            point: Point(Self::Data(shard)),
+            is_large,
+        }
+    }
+}
+
+impl Checkpoint {
+    /// What to write, in links of whole `block`s, and the chain that results. `chain` is that of this machine's previous
+    /// checkpoint; none if that was not written.
+    #[must_use]
+    pub fn encode(&self, chain: Option<Chain>, block: usize) -> (Written, Option<Chain>) {
+        let (Machine::Data(shard), true) = (&self.point.0, self.is_large) else {
+            return (Written::Whole(self.point.snapshot()), None);
+        };
+        if let Some(chain) = chain {
+            let (bytes, checksum) = link(shard, Scope::Changed, chain.checksum, block);
+            if let Some(room) = chain.room.checked_sub(bytes.len()) {
+                return (Written::Changes(bytes), Some(Chain { room, checksum }));
+            }
+        }
+        let (bytes, checksum) = link(shard, Scope::All, 0, block);
+        let room = bytes.len().min(MAX_BYTES.saturating_sub(bytes.len()));
+        (Written::Whole(bytes), Some(Chain { room, checksum }))
+    }
+}
+
+fn link(shard: &Shard, scope: Scope, before: u32, block: usize) -> (Vec<u8>, u32) {
+    let mut out = vec![0; HEAD_BYTES];
+    shard.encode_link(scope, &mut out);
+    let length = (out.len() + CHECKSUM_BYTES).next_multiple_of(block.max(1)) - CHECKSUM_BYTES;
+    out.resize(length, 0);
+    let head = [MARK, FORMAT_VERSION]
+        .into_iter()
+        .chain((length as u64).to_le_bytes());
+    out.splice(..HEAD_BYTES, head);
+    let checksum = continued(before, &out);
+    out.extend_from_slice(&checksum.to_le_bytes());
+    (out, checksum)
+}
+
+fn continued(before: u32, bytes: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new_with_initial(before);
+    hasher.update(bytes);
+    hasher.finalize()
+}
+
+/// The content of each link, verified.
+pub(super) fn links(bytes: &[u8]) -> Result<Vec<Reader<'_>>, DecodeError> {
+    let (mut input, mut links, mut expected) = (Reader::new(bytes), Vec::new(), 0);
+    while input.remaining() > 0 {
+        let [_, version, length @ ..] = input.clone().array::<HEAD_BYTES>()?;
+        if version != FORMAT_VERSION {
+            return Err(DecodeError::UnknownVersion { version });
+        }
+        let link = input.take(usize::try_from(u64::from_le_bytes(length)).unwrap_or(usize::MAX))?;
+        expected = continued(expected, link);
+        let found = u32::from_le_bytes(input.array()?);
+        if expected != found {
+            return Err(DecodeError::Checksum { expected, found });
+        }
+        let mut link = Reader::new(link);
+        link.take(HEAD_BYTES)?;
+        links.push(link);
+    }
+    Ok(links)
+}
+
+pub(super) fn restore(bytes: &[u8]) -> Result<Machine, DecodeError> {
+    let mut links = links(bytes)?;
+    let shard = Shard::decode_links(&mut links)?;
+    let rest = last(&mut links)?;
+    let count = rest.remaining();
+    if rest.take(count)?.iter().any(|byte| *byte != 0) {
+        return Err(DecodeError::TrailingBytes { count });
+    }
+    Ok(Machine::Data(shard))
+}

@@ -1,0 +1,15 @@
+//! The values that all services speak of: ids, names, times and versions.
+
+pub mod body;
+pub mod clock;
+pub mod cluster_version;
+pub mod id;
+pub mod name;
+pub(crate) mod number;
+pub mod page;
+pub mod request;
+pub mod ring;
+pub mod rule;
+pub mod subject;
+pub mod text;
+pub mod value;

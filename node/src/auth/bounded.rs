@@ -1,0 +1,227 @@
+//! The messages of a call, bounded by what decoding them costs.
+//!
+//! Two bytes on the wire can be a struct of hundreds in memory, so a message's length bounds too little.
+//!
+//! Invariant: the last byte of a message with more than [`MAX_ITEMS`] items is never handed on.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use bytes::{Buf as _, Bytes};
+use http_body::Frame;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost_reflect::MessageDescriptor;
+use tonic::{Status, body::Body};
+
+use super::{
+    checked::HEAD_BYTES,
+    limits::{Allowance, Charge},
+};
+use crate::net::transport::MAX_CACHE_MESSAGE_BYTES;
+
+/// Items of all lists and maps in one message: twice what a full publish with all its headers has.
+const MAX_ITEMS: usize = 131_072;
+/// An item takes two bytes at least, so a message of this length cannot have too many.
+const HARMLESS_BYTES: usize = 2 * MAX_ITEMS;
+
+/// A call's body.
+pub(super) struct Bounded {
+    inner: Body,
+    kind: MessageDescriptor,
+    /// Pays for large messages while they arrive.
+    allowance: Option<Arc<Allowance>>,
+    state: State,
+}
+
+/// Where in a message the next byte is.
+enum State {
+    Head {
+        bytes: [u8; HEAD_BYTES],
+        seen: usize,
+    },
+    /// It needs no look: it is short, or so long that its service refuses it by its head.
+    Passing { left: usize },
+    Copying {
+        message: Vec<u8>,
+        length: usize,
+        _charge: Option<Charge>,
+    },
+}
+
+impl State {
+    const START: Self = Self::Head {
+        bytes: [0; HEAD_BYTES],
+        seen: 0,
+    };
+}
+
+impl Bounded {
+    pub(super) const fn new(
+        inner: Body,
+        kind: MessageDescriptor,
+        allowance: Option<Arc<Allowance>>,
+    ) -> Self {
+        Self {
+            inner,
+            kind,
+            allowance,
+            state: State::START,
+        }
+    }
+
+    fn take(&mut self, mut data: &[u8]) -> Result<(), Status> {
+        while !data.is_empty() {
+            match &mut self.state {
+                State::Head { bytes, seen } => {
+                    for (to, from) in bytes.iter_mut().skip(*seen).zip(data) {
+                        *to = *from;
+                        *seen += 1;
+                        data.advance(1);
+                    }
+                    if *seen == HEAD_BYTES {
+                        let [_, length @ ..] = *bytes;
+                        self.state = self.begin(u32::from_be_bytes(length) as usize)?;
+                    }
+                }
+                State::Passing { left } => {
+                    let passed = data.len().min(*left);
+                    data.advance(passed);
+                    *left -= passed;
+                    if *left == 0 {
+                        self.state = State::START;
+                    }
+                }
+                State::Copying {
+                    message, length, ..
+                } => {
+                    let (own, rest) = data.split_at(data.len().min(*length - message.len()));
+                    message.extend_from_slice(own);
+                    data = rest;
+                    if message.len() == *length {
+                        check(&self.kind, message)?;
+                        self.state = State::START;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn begin(&self, length: usize) -> Result<State, Status> {
+        if length <= HARMLESS_BYTES || length > MAX_CACHE_MESSAGE_BYTES {
+            return Ok(State::Passing { left: length });
+        }
+        let charge = self.allowance.as_ref().map(|own| own.arriving(length));
+        Ok(State::Copying {
+            _charge: charge.transpose()?,
+            message: Vec::new(),
+            length,
+        })
+    }
+}
+
+fn check(kind: &MessageDescriptor, message: &[u8]) -> Result<(), Status> {
+    let mut items = 0;
+    // Not left to the decoder, which may build much before it notices.
+    if count(kind, message, &mut items).is_none() {
+        return Err(Status::internal("failed to decode Protobuf message"));
+    }
+    if items > MAX_ITEMS {
+        let words = format!("the message has too many items, more than {MAX_ITEMS}");
+        return Err(Status::out_of_range(words));
+    }
+    Ok(())
+}
+
+/// Adds the items of all lists and maps, at any depth. No request contains its own kind, which bounds the recursion.
+fn count(kind: &MessageDescriptor, mut message: &[u8], items: &mut usize) -> Option<()> {
+    while message.has_remaining() && *items <= MAX_ITEMS {
+        let (tag, wire) = decode_key(&mut message).ok()?;
+        let field = kind.get_field(tag);
+        let Some(field) = field.filter(|_| wire == WireType::LengthDelimited) else {
+            skip_field(wire, tag, &mut message, DecodeContext::default()).ok()?;
+            continue;
+        };
+        *items += usize::from(field.is_list() || field.is_map());
+        let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
+        let (inner, rest) = message.split_at_checked(length)?;
+        if let Some(kind) = field.kind().as_message() {
+            count(kind, inner, items)?;
+        }
+        message = rest;
+    }
+    Some(())
+}
+
+impl http_body::Body for Bounded {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
+        if let Some(Ok(frame)) = &frame
+            && let Some(data) = frame.data_ref()
+            && let Err(refusal) = self.take(data)
+        {
+            self.inner = Body::empty();
+            return Poll::Ready(Some(Err(refusal)));
+        }
+        Poll::Ready(frame)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_proto::queue::v1::{Message, PublishRequest};
+    use prost::Message as _;
+
+    use super::*;
+    use crate::auth::rpcs::Rpcs;
+
+    /// Sends an empty message, a small one and this one, in parts of that size.
+    fn passes(request: &PublishRequest, part: usize) -> bool {
+        let small = PublishRequest {
+            queue: "orders".to_owned(),
+            ..PublishRequest::default()
+        };
+        let mut wire = Vec::new();
+        for message in [&PublishRequest::default(), &small, request] {
+            wire.push(0);
+            wire.extend(u32::try_from(message.encoded_len()).unwrap().to_be_bytes());
+            message.encode(&mut wire).unwrap();
+        }
+        let rpcs = Rpcs::declared().unwrap();
+        let rpc = rpcs.get("lockstep.queue.v1.QueueService/Publish").unwrap();
+        let mut body = Bounded::new(Body::empty(), rpc.request.clone(), None);
+        wire.chunks(part).all(|part| body.take(part).is_ok())
+    }
+
+    #[test]
+    fn too_many_items_are_refused_at_any_depth_and_much_data_is_not() {
+        let of = |messages| PublishRequest {
+            messages,
+            ..PublishRequest::default()
+        };
+        let large = Message {
+            data: [0x12, 0].repeat(MAX_ITEMS * 4).into(),
+            ..Message::default()
+        };
+        let headers = Message {
+            headers: (0..MAX_ITEMS)
+                .map(|number| (number.to_string(), String::new()))
+                .collect(),
+            ..Message::default()
+        };
+        for part in [3, 16 << 10, usize::MAX] {
+            assert!(passes(&of(vec![large.clone()]), part));
+            assert!(!passes(&of(vec![headers.clone()]), part));
+            assert!(!passes(&of(vec![Message::default(); MAX_ITEMS + 1]), part));
+        }
+    }
+}

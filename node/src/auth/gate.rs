@@ -1,0 +1,191 @@
+//! Authentication: finds out who calls.
+//!
+//! Invariant: a token decides if there is one, else the certificate. Failed logins are bounded, but the bound never keeps
+//! out a valid certificate or static token.
+
+use std::{path::PathBuf, sync::Arc};
+
+use governor::{DefaultDirectRateLimiter, RateLimiter};
+use http::{HeaderMap, header::AUTHORIZATION};
+use lockstep_model::{Timestamp, accounts::TokenHash, subject::Role};
+use tokio::sync::watch;
+use tonic::Code;
+
+use super::{
+    AccessError,
+    audit::{Audit, Call, Event, Share},
+    issuers::Issuers,
+    limits::{AUDITED_REFUSALS, Limits, pace},
+    rules::{NEVER, Rules},
+    tokens,
+};
+use crate::{
+    error::fault::Fault,
+    net::transport::origin::Origin,
+    process::{clock, config::AuthConfig},
+    telemetry::metrics,
+};
+
+/// Who a caller is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Identity {
+    pub(super) name: Arc<str>,
+    pub(super) proof: Proof,
+    /// When the proof expires.
+    pub(super) until: Timestamp,
+}
+
+/// How the node knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Proof {
+    Certificate,
+    Token(TokenHash),
+    ServiceAccount,
+    Oidc,
+}
+
+impl Proof {
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Certificate => "certificate",
+            Self::Token(_) => "token",
+            Self::ServiceAccount => "service-account",
+            Self::Oidc => "oidc",
+        }
+    }
+}
+
+impl Identity {
+    pub(super) fn has_expired(&self) -> bool {
+        self.until != NEVER && clock::now() >= self.until
+    }
+}
+
+/// All that a node has if it asks who calls.
+pub(super) struct Gate {
+    pub(super) dir: PathBuf,
+    pub(super) rules: watch::Sender<Rules>,
+    pub(super) audit: Audit,
+    pub(super) limits: Limits,
+    issuers: Issuers,
+    failures: DefaultDirectRateLimiter,
+    /// Of all callers that are not known.
+    strangers: Share,
+}
+
+impl Gate {
+    pub(super) fn new(config: &AuthConfig, rules: Rules) -> Result<Self, AccessError> {
+        Ok(Self {
+            dir: config.dir.clone(),
+            rules: watch::Sender::new(rules),
+            audit: Audit::open(config).map_err(AccessError::Audit)?,
+            limits: Limits::new(config.limits),
+            issuers: Issuers::new(config)?,
+            failures: RateLimiter::direct(AUDITED_REFUSALS),
+            strangers: Share::default(),
+        })
+    }
+
+    pub(super) async fn identify(
+        &self,
+        origin: &Origin,
+        headers: &HeaderMap,
+        call: Call,
+    ) -> Result<Identity, Fault> {
+        let found = match headers.get(AUTHORIZATION) {
+            Some(shown) => {
+                self.by_token(bearer(shown.to_str().unwrap_or_default()), call)
+                    .await
+            }
+            None => by_certificate(origin),
+        };
+        if let Err(fault) = &found
+            && fault.code == Code::Unauthenticated
+        {
+            pace(&self.failures, "failed logins").inspect_err(|_| {
+                metrics::get().audit_dropped.inc();
+            })?;
+            self.audit.record(
+                call,
+                None,
+                &self.strangers,
+                Event::Unauthenticated {
+                    why: &fault.message,
+                },
+            );
+        }
+        found
+    }
+
+    async fn by_token(&self, token: &str, call: Call) -> Result<Identity, Fault> {
+        let hash = tokens::hash(token);
+        let (name, _) = token.rsplit_once('.').unwrap_or_default();
+        let (expiry, has_accounts) = {
+            let rules = self.rules.borrow();
+            (rules.expiry(name, &hash), rules.accounts.is_some())
+        };
+        let identity = match expiry {
+            Some(until) => Identity {
+                name: name.into(),
+                proof: Proof::Token(hash),
+                until,
+            },
+            None => match Box::pin(self.issuers.identify(
+                token,
+                hash,
+                call.from.map(|from| from.ip()),
+            ))
+            .await?
+            {
+                Some(identity) => identity,
+                None if has_accounts => {
+                    return Err(Fault::unauthenticated(
+                        "the token is not known here: it may be misspelt, or was revoked",
+                    ));
+                }
+                None => return Err(not_ready()),
+            },
+        };
+        if identity.has_expired() {
+            return Err(Fault::unauthenticated(
+                "the token has expired: get a new one",
+            ));
+        }
+        Ok(identity)
+    }
+}
+
+/// The token in a header; empty if there is none.
+fn bearer(header: &str) -> &str {
+    match header.split_once(' ') {
+        Some((kind, token)) if kind.eq_ignore_ascii_case("bearer") => token.trim(),
+        Some(_) | None => "",
+    }
+}
+
+fn by_certificate(origin: &Origin) -> Result<Identity, Fault> {
+    let words = match origin {
+        Origin::Certified(subject) if subject.role == Role::Client => {
+            // The transport closes the connection when the certificate expires.
+            return Ok(Identity {
+                name: subject.name().into(),
+                proof: Proof::Certificate,
+                until: NEVER,
+            });
+        }
+        Origin::Certified(subject) => format!("{subject} is no client"),
+        Origin::Stranger(words) => words.to_string(),
+        Origin::Unasked | Origin::Plain | Origin::Anonymous => {
+            "you did not say who you are".to_owned()
+        }
+    };
+    Err(Fault::unauthenticated(format!(
+        "{words}: give the client a token, or a certificate and its key (for lockstepctl: --token-file, or --cert and --cert-key)"
+    )))
+}
+
+/// A refusal would be premature: the users that the cluster has may allow it.
+pub(super) fn not_ready() -> Fault {
+    let words = "this node has not read the cluster's users yet, and its auth_dir does not allow this: try again, or another node";
+    Fault::unavailable("RIGHTS_NOT_READY", words)
+}

@@ -1,0 +1,91 @@
+//! What calls are judged by: the files in `auth_dir`, and the cluster's users and roles.
+//!
+//! Invariant: the files need no quorum, so whoever can write them can always get in.
+
+use std::{io, path::Path};
+
+use lockstep_model::{
+    Timestamp,
+    accounts::{Accounts, TokenHash},
+    rule::Rule,
+};
+
+use super::{
+    AccessError,
+    rights::Rights,
+    tokens::{Tokens, are_equal},
+};
+use crate::process::{reload, text_file};
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Files {
+    pub(super) rights: String,
+    pub(super) tokens: String,
+}
+
+impl Files {
+    pub(super) fn read(dir: &Path) -> Result<Self, AccessError> {
+        let dir = reload::version_of(dir);
+        let read = |name: &str| {
+            let path = dir.join(name);
+            text_file::read(&path).map_err(|source| AccessError::Unreadable { path, source })
+        };
+        let tokens = match read("tokens") {
+            Err(AccessError::Unreadable { source, .. })
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
+                String::new()
+            }
+            tokens => tokens?,
+        };
+        Ok(Self {
+            rights: read("rights")?,
+            tokens,
+        })
+    }
+}
+
+/// The expiry of what does not expire.
+pub(super) const NEVER: Timestamp = Timestamp(u64::MAX);
+
+/// See the module.
+pub(super) struct Rules {
+    pub(super) files: Files,
+    rights: Rights,
+    tokens: Tokens,
+    /// None until the meta shard has answered.
+    pub(super) accounts: Option<Accounts>,
+}
+
+impl Rules {
+    pub(super) fn new(files: Files) -> Result<Self, AccessError> {
+        Ok(Self {
+            rights: files.rights.parse()?,
+            tokens: files.tokens.parse()?,
+            files,
+            accounts: None,
+        })
+    }
+
+    /// All rules for a caller.
+    pub(super) fn of<'a>(&'a self, who: &'a str) -> impl Iterator<Item = &'a Rule> {
+        self.rights.of(who).chain(
+            self.accounts
+                .iter()
+                .flat_map(|accounts| accounts.rules_of(who)),
+        )
+    }
+
+    /// When a caller's token expires; none if it is not the caller's.
+    pub(super) fn expiry(&self, who: &str, shown: &TokenHash) -> Option<Timestamp> {
+        if self.tokens.has(who, shown) {
+            return Some(NEVER);
+        }
+        let user = self.accounts.as_ref()?.users.get(who)?;
+        let (_, expires) = user
+            .tokens
+            .iter()
+            .find(|(hash, _)| are_equal(hash, shown))?;
+        Some(expires.unwrap_or(NEVER))
+    }
+}

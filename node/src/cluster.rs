@@ -1,0 +1,17 @@
+//! Who leads what: routing, replication, founding a cluster, and moving its replicas.
+
+pub mod entry;
+pub mod fan_out;
+pub mod follow;
+pub mod formation;
+pub mod neighbours;
+pub mod placement;
+pub mod placement_progress;
+pub mod replication;
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a command has its kinds of reply; every other one is a peer's mistake"
+)]
+pub mod router;
+pub mod shard_state;
+pub mod status;

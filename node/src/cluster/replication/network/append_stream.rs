@@ -1,0 +1,280 @@
+//! One shard's pipelined AppendEntries to a follower. They travel with those of other shards: entries by
+//! [`crate::net::peer::replicate`], and leading requests without entries, such as heartbeats, by [`crate::net::peer::heartbeat`].
+//!
+//! Invariant: answers come in the order of the requests. A follower that owes answers and is silent
+//! for [`STALL`] is given up, and so is one that lacks entries which the log is about to drop
+//! ([`crate::raft::log_floor`]). No connection is attempted before Raft has something to send, because
+//! Raft's pause after a failure is taken there.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use futures::{Stream, StreamExt as _, stream};
+use lockstep_model::ShardId;
+use lockstep_proto::raft::v1 as pb;
+use openraft::{
+    OptionalSend,
+    base::BoxStream,
+    errors::RPCError,
+    raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
+};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout_at},
+};
+
+use super::{network, unreachable};
+use crate::{
+    net::peer::{
+        Peer,
+        replicate::{Pipeline, Turn, WINDOW, weight},
+    },
+    process::boot_time::BootTime,
+    raft::{
+        confirmations::{Confirmations, Exchange},
+        log_floor::Watched,
+        types::TypeConfig,
+        wire,
+    },
+};
+
+/// How long a follower may be silent while it owes answers: longer than any healthy fsync, shorter
+/// than a client would wait. Answers to what is ahead on the stream count, of any shard: on a slow link, giving up
+/// would only send the same entries to the end of the same queue.
+const STALL: Duration = Duration::from_secs(4);
+
+type Failure = RPCError<TypeConfig>;
+type Item = Result<StreamAppendResult<TypeConfig>, Failure>;
+
+/// Where a stream is in its life.
+enum State<S> {
+    /// No entries were sent yet.
+    Idle {
+        peer: Arc<Peer>,
+        to: pb::Addressee,
+        input: S,
+        /// A request without entries was sent before.
+        has_beaten: bool,
+    },
+    /// Entries were sent.
+    Open(Box<Open<S>>),
+    /// It has failed or ended.
+    Over,
+}
+
+/// The stream of answers. It opens the connection when Raft has first entries.
+pub fn open<'s, S>(
+    peer: Arc<Peer>,
+    to: pb::Addressee,
+    input: S,
+    floor: Watched,
+    confirmations: Arc<Confirmations>,
+) -> BoxStream<'s, Item>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+{
+    let idle = State::Idle {
+        peer,
+        to,
+        input,
+        has_beaten: false,
+    };
+    Box::pin(stream::unfold(idle, move |state| {
+        let (floor, confirmations) = (floor.clone(), Arc::clone(&confirmations));
+        async move {
+            let mut answers = match state {
+                State::Idle {
+                    peer,
+                    to,
+                    mut input,
+                    has_beaten,
+                } => {
+                    let first = input.next().await?;
+                    if first.entries.is_empty() {
+                        // Raft may resume an order that is older than its last purge. It then has
+                        // nothing to send, and would keep saying so forever instead of looking at
+                        // newer orders. So a stream that only reports what is committed ends after
+                        // one request.
+                        let matched = first.prev_log_id.map_or(0, |id| id.index);
+                        if has_beaten && floor.is_above_now(matched) {
+                            let words = "what the follower lacks is not in the log any more";
+                            return Some((Err(network(words)), State::Over));
+                        }
+                        return Some(match beat(&peer, &to, first, &confirmations).await {
+                            Ok(answer) => {
+                                let idle = State::Idle {
+                                    peer,
+                                    to,
+                                    input,
+                                    has_beaten: true,
+                                };
+                                (Ok(answer), idle)
+                            }
+                            Err(failure) => (Err(failure), State::Over),
+                        });
+                    }
+                    let exchange = confirmations.exchange(to.node_id, first.vote.leader_id.term);
+                    match Open::begin(peer, to, first, input, floor, exchange).await {
+                        Ok(answers) => Box::new(answers),
+                        Err(failure) => return Some((Err(failure), State::Over)),
+                    }
+                }
+                State::Open(answers) => answers,
+                State::Over => return None,
+            };
+            match answers.next().await? {
+                Ok(result) => Some((Ok(result), State::Open(answers))),
+                Err(failure) => Some((Err(failure), State::Over)),
+            }
+        }
+    }))
+}
+
+/// Sends a request without entries together with those of other shards.
+pub async fn beat(
+    peer: &Peer,
+    to: &pb::Addressee,
+    request: AppendEntriesRequest<TypeConfig>,
+    confirmations: &Arc<Confirmations>,
+) -> Item {
+    let exchange = confirmations.exchange(to.node_id, request.vote.leader_id.term);
+    exchange.sends(BootTime::now());
+    let request = wire::append(to.clone(), request);
+    let answer = peer.heartbeats.beat(request).await;
+    let answer = answer.ok_or_else(|| unreachable("the follower did not answer a heartbeat"))?;
+    let result = wire::to_append_result(answer).map_err(unreachable)?;
+    exchange.answered(&result);
+    Ok(result)
+}
+
+/// The requests that Raft has for a follower, and those that the follower has yet to answer.
+struct Open<S> {
+    peer: Arc<Peer>,
+    to: pb::Addressee,
+    /// None once Raft has said all.
+    input: Option<S>,
+    pipeline: Pipeline,
+    /// Oldest first, each with its weight.
+    unanswered: VecDeque<(oneshot::Receiver<pb::AppendResponse>, usize)>,
+    /// Since when the oldest answer is waited for.
+    since: Instant,
+    exchange: Exchange,
+    /// The follower has the log up to here, as far as this stream knows.
+    matched: u64,
+    /// It has said so on this stream.
+    has_matched: bool,
+    floor: Watched,
+}
+
+impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
+    /// Sends the first entries.
+    async fn begin(
+        peer: Arc<Peer>,
+        to: pb::Addressee,
+        first: AppendEntriesRequest<TypeConfig>,
+        input: S,
+        floor: Watched,
+        exchange: Exchange,
+    ) -> Result<Self, Failure> {
+        if !peer.liveness.answers().await {
+            return Err(unreachable("the follower is silent"));
+        }
+        let mut open = Self {
+            pipeline: peer.entries.pipeline(),
+            peer,
+            to,
+            input: Some(input),
+            unanswered: VecDeque::new(),
+            since: Instant::now(),
+            exchange,
+            matched: first.prev_log_id.map_or(0, |id| id.index),
+            has_matched: false,
+            floor,
+        };
+        let turn = open.pipeline.turn().await;
+        open.send(first, turn.ok_or_else(|| open.lost())?);
+        Ok(open)
+    }
+
+    /// The next answer. Sends what Raft has meanwhile. Waits without limit while no answer is owed, and until
+    /// nothing has moved for [`STALL`] otherwise.
+    async fn next(&mut self) -> Option<Item> {
+        while self.input.is_some() || !self.unanswered.is_empty() {
+            let owed: usize = self.unanswered.iter().map(|(_, weight)| weight).sum();
+            let is_open = self.input.is_some();
+            let oldest = async {
+                let (answer, _) = self.unanswered.front_mut()?;
+                Some(timeout_at(self.since + STALL, answer).await)
+            };
+            let next = async {
+                let turn = self.pipeline.turn().await?;
+                Some((self.input.as_mut()?.next().await?, turn))
+            };
+            tokio::select! {
+                biased;
+                Some(answered) = oldest => match answered {
+                    Ok(Ok(answer)) => return Some(self.answered(answer)),
+                    Ok(Err(_)) => return Some(Err(self.lost())),
+                    Err(_) => match self.pipeline.moved(ShardId(self.to.shard)) {
+                        Some(moved) if moved.elapsed() < STALL => self.since = moved,
+                        Some(_) | None => {
+                            self.peer.liveness.set_entries_fail(true);
+                            return Some(Err(unreachable("the follower owes answers and is silent")));
+                        }
+                    },
+                },
+                () = self.floor.is_above(self.matched) => {
+                    return Some(Err(network(
+                        "the follower lags behind what the log may keep: it is sent the snapshot",
+                    )));
+                }
+                // Nothing has failed. Raft begins anew, and its next entries find another stream without a pause.
+                () = self.pipeline.closed(), if owed == 0 => return None,
+                next = next, if owed < WINDOW && is_open => match next {
+                    Some((request, turn)) => self.send(request, turn),
+                    None => self.input = None,
+                },
+            }
+        }
+        None
+    }
+
+    fn send(&mut self, request: AppendEntriesRequest<TypeConfig>, turn: Turn) {
+        let request = wire::append(self.to.clone(), request);
+        if request.entries.is_empty() {
+            return self.pipeline.tell(request, turn);
+        }
+        if self.unanswered.is_empty() {
+            self.since = Instant::now();
+        }
+        self.exchange.sends(BootTime::now());
+        let weight = weight(&request);
+        self.unanswered
+            .push_back((self.pipeline.send(request, turn), weight));
+    }
+
+    fn answered(&mut self, answer: pb::AppendResponse) -> Item {
+        self.unanswered.pop_front();
+        self.since = Instant::now();
+        let result = wire::to_append_result(answer).map_err(unreachable)?;
+        match &result {
+            Ok(matched) => {
+                self.matched = self.matched.max(matched.map_or(0, |id| id.index));
+                self.has_matched = true;
+            }
+            // Raft would conclude that the follower has lost entries. If so, the next stream's first answer says it.
+            Err(StreamAppendError::Conflict(_)) if self.has_matched => {
+                return Err(network("the follower lacks what it has just acknowledged"));
+            }
+            Err(StreamAppendError::Conflict(_) | StreamAppendError::HigherVote(_)) => {}
+        }
+        self.exchange.answered(&result);
+        Ok(result)
+    }
+
+    fn lost(&self) -> Failure {
+        unreachable(self.pipeline.lost().unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests;

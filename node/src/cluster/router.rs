@@ -1,0 +1,467 @@
+//! Routes a request to the leader of its shard: here, or one hop away.
+//!
+//! Invariant: a request is repeated only if the failure says that nothing was done, or if the state
+//! machine de-duplicates it. Otherwise the outcome is reported as unknown.
+//!
+//! Each request allocates and copies a future as large as its largest branch, so rare branches are boxed.
+
+mod tries;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use lockstep_model::{
+    ClusterVersion, Command, Millis, NodeId, Query, Refusal, Reply, SessionCommand, SessionId,
+    SessionRefusal, SessionReply, ShardId, VersionRange, body::BodyRef,
+};
+use parking_lot::{Mutex, RwLock};
+use rand::{Rng as _, seq::IndexedRandom as _};
+use tokio::{sync::watch, time::sleep};
+
+pub use crate::error::route_error::RouteError;
+use crate::{
+    cluster::placement_progress::Progress,
+    net::{
+        directory::Directory,
+        peer::Peers,
+        request::{Request, RequestError, Response},
+    },
+    process::memory::Memory,
+    replica::{Replica, Replicas, closed::Closed, state_turns::Turns},
+    service::cache::coherence::Cache,
+    storage::Storage,
+};
+use tries::{Next, Tries};
+
+/// How long a request looks for a leader before it is refused. Longer than an election, short
+/// enough that a client in a minority is told within a bounded time.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Pause before the first repetition; it doubles up to [`MAX_PAUSE`].
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+/// Longest pause between repetitions.
+const MAX_PAUSE: Duration = Duration::from_millis(200);
+/// An attempt that lasted this long was blocked at a leader, not looking for one: patience starts
+/// anew. Longer than it takes to notice a cut connection.
+const LONG_ATTEMPT: Duration = Duration::from_secs(10);
+
+/// How often a session is attached for one request: once is enough unless leaders change, or thousands
+/// of sessions end while the attach is under way.
+const MAX_ATTACHES: usize = 5;
+
+/// Routes requests.
+pub struct Router {
+    directory: Arc<Directory>,
+    peers: Arc<Peers>,
+    replicas: RwLock<Replicas>,
+    /// False while those that the node starts with are being opened.
+    opened: AtomicBool,
+    /// What the placement driver last saw, if it runs here.
+    pub placement: Progress,
+    /// For whoever reads a shard's whole state from here.
+    pub states: Turns,
+    /// Replicas that should be open here and are not.
+    pub closed: Closed,
+    /// What this node keeps on disk.
+    pub storage: Arc<Storage>,
+    /// What it uses of its memory.
+    pub memory: Arc<Memory>,
+    /// Its lines, and the homes of keys that are here.
+    pub cache: Arc<Cache>,
+    /// Why the cluster's tables were not reached since the start, in words, if they were not.
+    pub unheard: Mutex<Option<String>>,
+}
+
+impl Router {
+    /// A router without local replicas; they are added as they are opened.
+    #[must_use]
+    pub fn new(
+        directory: Arc<Directory>,
+        peers: Arc<Peers>,
+        storage: Arc<Storage>,
+        memory: Arc<Memory>,
+        cache: Arc<Cache>,
+    ) -> Self {
+        Self {
+            directory,
+            peers,
+            replicas: RwLock::default(),
+            opened: AtomicBool::new(false),
+            placement: Progress::default(),
+            states: Turns::default(),
+            closed: Closed::default(),
+            storage,
+            memory,
+            cache,
+            unheard: Mutex::default(),
+        }
+    }
+
+    /// Adds a replica: from now on it is reached.
+    pub fn add(&self, replica: Arc<Replica>) {
+        self.replicas.write().insert(replica.shard, replica);
+    }
+
+    /// Of the replicas that the node starts with, each is open, or known to stay closed.
+    pub fn set_opened(&self) {
+        self.opened.store(true, Ordering::Release);
+    }
+
+    /// False while the replicas that the node starts with are being opened.
+    #[must_use]
+    pub fn is_opened(&self) -> bool {
+        self.opened.load(Ordering::Acquire)
+    }
+
+    /// Takes a replica out: no further request reaches it.
+    pub fn remove(&self, shard: ShardId) -> Option<Arc<Replica>> {
+        self.replicas.write().remove(&shard)
+    }
+
+    /// The replicas that are open on this node.
+    #[must_use]
+    pub fn replicas(&self) -> Vec<Arc<Replica>> {
+        self.replicas.read().values().cloned().collect()
+    }
+
+    /// The replica of a shard on this node.
+    #[must_use]
+    pub fn replica(&self, shard: ShardId) -> Option<Arc<Replica>> {
+        self.replicas.read().get(&shard).cloned()
+    }
+
+    /// Where things are.
+    #[must_use]
+    pub const fn directory(&self) -> &Arc<Directory> {
+        &self.directory
+    }
+
+    /// The other nodes.
+    #[must_use]
+    pub fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    /// Serves a request at the shard's leader, and tries again while that is safe.
+    ///
+    /// # Errors
+    /// If no leader answers in time, or the outcome is unknown and the request not repeatable.
+    pub async fn execute(&self, shard: ShardId, request: &Request) -> Result<Response, RouteError> {
+        check_version(request, || self.directory.version())?;
+        let mut since = Instant::now();
+        let mut began = since;
+        let mut pause = MIN_PAUSE;
+        let mut hint = None;
+        let mut tries = Tries::new(shard, request);
+        loop {
+            let error = match self.attempt(shard, request, hint.take()).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            if began.elapsed() > LONG_ATTEMPT {
+                since = Instant::now();
+                pause = MIN_PAUSE;
+            }
+            match tries.failed(error) {
+                Next::Try(leader) => hint = leader,
+                Next::GiveUp(error) => return Err(error),
+            }
+            if since.elapsed() > PATIENCE {
+                return Err(tries.late());
+            }
+            if hint.is_none() {
+                let jitter = rand::rng().random_range(0.5..1.0);
+                sleep(pause.mul_f64(jitter)).await;
+                pause = (pause * 2).min(MAX_PAUSE);
+            }
+            began = Instant::now();
+        }
+    }
+
+    /// One attempt, at the node that is thought to lead.
+    async fn attempt(
+        &self,
+        shard: ShardId,
+        request: &Request,
+        hint: Option<NodeId>,
+    ) -> Result<Response, RequestError> {
+        let me = self.directory.me;
+        let leader = hint
+            .or_else(|| self.directory.leader(shard))
+            .or_else(|| self.replica(shard).map(|_| me))
+            .or_else(|| {
+                let voters = self.directory.replicas(shard);
+                voters.choose(&mut rand::rng()).copied()
+            })
+            .ok_or(RequestError::NotLeader { leader: None })?;
+        if leader == me {
+            return match self.replica(shard) {
+                Some(replica) => replica.execute(request.clone()).await,
+                None => Err(RequestError::NotLeader { leader: None }),
+            };
+        }
+        Box::pin(self.forward(shard, request.clone(), leader)).await
+    }
+
+    async fn forward(
+        &self,
+        shard: ShardId,
+        request: Request,
+        leader: NodeId,
+    ) -> Result<Response, RequestError> {
+        let node = self
+            .directory
+            .node(leader)
+            .ok_or(RequestError::Unreachable { node: leader })?;
+        let peer = self
+            .peers
+            .get(leader, &node.peer_address)
+            .map_err(|_| RequestError::Unreachable { node: leader })?;
+        let follow = self
+            .directory
+            .watch_leader(shard)
+            .ok_or(RequestError::NotLeader { leader: None })?;
+        let replaced = replaced(follow, leader);
+        tokio::select! {
+            answer = peer.execute.call(shard, request) => answer,
+            // The one that was asked has been deposed; its answer may never come.
+            _ = replaced => Err(RequestError::UnknownOutcome),
+        }
+    }
+
+    /// Changes a shard.
+    ///
+    /// # Errors
+    /// As [`Router::execute`].
+    pub async fn command(&self, shard: ShardId, command: Command) -> Result<Reply, RouteError> {
+        match self.execute(shard, &Request::Command(command)).await? {
+            Response::Reply(reply) => Ok(reply),
+            other => Err(mismatch(&other)),
+        }
+    }
+
+    /// Changes a shard, by a command that brings bodies.
+    ///
+    /// # Errors
+    /// As [`Router::execute`].
+    pub async fn store(
+        &self,
+        shard: ShardId,
+        command: Command,
+        bodies: Vec<Bytes>,
+    ) -> Result<Reply, RouteError> {
+        match self
+            .execute(shard, &Request::Store { command, bodies })
+            .await?
+        {
+            Response::Reply(reply) => Ok(reply),
+            other => Err(mismatch(&other)),
+        }
+    }
+
+    /// Reads the body of a message; none if it is gone.
+    ///
+    /// # Errors
+    /// As [`Router::execute`].
+    pub async fn read_body(
+        &self,
+        shard: ShardId,
+        body: &BodyRef,
+    ) -> Result<Option<Bytes>, RouteError> {
+        match self.execute(shard, &Request::Body(*body)).await? {
+            Response::Body(bytes) => Ok(bytes),
+            other => Err(mismatch(&other)),
+        }
+    }
+
+    /// Reads from a shard, linearizably.
+    ///
+    /// # Errors
+    /// As [`Router::execute`].
+    pub async fn query(
+        &self,
+        shard: ShardId,
+        query: Query,
+    ) -> Result<lockstep_model::Answer, RouteError> {
+        match self.execute(shard, &Request::Query(query)).await? {
+            Response::Answer(answer) => Ok(answer),
+            other => Err(mismatch(&other)),
+        }
+    }
+
+    /// Extends a session; its TTL.
+    ///
+    /// # Errors
+    /// As [`Router::execute`], and if there is no such session.
+    pub async fn keep_alive(&self, session: SessionId) -> Result<Millis, RouteError> {
+        let home = self.directory.home_of(session);
+        match self.execute(home, &Request::KeepAlive(session)).await? {
+            Response::KeptAlive(ttl) => Ok(ttl),
+            other => Err(mismatch(&other)),
+        }
+    }
+
+    /// Waits until a session is over, or revoked; the refusal that says so.
+    ///
+    /// # Errors
+    /// As [`Router::execute`].
+    pub async fn await_end(&self, session: SessionId) -> Result<Refusal, RouteError> {
+        let home = self.directory.home_of(session);
+        match self.execute(home, &Request::AwaitEnd(session)).await? {
+            Response::Reply(Reply::Refused(refusal)) => Ok(refusal),
+            other => Err(mismatch(&other)),
+        }
+    }
+
+    /// Changes a shard on behalf of a session, and makes the session known there first if need be.
+    ///
+    /// # Errors
+    /// As [`Router::execute`]. That the session is gone is a reply, not an error.
+    pub async fn session_command(
+        &self,
+        session: SessionId,
+        shard: ShardId,
+        command: Command,
+    ) -> Result<Reply, RouteError> {
+        let request = Request::Command(command);
+        for _ in 0..MAX_ATTACHES {
+            let reply = match self.execute(shard, &request).await? {
+                Response::Reply(reply) => reply,
+                other => return Err(mismatch(&other)),
+            };
+            if !matches!(
+                reply,
+                Reply::Refused(Refusal::Session(SessionRefusal::NotAttached { .. }))
+            ) {
+                return Ok(reply);
+            }
+            if let Some(refused) = Box::pin(self.attach(session, shard)).await? {
+                return Ok(Reply::Refused(refused));
+            }
+        }
+        Err(RouteError::Overloaded { shard })
+    }
+
+    /// Records at the session's home that it uses the shard, then tells the shard. A refusal if the
+    /// session is gone.
+    async fn attach(
+        &self,
+        session: SessionId,
+        shard: ShardId,
+    ) -> Result<Option<Refusal>, RouteError> {
+        let home = self.directory.home_of(session);
+        if home == shard {
+            return Ok(Some(Refusal::Session(SessionRefusal::NoSession {
+                session,
+            })));
+        }
+        for _ in 0..MAX_ATTACHES {
+            let touch = Command::Session(SessionCommand::TouchShard { session, shard });
+            let (touch, priority, opened) = match self.command(home, touch).await? {
+                Reply::Session(SessionReply::Touched {
+                    touch,
+                    priority,
+                    opened,
+                }) => (touch, priority, opened),
+                Reply::Refused(refusal) => return Ok(Some(refusal)),
+                other => return Err(unexpected(&other)),
+            };
+            let attach = Command::Session(SessionCommand::Attach {
+                session,
+                priority,
+                opened,
+                touch,
+            });
+            match self.command(shard, attach).await? {
+                Reply::Done => return Ok(None),
+                Reply::Refused(Refusal::Session(SessionRefusal::AttachTooOld { .. })) => {}
+                Reply::Refused(refusal) => return Ok(Some(refusal)),
+                other => return Err(unexpected(&other)),
+            }
+        }
+        tracing::warn!(%session, %shard, "attaching keeps being overtaken by ends of sessions");
+        Err(RouteError::Overloaded { shard })
+    }
+}
+
+/// Refuses a command that some node of the cluster may be unable to read.
+fn check_version(
+    request: &Request,
+    present: impl FnOnce() -> ClusterVersion,
+) -> Result<(), RouteError> {
+    let (Request::Command(command) | Request::Store { command, .. }) = request else {
+        return Ok(());
+    };
+    let needed = command.min_cluster_version();
+    // Nearly every request: it need not take the directory's lock.
+    if needed <= VersionRange::SUPPORTED.min {
+        return Ok(());
+    }
+    match present() {
+        present if present < needed => Err(RouteError::VersionTooLow { needed, present }),
+        _ => Ok(()),
+    }
+}
+
+/// Returns once somebody else than `leader` is seen to have taken the lead.
+async fn replaced(mut follow: watch::Receiver<Option<NodeId>>, leader: NodeId) {
+    follow.mark_unchanged();
+    while follow.changed().await.is_ok() {
+        if follow.borrow_and_update().is_some_and(|now| now != leader) {
+            return;
+        }
+    }
+    // The directory is gone, and so is the node: nothing more will be seen.
+    std::future::pending::<()>().await;
+}
+
+fn mismatch(response: &Response) -> RouteError {
+    RouteError::Incompatible {
+        what: format!("it answered {response:?}"),
+    }
+}
+
+/// A reply that does not belong to its command.
+#[must_use]
+pub fn unexpected(reply: &Reply) -> RouteError {
+    RouteError::Incompatible {
+        what: format!("it replied {reply:?}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_model::{
+        ClusterId, MetaCommand,
+        meta::{Placement, Settings},
+    };
+
+    use super::*;
+    use crate::error::fault::Fault;
+
+    #[test]
+    fn a_command_of_a_newer_format_waits_for_the_cluster_version() {
+        let request = Request::Command(Command::Meta(MetaCommand::Found {
+            cluster: ClusterId([1; 16]),
+            settings: Settings {
+                shards: 1,
+                replication_factor: 1,
+                ring_version: 1,
+            },
+            nodes: Vec::new(),
+            placement: Placement::default(),
+            version: ClusterVersion::V3,
+        }));
+        let refused = Fault::from(check_version(&request, || ClusterVersion::V2).unwrap_err());
+        assert_eq!(refused.reason, "CLUSTER_VERSION_TOO_LOW");
+        assert!(refused.message.contains("upgrade finalize"), "{refused:?}");
+        assert_eq!(check_version(&request, || ClusterVersion::V3), Ok(()));
+        let old = Request::Command(Command::Expire);
+        assert_eq!(check_version(&old, || ClusterVersion::V2), Ok(()));
+    }
+}

@@ -1,0 +1,4 @@
+//! Why a request is refused, or got no answer.
+
+pub mod fault;
+pub mod route_error;

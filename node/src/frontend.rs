@@ -1,0 +1,5 @@
+//! The protocols that a node serves, one folder each.
+
+pub mod grpc;
+pub mod http;
+pub mod peer;

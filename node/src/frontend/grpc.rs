@@ -1,0 +1,4 @@
+//! The client port: gRPC.
+
+pub mod health;
+pub mod layer;

@@ -1,0 +1,168 @@
+//! The web console: pages that are part of this program, and the calls that they make.
+//!
+//! Invariants: whatever the console shows of the cluster, it asks for as any client does, so that rights count here as
+//! they do there. It changes nothing where nobody has to say who he is. Nothing is gathered while nobody looks. The
+//! pages, and the cluster's health on them, wait for no majority.
+
+mod events;
+mod files;
+mod login;
+mod offer;
+mod queues;
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Router as Routes,
+    body::Bytes,
+    extract::{DefaultBodyLimit, Path, State},
+    http::request::Parts,
+    middleware::{from_fn_with_state, map_request, map_response},
+    response::{IntoResponse as _, Response},
+    routing::{any, get, post},
+};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{sync::Semaphore, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    events::Latest,
+    offer::{Offer, offer},
+    queues::Holdings,
+};
+use crate::{
+    auth::{Audited, Authorizer},
+    cluster::entry::EntryPoint,
+    error::fault::Fault,
+    frontend::http::gateway::{
+        Calls,
+        host_check::{self, HostCheck},
+        is_json, json,
+        refusal::{Refusal, excerpt},
+    },
+};
+
+/// Largest request: names and prefixes.
+const MAX_REQUEST_BYTES: usize = 64 << 10;
+/// Calls at once, of all who look: each may go to every shard.
+const MAX_CALLS: usize = 64;
+/// How long a call may take: longer than a request looks for a leader, so that the answer says which shard has none.
+const PATIENCE: Duration = Duration::from_secs(12);
+
+/// Serves the pages and their calls. Cheap to clone.
+#[derive(Clone)]
+pub struct Console {
+    entry: EntryPoint,
+    calls: Arc<Calls>,
+    holdings: Arc<Holdings>,
+    room: Arc<Semaphore>,
+    authorizer: Authorizer,
+    latest: Arc<Latest>,
+    stop: CancellationToken,
+}
+
+impl Console {
+    /// A console that makes these calls. Its streams of events end with `stop`.
+    #[must_use]
+    pub fn new(
+        entry: EntryPoint,
+        calls: Arc<Calls>,
+        authorizer: Authorizer,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
+            entry,
+            calls,
+            holdings: Arc::default(),
+            room: Arc::new(Semaphore::new(MAX_CALLS)),
+            authorizer,
+            latest: Arc::default(),
+            stop,
+        }
+    }
+
+    /// What the port for HTTP answers.
+    pub fn routes(self) -> Routes {
+        let host_check = HostCheck::new(self.entry.clone(), self.authorizer.authenticates());
+        Routes::new()
+            .route("/api/queues", post(queues))
+            .route("/api/{service}/{method}", post(call))
+            .route("/api/events", get(events::serve))
+            .route("/api/login", post(login::login))
+            .route("/api/logout", post(login::logout))
+            .layer(map_request(login::show_token))
+            .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
+            .with_state(self)
+            .merge(files::routes())
+            .layer(from_fn_with_state(host_check, host_check::guard))
+    }
+
+    /// The JSON of an answer, if there is room for another call and it comes in time.
+    async fn answer(
+        &self,
+        asked: impl Future<Output = Result<Vec<u8>, Refusal>>,
+    ) -> Result<Vec<u8>, Refusal> {
+        let Ok(_permit) = self.room.try_acquire() else {
+            let words = format!("the console has {MAX_CALLS} calls under way: try again");
+            return Err(Fault::unavailable("OVERLOADED", words).into());
+        };
+        timeout(PATIENCE, asked).await.unwrap_or_else(|_| {
+            let words = "the cluster did not answer in time: see its health in the overview";
+            Err(Fault::unavailable("NO_ANSWER", words).into())
+        })
+    }
+}
+
+/// The pages of a node that cannot start yet. Each call is refused with the reason.
+pub fn waiting(reason: &str) -> Routes {
+    let refusal = Refusal::from(Fault::unavailable("NOT_STARTED", reason));
+    let refuse = move || async move { refusal.into_response() };
+    Routes::new()
+        .route("/api/{*call}", any(refuse))
+        .merge(files::routes())
+        .layer(map_response(host_check::protect))
+}
+
+/// A call of a client, in JSON.
+async fn call(
+    State(console): State<Console>,
+    Path((service, method)): Path<(String, String)>,
+    mut head: Parts,
+    message: Bytes,
+) -> Result<Response, Refusal> {
+    is_json(&head.headers)?;
+    if offer(&service, &method, console.authorizer.authenticates())? == Offer::Action {
+        head.extensions.insert(Audited);
+    }
+    let asked = console.calls.call(&service, &method, &message, &head);
+    console.answer(asked).await.map(json)
+}
+
+/// A page of the table of all queues.
+async fn queues(
+    State(console): State<Console>,
+    head: Parts,
+    message: Bytes,
+) -> Result<Response, Refusal> {
+    is_json(&head.headers)?;
+    let asked = async {
+        let asked = parse(&message)?;
+        // Whoever may list queues may see what they hold.
+        let (service, method) = (offer::QUEUE, "ListQueues");
+        let one = br#"{"pageSize":1}"#;
+        console.calls.call(service, method, one, &head).await?;
+        let router = console.entry.router()?;
+        let table = console.holdings.table(&router).await?;
+        written(&table.page(&asked))
+    };
+    console.answer(asked).await.map(json)
+}
+
+fn parse<T: DeserializeOwned>(message: &[u8]) -> Result<T, Refusal> {
+    serde_json::from_slice(message)
+        .map_err(|error| Fault::invalid("body", excerpt(&error.to_string())).into())
+}
+
+fn written(answer: &impl Serialize) -> Result<Vec<u8>, Refusal> {
+    serde_json::to_vec(answer).map_err(|error| Refusal::internal(&error))
+}

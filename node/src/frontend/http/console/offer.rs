@@ -1,0 +1,95 @@
+//! Which calls the console makes.
+//!
+//! Invariant: for everybody, only what neither changes anything nor shows what messages and values contain.
+
+use tonic::Code;
+
+use crate::{error::fault::Fault, frontend::http::gateway::refusal::excerpt};
+
+const AUTH: &str = "lockstep.auth.v1.AuthService";
+pub(super) const CLUSTER: &str = "lockstep.cluster.v1.ClusterService";
+const SESSION: &str = "lockstep.session.v1.SessionService";
+const LOCK: &str = "lockstep.lock.v1.LockService";
+pub(super) const QUEUE: &str = "lockstep.queue.v1.QueueService";
+const CACHE: &str = "lockstep.cache.v1.CacheService";
+
+/// Methods by service.
+type Methods = &'static [(&'static str, &'static [&'static str])];
+
+/// For everybody who reaches the console.
+const FOR_ALL: Methods = &[
+    (AUTH, &["ListRoles", "ListUsers", "WhoAmI"]),
+    (CLUSTER, &["GetStatus"]),
+    (
+        LOCK,
+        &["GetLock", "GetSession", "ListDeadlocks", "ListLocks"],
+    ),
+    (SESSION, &["ListSessions"]),
+    (QUEUE, &["GetQueue", "ListQueues"]),
+    (
+        CACHE,
+        &["GetActivity", "GetNamespace", "Inspect", "ListNamespaces"],
+    ),
+];
+/// Only where callers say who they are.
+const FOR_KNOWN: Methods = &[
+    (CLUSTER, &["ActivateNode", "DrainNode", "TransferLeaders"]),
+    (SESSION, &["CloseSession"]),
+    (
+        QUEUE,
+        &[
+            "Peek",
+            "Publish",
+            "Purge",
+            "PurgeDeadLetters",
+            "Redrive",
+            "UpdateQueue",
+        ],
+    ),
+];
+/// What a call is to the console.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Offer {
+    Look,
+    Action,
+}
+
+pub(super) fn offer(service: &str, method: &str, asks_who_calls: bool) -> Result<Offer, Fault> {
+    let lists = |methods: Methods| {
+        methods
+            .iter()
+            .any(|(name, methods)| *name == service && methods.contains(&method))
+    };
+    if lists(FOR_ALL) {
+        Ok(Offer::Look)
+    } else if !lists(FOR_KNOWN) {
+        let asked = excerpt(&format!("{service}/{method}"));
+        let words = format!("{asked}: the console does not offer this call");
+        Err(Fault::new(Code::Unimplemented, "NOT_OFFERED", words))
+    } else if asks_who_calls {
+        Ok(Offer::Action)
+    } else {
+        let words = "the console does this only where callers say who they are: set auth_dir, or use lockstepctl";
+        Err(Fault::new(Code::PermissionDenied, "CALLERS_UNKNOWN", words))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::{Verb, rpcs::Rpcs};
+
+    #[test]
+    fn all_that_is_offered_exists_and_strangers_only_look() {
+        let declared = Rpcs::declared().unwrap();
+        for (offered, only_looks) in [(FOR_ALL, true), (FOR_KNOWN, false)] {
+            for (service, methods) in offered {
+                for method in *methods {
+                    let rpc = declared.get(&format!("{service}/{method}"));
+                    let looks = rpc.expect(method).verb == Verb::Read;
+                    assert!(looks || !only_looks, "{service}/{method}");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The services over HTTP and JSON, in the unary form of the Connect protocol: `POST /package.Service/Method`.
+//!
+//! Invariants: a call is judged like the same call in gRPC. No body is read before its caller is known. Calls are bounded
+//! in number, bytes and time.
+
+mod call;
+mod codec;
+mod encoding;
+pub(crate) mod host_check;
+mod openapi;
+pub(crate) mod refusal;
+mod screen;
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Router as Routes,
+    body::{Body, HttpBody as _, to_bytes},
+    extract::{Path, State},
+    http::{HeaderMap, header, request::Parts},
+    middleware::from_fn_with_state,
+    response::{IntoResponse as _, Response},
+    routing::{any, get, post},
+};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+pub use self::call::Calls;
+use self::{encoding::Encoding, host_check::HostCheck, refusal::Refusal};
+use crate::{
+    auth::{Authorizer, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
+    cluster::entry::EntryPoint,
+    error::fault::Fault,
+    net::transport::origin::Remote,
+};
+
+/// Largest request: two of the largest messages, in base64. Larger values need gRPC.
+const MAX_REQUEST_BYTES: usize = 3 << 20;
+/// Bytes of all requests and large answers at once.
+const ROOM_BYTES: usize = 128 << 20;
+/// One caller gets so much of it.
+const SHARE_BYTES: usize = ROOM_BYTES / 4;
+/// How long a body may take to arrive.
+const BODY_LIMIT: Duration = Duration::from_secs(10);
+/// What a request counts at least, so there are at most 8,192.
+const MIN_REQUEST_BYTES: usize = 16 << 10;
+/// Longest call, waits included: proxies give up after a minute.
+const MAX_WAIT: Duration = Duration::from_secs(55);
+
+struct Gateway {
+    calls: Arc<Calls>,
+    authorizer: Authorizer,
+    room: Arc<Semaphore>,
+    stop: CancellationToken,
+}
+
+impl Gateway {
+    /// Takes room for a request or an answer, until the result is dropped.
+    async fn reserve(
+        &self,
+        head: &Parts,
+        bytes: usize,
+    ) -> Result<(Option<Charge>, OwnedSemaphorePermit), Fault> {
+        let (bytes, remote) = (
+            bytes.clamp(MIN_REQUEST_BYTES, SHARE_BYTES),
+            Remote::of(&head.extensions),
+        );
+        let share = self
+            .authorizer
+            .enter_gateway(&remote, &head.headers, bytes, SHARE_BYTES)
+            .await?;
+        let room =
+            Arc::clone(&self.room).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let full = |_| {
+            Fault::unavailable(
+                "OVERLOADED",
+                "the gateway has too many calls under way: try again",
+            )
+        };
+        Ok((share, room.map_err(full)?))
+    }
+
+    /// A large answer takes room until its connection has taken it.
+    async fn send(&self, head: &Parts, answer: Vec<u8>) -> Result<Response, Refusal> {
+        if answer.len() < LARGE_ANSWER_BYTES {
+            return Ok(json(answer));
+        }
+        let room = self.reserve(head, answer.len()).await;
+        let room = room.map_err(|_| answer_dropped())?;
+        Ok(json(charged(answer.into(), room)))
+    }
+}
+
+/// What the port for HTTP answers for the gateway. Calls that wait end with `stop`.
+pub fn routes(
+    entry: EntryPoint,
+    calls: Arc<Calls>,
+    authorizer: Authorizer,
+    stop: CancellationToken,
+) -> Routes {
+    let host_check = HostCheck::new(entry, authorizer.authenticates());
+    let methods = calls.methods();
+    let described = bytes::Bytes::from(openapi::describe(&methods).to_string());
+    let room = Arc::new(Semaphore::new(ROOM_BYTES));
+    Routes::new()
+        .route("/openapi.json", get(move || async { json(described) }))
+        .route(
+            "/lockstep.{service}/{method}",
+            post(call).fallback(not_offered),
+        )
+        .route("/lockstep.{service}", any(not_offered))
+        .with_state(Arc::new(Gateway {
+            calls,
+            authorizer,
+            room,
+            stop,
+        }))
+        .route_layer(from_fn_with_state(host_check, host_check::guard))
+}
+
+async fn call(
+    State(gateway): State<Arc<Gateway>>,
+    Path((service, method)): Path<(String, String)>,
+    head: Parts,
+    body: Body,
+) -> Result<Response, Refusal> {
+    is_json(&head.headers)?;
+    let patience = patience(&head.headers)?;
+    let encoding = Encoding::of(&head.headers)?;
+    let length = body
+        .size_hint()
+        .exact()
+        .filter(|_| encoding == Encoding::Identity)
+        .and_then(|length| usize::try_from(length).ok());
+    let room = gateway
+        .reserve(&head, length.unwrap_or(usize::MAX).min(MAX_REQUEST_BYTES))
+        .await?;
+    let answering = async {
+        let message = timeout(BODY_LIMIT, to_bytes(body, MAX_REQUEST_BYTES)).await;
+        let message = message.ok().and_then(Result::ok).ok_or_else(|| {
+            Fault::invalid(
+                "body",
+                format!(
+                    "must have at most {MAX_REQUEST_BYTES} bytes, and arrive within {BODY_LIMIT:?}"
+                ),
+            )
+        })?;
+        let message = encoding.decode(message)?;
+        let _room = if length.is_some() {
+            room
+        } else {
+            drop(room);
+            gateway.reserve(&head, message.len()).await?
+        };
+        gateway
+            .calls
+            .call(&format!("lockstep.{service}"), &method, &message, &head)
+            .await
+    };
+    match gateway
+        .stop
+        .run_until_cancelled(timeout(patience, answering))
+        .await
+    {
+        Some(Ok(answer)) => gateway.send(&head, answer?).await,
+        Some(Err(_)) => {
+            let words = format!(
+                "no answer within {patience:?}; the call may have taken effect: repeat it with the same serial, or look first"
+            );
+            Err(Fault::new(Code::DeadlineExceeded, "NO_ANSWER", words).into())
+        }
+        None => {
+            Err(Fault::unavailable("SHUTTING_DOWN", "this node is stopping: use another").into())
+        }
+    }
+}
+
+async fn not_offered() -> Refusal {
+    let words = "a call is POST /package.Service/Method: see /openapi.json";
+    Fault::new(Code::Unimplemented, "NOT_OFFERED", words).into()
+}
+
+fn patience(headers: &HeaderMap) -> Result<Duration, Fault> {
+    const NAME: &str = "connect-timeout-ms";
+    let Some(given) = headers.get(NAME) else {
+        return Ok(MAX_WAIT);
+    };
+    let millis = given.to_str().ok().and_then(|text| text.parse().ok());
+    let millis = millis.ok_or_else(|| Fault::invalid(NAME, "must be a number of milliseconds"))?;
+    Ok(Duration::from_millis(millis).min(MAX_WAIT))
+}
+
+/// A page of another site can send a form here, but no JSON: for that the browser asks first, and gets no answer.
+pub(crate) fn is_json(headers: &HeaderMap) -> Result<(), Refusal> {
+    let kind = headers.get(header::CONTENT_TYPE);
+    let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let kind = kind.split(';').next().unwrap_or_default().trim();
+    if kind.eq_ignore_ascii_case("application/json") {
+        return Ok(());
+    }
+    Err(Fault::invalid("content-type", "must be application/json").into())
+}
+
+pub(crate) fn json(text: impl Into<Body>) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    (headers, text.into()).into_response()
+}

@@ -1,0 +1,543 @@
+//! The peer service: what other nodes ask of this one.
+//!
+//! Invariant: a message takes effect only if it is addressed to this cluster, this node, and a
+//! replica that is here.
+
+mod append;
+pub mod execute;
+mod members_only;
+mod replicate;
+
+use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
+
+use futures::{Stream, StreamExt as _};
+use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, ShardId, cache::id::NamespaceId};
+use lockstep_proto::raft::v1::{self as pb, peer_service_server::PeerService};
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+pub use self::members_only::{MembersOnly, disconnect_removed};
+use self::{append::append, replicate::Replicating};
+use crate::{
+    auth::Authorizer,
+    cluster::{
+        entry::EntryPoint,
+        follow,
+        formation::{Lobby, joining},
+        replication::kept_entries,
+        router::Router,
+        shard_state, status,
+    },
+    error::fault::Fault,
+    net::{peer::sender::Sender, request::RequestError, served::Served, transport::origin::Remote},
+    process::boot_time::BootTime,
+    raft::{
+        snapshot_partial::{LIFE, Partials},
+        snapshot_receive,
+        together::together,
+        wire,
+    },
+    replica::{Replica, eligibility::Withheld, members},
+    server::replica_host::clock_sync,
+    service::{
+        accounts::following,
+        admin::{cluster_version, nodes},
+        cache::{coherence::downlink, convert, inspect, renewal, through},
+        locks::changes::{relay, target::Target},
+        queues::partition,
+    },
+};
+
+/// Answers to a consumer that wait for the connection.
+const ANSWERS_AHEAD: usize = 64;
+
+/// How long answers to heartbeats gather for one message: shards answer within microseconds, unless
+/// one of them installs a snapshot.
+const TOGETHER: Duration = Duration::from_millis(5);
+
+type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+/// Serves peers: before there is a cluster only [`Lobby`]'s calls, then all.
+#[derive(Clone)]
+pub struct PeerServer {
+    lobby: Arc<Lobby>,
+    entry: EntryPoint,
+    partials: Arc<Partials>,
+    authorizer: Authorizer,
+}
+
+impl PeerServer {
+    /// A server at this way in.
+    #[must_use]
+    pub fn new(lobby: Arc<Lobby>, entry: EntryPoint, authorizer: Authorizer) -> Self {
+        Self {
+            authorizer,
+            lobby,
+            entry,
+            partials: Arc::new(Partials::new(LIFE)),
+        }
+    }
+
+    fn router(&self) -> Result<Arc<Router>, Status> {
+        Ok(self.entry.router()?)
+    }
+
+    /// Checks whom a message is for.
+    fn addressed(&self, to: Option<pb::Addressee>) -> Result<ShardId, Status> {
+        let to = to.ok_or_else(|| Status::invalid_argument("the message names no addressee"))?;
+        let router = self.router()?;
+        let directory = router.directory();
+        if to.cluster_id.as_ref() != directory.cluster.0 || NodeId(to.node_id) != directory.me {
+            return Err(Status::failed_precondition(format!(
+                "the message is for node {} of another cluster or address; this is node {} of {}",
+                to.node_id, directory.me, directory.cluster
+            )));
+        }
+        Ok(ShardId(to.shard))
+    }
+
+    fn replica(&self, to: Option<pb::Addressee>) -> Result<Arc<Replica>, Status> {
+        let shard = self.addressed(to)?;
+        let router = self.router()?;
+        router.replica(shard).ok_or_else(|| {
+            if router.is_opened() {
+                Status::not_found(format!("shard {shard} has no replica on this node"))
+            } else {
+                Status::unavailable("this node's replicas are being opened")
+            }
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl PeerService for PeerServer {
+    type ReplicateStream = Replicating;
+    type HeartbeatStream = Answers<pb::HeartbeatResponse>;
+    type ConsumePartitionStream = ReceiverStream<Result<pb::ConsumePartitionResponse, Status>>;
+    type ExchangeCacheLinesStream = ReceiverStream<Result<pb::ExchangeCacheLinesResponse, Status>>;
+    type ExecuteStream = Served<pb::ExecuteResponse>;
+    type ReadShardStream = shard_state::Parts;
+    type WatchShardStream = ReceiverStream<Result<pb::WatchShardResponse, Status>>;
+    type FollowStream = ReceiverStream<Result<pb::FollowResponse, Status>>;
+
+    async fn replicate(
+        &self,
+        request: Request<Streaming<pb::ReplicateRequest>>,
+    ) -> Result<Response<Replicating>, Status> {
+        let sender = Sender::of(&request);
+        let answers = Replicating::new(self.clone(), sender, request.into_inner());
+        Ok(Response::new(answers))
+    }
+
+    async fn heartbeat(
+        &self,
+        request: Request<pb::HeartbeatRequest>,
+    ) -> Result<Response<Self::HeartbeatStream>, Status> {
+        let server = self.clone();
+        let sender = Sender::of(&request);
+        let heartbeats = request.into_inner().heartbeats;
+        let leaders = heartbeats.iter().filter_map(|one| Some(one.vote?.node_id));
+        let leaders: BTreeSet<_> = leaders.collect();
+        if let Ok(router) = self.router() {
+            let mut leaders = leaders.into_iter();
+            leaders.try_for_each(|leader| sender.is(leader, router.directory()))?;
+        }
+        let heartbeats = heartbeats.into_iter();
+        let answers = (0_u32..).zip(heartbeats).map(move |(place, heartbeat)| {
+            let answer = append(&server, heartbeat);
+            async move {
+                let answer = Some(answer.await);
+                pb::HeartbeatAnswer { place, answer }
+            }
+        });
+        let answers = together(answers.collect(), TOGETHER);
+        let messages = answers.map(|answers| Ok(pb::HeartbeatResponse { answers }));
+        Ok(Response::new(Box::pin(messages)))
+    }
+
+    async fn vote(
+        &self,
+        request: Request<pb::VoteRequest>,
+    ) -> Result<Response<pb::VoteResponse>, Status> {
+        let sender = Sender::of(&request);
+        let mut request = request.into_inner();
+        let replica = self.replica(request.to.take())?;
+        sender.votes(request.vote.as_ref(), self.router()?.directory())?;
+        let pre_vote = request.pre_vote;
+        let request = wire::to_vote_request(request).map_err(malformed)?;
+        if let Some(withheld) = replica.eligibility.refuses(&request, BootTime::now()) {
+            let (vote, mut last) = {
+                let metrics = replica.raft.metrics();
+                let metrics = metrics.borrow_watched();
+                (metrics.vote, metrics.last_applied)
+            };
+            tracing::info!(shard = %replica.shard, candidate = %request.vote, "no vote: {withheld}");
+            if let Withheld::Shorter(reach) = withheld {
+                last = Some(reach);
+            }
+            let refusal = openraft::raft::VoteResponse::new(vote, last, false);
+            return Ok(Response::new(wire::vote_response(&refusal)));
+        }
+        let response = if pre_vote {
+            replica.raft.pre_vote(request).await
+        } else {
+            replica.raft.vote(request).await
+        };
+        let response = response.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(wire::vote_response(&response)))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<pb::TransferLeaderRequest>,
+    ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
+        let sender = Sender::of(&request);
+        let mut request = request.into_inner();
+        let replica = self.replica(request.to.take())?;
+        sender.votes(request.from.as_ref(), self.router()?.directory())?;
+        let request = wire::to_transfer(request).map_err(malformed)?;
+        if !replica.eligibility.may_take_over() {
+            return Ok(Response::new(pb::TransferLeaderResponse {
+                accepted: false,
+            }));
+        }
+        let result = replica
+            .raft
+            .handle_transfer_leader(request)
+            .await
+            .map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        Ok(Response::new(pb::TransferLeaderResponse {
+            accepted: result.is_ok(),
+        }))
+    }
+
+    async fn get_snapshot_offset(
+        &self,
+        request: Request<pb::GetSnapshotOffsetRequest>,
+    ) -> Result<Response<pb::GetSnapshotOffsetResponse>, Status> {
+        let head = request.into_inner().head;
+        let head = head.ok_or_else(|| malformed(wire::Missing("head")))?;
+        let replica = self.replica(head.to.clone())?;
+        let offset = self.partials.offset(replica.shard, &head);
+        Ok(Response::new(pb::GetSnapshotOffsetResponse { offset }))
+    }
+
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<pb::InstallSnapshotRequest>>,
+    ) -> Result<Response<pb::InstallSnapshotResponse>, Status> {
+        let sender = Sender::of(&request);
+        let mut parts = request.into_inner();
+        let head = snapshot_receive::head(&mut parts).await?;
+        let replica = self.replica(head.to.clone())?;
+        sender.votes(head.vote.as_ref(), self.router()?.directory())?;
+        let vote = wire::to_vote(head.vote).map_err(malformed)?;
+        let known = replica.raft.metrics().borrow_watched().vote;
+        if known > vote {
+            // From a leader that was deposed: it must not displace what its successor sends.
+            return Ok(Response::new(pb::InstallSnapshotResponse {
+                vote: Some(wire::vote(&known)),
+            }));
+        }
+        snapshot_receive::fits(&head, self.router()?.memory.limit())?;
+        let (from, bytes) = (head.offset, head.total_bytes);
+        let receiving = self.partials.begin(replica.shard, &head)?;
+        let data = snapshot_receive::chunks(&mut parts, receiving).await?;
+        let snapshot = snapshot_receive::assemble(head, data).map_err(malformed)?;
+        tracing::info!(shard = %replica.shard, bytes, from, "snapshot received");
+        let response = replica
+            .raft
+            .install_full_snapshot(vote, snapshot)
+            .await
+            .map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        Ok(Response::new(pb::InstallSnapshotResponse {
+            vote: Some(wire::vote(&response.vote)),
+        }))
+    }
+
+    async fn get_kept_entry(
+        &self,
+        request: Request<pb::GetKeptEntryRequest>,
+    ) -> Result<Response<pb::GetKeptEntryResponse>, Status> {
+        let replica = self.replica(request.into_inner().to)?;
+        let storage = Arc::clone(&self.router()?.storage);
+        let last = storage.last_kept_entry(replica.shard).await;
+        let index = last.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(pb::GetKeptEntryResponse { index }))
+    }
+
+    async fn keep_entries(
+        &self,
+        request: Request<Streaming<pb::KeepEntriesRequest>>,
+    ) -> Result<Response<pb::KeepEntriesResponse>, Status> {
+        let mut messages = request.into_inner();
+        let Some(mut first) = messages.message().await? else {
+            return Ok(Response::new(pb::KeepEntriesResponse {}));
+        };
+        let replica = self.replica(first.to.take())?;
+        let storage = Arc::clone(&self.router()?.storage);
+        kept_entries::receive(&storage, replica.shard, first, messages).await?;
+        Ok(Response::new(pb::KeepEntriesResponse {}))
+    }
+
+    async fn consume_partition(
+        &self,
+        request: Request<Streaming<pb::ConsumePartitionRequest>>,
+    ) -> Result<Response<Self::ConsumePartitionStream>, Status> {
+        use pb::consume_partition_request::Request as Part;
+        let mut requests = request.into_inner();
+        let server = self.clone();
+        let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
+        tokio::spawn(async move {
+            let served = async {
+                let first = requests.message().await?.and_then(|first| first.request);
+                let Some(Part::Attach(mut attach)) = first else {
+                    return Err(Status::invalid_argument("a consumer attaches first"));
+                };
+                let replica = server.replica(attach.to.take())?;
+                // A connection that breaks ends the stream.
+                let requests = tokio_stream::StreamExt::map_while(requests, Result::ok);
+                partition::serve(replica, attach, requests, &answers).await
+            };
+            if let Err(status) = served.await {
+                let _ = answers.send(Err(status)).await;
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(outgoing)))
+    }
+
+    async fn exchange_cache_lines(
+        &self,
+        request: Request<Streaming<pb::ExchangeCacheLinesRequest>>,
+    ) -> Result<Response<Self::ExchangeCacheLinesStream>, Status> {
+        let sender = Sender::of(&request);
+        let mut requests = request.into_inner();
+        let server = self.clone();
+        let (answers, outgoing) = downlink::answers();
+        tokio::spawn(async move {
+            let served = async {
+                let Some(mut first) = requests.message().await? else {
+                    return Ok(());
+                };
+                server.addressed(first.to.take())?;
+                let router = server.router()?;
+                let agent = first.agent.unwrap_or_default();
+                sender.is(agent.node_id, router.directory())?;
+                let cache = Arc::clone(&router.cache);
+                downlink::serve(cache, first, requests, answers.clone()).await
+            };
+            if let Err(status) = served.await {
+                let _ = answers.send(Err(status)).await;
+            }
+        });
+        Ok(Response::new(outgoing))
+    }
+
+    async fn renew_cache_leases(
+        &self,
+        request: Request<pb::RenewCacheLeasesRequest>,
+    ) -> Result<Response<pb::RenewCacheLeasesResponse>, Status> {
+        let sender = Sender::of(&request);
+        let mut request = request.into_inner();
+        self.addressed(request.to.take())?;
+        let router = self.router()?;
+        let agent = request.agent.unwrap_or_default();
+        sender.is(agent.node_id, router.directory())?;
+        let answers = renewal::serve(&router, request).await?;
+        Ok(Response::new(answers))
+    }
+
+    async fn execute_in_cache(
+        &self,
+        request: Request<pb::ExecuteInCacheRequest>,
+    ) -> Result<Response<pb::ExecuteInCacheResponse>, Status> {
+        let request = request.into_inner();
+        self.addressed(request.to)?;
+        let execute = request.execute.unwrap_or_default();
+        let waited = Millis(request.waited_ms);
+        let executed = Some(through::serve(&self.router()?, execute, waited).await?);
+        Ok(Response::new(pb::ExecuteInCacheResponse { executed }))
+    }
+
+    async fn write_cache_back(
+        &self,
+        request: Request<pb::WriteCacheBackRequest>,
+    ) -> Result<Response<pb::WriteCacheBackResponse>, Status> {
+        let request = request.into_inner();
+        self.addressed(request.to)?;
+        let agent = Arc::clone(&self.router()?.cache.agent);
+        let written = agent.write_back(Some(NamespaceId(request.namespace_id)));
+        written.await.map_err(Fault::from)?;
+        Ok(Response::new(pb::WriteCacheBackResponse {}))
+    }
+
+    async fn inspect_cache_line(
+        &self,
+        request: Request<pb::InspectCacheLineRequest>,
+    ) -> Result<Response<pb::InspectCacheLineResponse>, Status> {
+        let request = request.into_inner();
+        self.addressed(request.to)?;
+        let key = convert::key("", NamespaceId(request.namespace_id), &request.key)?;
+        let seen = inspect::look_here(&*self.router()?, &key);
+        Ok(Response::new(seen))
+    }
+
+    async fn execute(
+        &self,
+        request: Request<Streaming<pb::ExecuteRequest>>,
+    ) -> Result<Response<Self::ExecuteStream>, Status> {
+        let router = self.router()?;
+        let server = self.clone();
+        let check = move |to| server.addressed(to).map(|_| ());
+        let answers = execute::serve(router, check, request.into_inner());
+        Ok(Response::new(answers))
+    }
+
+    async fn refresh_accounts(
+        &self,
+        _: Request<pb::RefreshAccountsRequest>,
+    ) -> Result<Response<pb::RefreshAccountsResponse>, Status> {
+        following::refresh(&*self.router()?, &self.authorizer).await;
+        Ok(Response::new(pb::RefreshAccountsResponse {}))
+    }
+
+    async fn probe(
+        &self,
+        request: Request<pb::ProbeRequest>,
+    ) -> Result<Response<pb::ProbeResponse>, Status> {
+        let not_ready = self.entry.ready().err().unwrap_or_default();
+        let caller = NodeId(request.into_inner().node_id);
+        let removed = self.router();
+        let removed = removed.is_ok_and(|router| router.directory().was_removed(caller));
+        let version = self.router().map(|router| router.directory().version());
+        Ok(Response::new(pb::ProbeResponse {
+            removed,
+            cluster_version: version.map_or(0, |version| version.0),
+            ..self.lobby.probe(not_ready)
+        }))
+    }
+
+    async fn found(
+        &self,
+        request: Request<pb::FoundRequest>,
+    ) -> Result<Response<pb::FoundResponse>, Status> {
+        self.lobby.found(request.into_inner()).await?;
+        Ok(Response::new(pb::FoundResponse {}))
+    }
+
+    async fn prepare_cluster_version(
+        &self,
+        request: Request<pb::PrepareClusterVersionRequest>,
+    ) -> Result<Response<pb::PrepareClusterVersionResponse>, Status> {
+        let request = request.into_inner();
+        self.addressed(request.to)?;
+        cluster_version::prepare_here(&*self.router()?, ClusterVersion(request.version)).await?;
+        Ok(Response::new(pb::PrepareClusterVersionResponse {}))
+    }
+
+    async fn replica_status(
+        &self,
+        _request: Request<pb::ReplicaStatusRequest>,
+    ) -> Result<Response<pb::ReplicaStatusResponse>, Status> {
+        let router = self.router()?;
+        Ok(Response::new(pb::ReplicaStatusResponse {
+            replicas: status::local(&router),
+            placement: router.placement.present(),
+            node_id: router.directory().me.0,
+        }))
+    }
+
+    async fn join(
+        &self,
+        request: Request<pb::JoinRequest>,
+    ) -> Result<Response<pb::JoinResponse>, Status> {
+        let router = self.router()?;
+        let remote = Remote::of(request.extensions());
+        let request = request.into_inner();
+        remote.origin.is_node(Some(&request.name))?;
+        let (name, address) = (request.name.clone(), request.peer_address.clone());
+        let joined = joining::admit(&router, request).await?;
+        self.authorizer.record_join(&remote, &name, &address);
+        Ok(Response::new(joined))
+    }
+
+    async fn follow(
+        &self,
+        request: Request<pb::FollowRequest>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        let news = follow::serve(self.router()?, request.into_inner().revision);
+        Ok(Response::new(news))
+    }
+
+    async fn read_clock(
+        &self,
+        request: Request<pb::ReadClockRequest>,
+    ) -> Result<Response<pb::ReadClockResponse>, Status> {
+        let replica = self.replica(request.into_inner().to)?;
+        Ok(Response::new(clock_sync::reading(&replica)))
+    }
+
+    async fn change_replicas(
+        &self,
+        request: Request<pb::ChangeReplicasRequest>,
+    ) -> Result<Response<pb::ChangeReplicasResponse>, Status> {
+        let request = request.into_inner();
+        let replica = self.replica(request.to)?;
+        members::change(&replica, request.members_index, request.change)
+            .await
+            .map_err(|error| Status::failed_precondition(error.to_string()))?;
+        Ok(Response::new(pb::ChangeReplicasResponse {}))
+    }
+
+    async fn hand_over(
+        &self,
+        request: Request<pb::HandOverRequest>,
+    ) -> Result<Response<pb::HandOverResponse>, Status> {
+        let request = request.into_inner();
+        let done = nodes::here(&*self.router()?, request.shard, request.to_node_id).await;
+        Ok(Response::new(pb::HandOverResponse {
+            transferred: nodes::numbers(&done.transferred),
+            kept: nodes::numbers(&done.kept),
+        }))
+    }
+
+    async fn read_shard(
+        &self,
+        request: Request<pb::ReadShardRequest>,
+    ) -> Result<Response<Self::ReadShardStream>, Status> {
+        let replica = self.replica(request.into_inner().to)?;
+        let router = self.router()?;
+        let parts = shard_state::of_replica(&replica, &router.states).await;
+        let parts = parts.map_err(|error| match error {
+            RequestError::Busy => Status::resource_exhausted(error.to_string()),
+            RequestError::NotLeader { .. }
+            | RequestError::Unreachable { .. }
+            | RequestError::UnknownOutcome
+            | RequestError::DiskLow
+            | RequestError::MemoryLow
+            | RequestError::NoSession
+            | RequestError::Malformed { .. } => Status::unavailable(error.to_string()),
+        })?;
+        Ok(Response::new(parts))
+    }
+
+    async fn watch_shard(
+        &self,
+        request: Request<pb::WatchShardRequest>,
+    ) -> Result<Response<Self::WatchShardStream>, Status> {
+        let request = request.into_inner();
+        let replica = self.replica(request.to)?;
+        let target = Target::from_wire(request.target)
+            .ok_or_else(|| Status::invalid_argument("a watch without a target"))?;
+        let after = request.after.map(Revision);
+        let floor = Revision(request.at_least);
+        let news = relay::serve(self.router()?, replica, target, after, floor);
+        Ok(Response::new(news))
+    }
+}
+
+fn malformed(missing: wire::Missing) -> Status {
+    Status::invalid_argument(missing.to_string())
+}

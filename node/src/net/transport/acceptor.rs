@@ -1,0 +1,269 @@
+//! Accepts connections, up to the listener's share.
+//!
+//! Invariant: a listener uses at most its share of descriptors, and [`LEAVING`] more for a moment.
+//! When it is full, a new connection replaces the one that has been silent, or a stranger, for longest; it is
+//! turned away only if there is none. So neither idle connections nor strangers keep callers out. A failure to
+//! accept causes a pause and a log line, never a busy loop. A handshake of TLS holds up no other connection: there is no
+//! bound on those that are under way but the listener's share, because whoever was slow on purpose could use it up.
+
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+
+use futures::{Stream, StreamExt as _, stream};
+use parking_lot::Mutex;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    task::JoinSet,
+    time::sleep,
+};
+
+use super::{
+    connection::{Connection, Order, Seat, Wire},
+    gathered::Gathered,
+    handshake::greet,
+    origin::Origin,
+    tls::{Port, Tls},
+};
+use crate::telemetry::{metrics, throttle::Throttle};
+
+/// Connections that were told to close and have not yet: their task has to run once more.
+const LEAVING: usize = 32;
+/// Pause after the system refused to accept a connection: descriptors only become free when
+/// connections end.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// What a listener is for, and how long its connections may be silent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Manners {
+    /// In metrics and logs.
+    pub name: &'static str,
+    /// What is spoken in TLS.
+    pub port: Port,
+    /// How long a new connection may take until its first request, or HTTP/2's preface, is there.
+    pub first: Duration,
+    /// How long it may be silent after that; `None` if HTTP/2 pings check it.
+    pub idle: Option<Duration>,
+}
+
+/// A listener with a bounded number of connections.
+pub struct Acceptor {
+    listener: TcpListener,
+    room: Arc<Room>,
+    failing: Throttle,
+    tls: Tls,
+    /// None where the handshake failed.
+    greeted: JoinSet<Option<(Connection, SocketAddr)>>,
+}
+
+/// The connections of a listener.
+#[derive(Debug)]
+pub(super) struct Room {
+    pub(super) manners: Manners,
+    most: usize,
+    present: Mutex<Present>,
+    full: Throttle,
+    pub(super) failed: Throttle,
+}
+
+#[derive(Debug, Default)]
+struct Present {
+    /// Including those that were told to close.
+    count: usize,
+    arrivals: u64,
+    /// Those that may be told to close, longest silent first.
+    silent: BTreeMap<Place, Arc<Order>>,
+}
+
+/// The order in which connections were heard last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place(u64);
+
+impl Present {
+    fn place(&mut self, order: Arc<Order>) -> Place {
+        let place = Place(self.arrivals);
+        self.arrivals += 1;
+        self.silent.insert(place, order);
+        place
+    }
+}
+
+impl Room {
+    pub(super) fn new(manners: Manners, most: usize) -> Arc<Self> {
+        metrics::get().connections.most(manners.name, most);
+        Arc::new(Self {
+            manners,
+            most,
+            present: Mutex::default(),
+            full: Throttle::new(),
+            failed: Throttle::new(),
+        })
+    }
+
+    /// A place for a connection, if necessary that of a silent one; `None` if there is none.
+    pub(super) fn enter(&self, order: &Arc<Order>) -> Option<Place> {
+        let mut present = self.present.lock();
+        let is_full = present.count >= self.most;
+        if is_full {
+            self.say_full();
+            if present.count >= self.most + LEAVING {
+                return None;
+            }
+            let mut oldest = std::iter::from_fn(|| present.silent.pop_first());
+            let (_, silent) = oldest.find(|(_, order)| !order.stays())?;
+            silent.go();
+            metrics::get().connections.crowded_out(self.manners.name);
+        }
+        present.count += 1;
+        metrics::get()
+            .connections
+            .present(self.manners.name, present.count);
+        Some(present.place(Arc::clone(order)))
+    }
+
+    fn say_full(&self) {
+        if let Some(times) = self.full.happened() {
+            tracing::warn!(
+                listener = self.manners.name,
+                most = self.most,
+                times,
+                "as many connections are open as this listener may have: one that is silent makes room for each new one, or else the new one is turned away; raise the limit of open files for more"
+            );
+        }
+    }
+
+    /// It has sent something.
+    pub(super) fn heard(&self, place: &mut Place, order: &Arc<Order>) {
+        let mut present = self.present.lock();
+        // One that was told to close is not taken back.
+        if present.silent.remove(place).is_some() {
+            *place = present.place(Arc::clone(order));
+        }
+    }
+
+    /// It has sent its first request, and may stay.
+    pub(super) fn stays(&self, place: Place) {
+        self.present.lock().silent.remove(&place);
+    }
+
+    /// It is gone.
+    pub(super) fn left(&self, place: Place) {
+        let mut present = self.present.lock();
+        present.silent.remove(&place);
+        present.count -= 1;
+        metrics::get()
+            .connections
+            .present(self.manners.name, present.count);
+    }
+
+    #[cfg(test)]
+    pub(super) fn count(&self) -> usize {
+        self.present.lock().count
+    }
+}
+
+impl Acceptor {
+    /// Accepts at most `most` connections at a time.
+    #[must_use]
+    pub(super) fn new(listener: TcpListener, manners: Manners, most: usize, tls: Tls) -> Self {
+        Self {
+            listener,
+            room: Room::new(manners, most),
+            failing: Throttle::new(),
+            tls,
+            greeted: JoinSet::new(),
+        }
+    }
+
+    /// The next connection.
+    pub async fn next(&mut self) -> (Connection, SocketAddr) {
+        loop {
+            tokio::select! {
+                accepted = self.listener.accept() => match accepted {
+                    Ok((stream, from)) => {
+                        if let Some(connection) = self.admit(stream, from) {
+                            return (connection, from);
+                        }
+                    }
+                    Err(error) if is_of_one_connection(&error) => {}
+                    Err(error) => pause(&self.room, &self.failing, &error).await,
+                },
+                Some(greeted) = self.greeted.join_next() => {
+                    if let Ok(Some(connection)) = greeted {
+                        return connection;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Gives the connection a place. None if there is none, or if its handshake has begun.
+    fn admit(&mut self, stream: TcpStream, from: SocketAddr) -> Option<Connection> {
+        // A socket that is closed already fails at the first read.
+        let _ = stream.set_nodelay(true);
+        let Some(seat) = Seat::take(&self.room) else {
+            metrics::get()
+                .connections
+                .turned_away(self.room.manners.name);
+            return None;
+        };
+        let Some(credentials) = self.tls.now() else {
+            return Some(Connection::new(
+                Wire::Plain(stream),
+                Origin::Unasked,
+                from,
+                seat,
+            ));
+        };
+        let tls = self.tls.clone();
+        self.greeted.spawn(async move {
+            let connection = greet(stream, from, seat, &tls, &credentials).await?;
+            Some((connection, from))
+        });
+        None
+    }
+}
+
+/// The system refused to accept a connection.
+async fn pause(room: &Room, failing: &Throttle, error: &std::io::Error) {
+    let name = room.manners.name;
+    metrics::get().connections.accept_failed(name);
+    if let Some(times) = failing.happened() {
+        tracing::error!(
+            listener = name,
+            times,
+            %error,
+            "cannot accept connections; retrying"
+        );
+    }
+    sleep(PAUSE).await;
+}
+
+/// True if the next connection may be accepted at once: this one was over before it was accepted.
+fn is_of_one_connection(error: &std::io::Error) -> bool {
+    use std::io::ErrorKind;
+    matches!(
+        error.kind(),
+        ErrorKind::ConnectionRefused | ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset
+    )
+}
+
+/// The connections, for tonic. It never ends.
+pub fn incoming(acceptor: Acceptor) -> impl Stream<Item = std::io::Result<Gathered<Connection>>> {
+    stream::unfold(acceptor, |mut acceptor| async move {
+        let (connection, _) = acceptor.next().await;
+        Some((Ok(Gathered::new(connection)), acceptor))
+    })
+    .boxed()
+}
+
+impl axum::serve::Listener for Acceptor {
+    type Io = Connection;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Connection, SocketAddr) {
+        self.next().await
+    }
+
+    fn local_addr(&self) -> std::io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+}

@@ -1,0 +1,12 @@
+//! The process and its host: configuration, clocks, memory, signals and files.
+
+pub mod boot_time;
+pub mod clock;
+pub mod config;
+pub mod crash;
+pub mod keygen;
+pub mod memory;
+pub mod reload;
+pub mod signals;
+pub(crate) mod text_file;
+pub mod version;

@@ -1,0 +1,452 @@
+//! One node from start to stop.
+//!
+//! Start: storage, listeners (which say what the node waits for), membership, replicas, service.
+//! Stop: not ready, leadership handed over, streams ended, replicas closed, storage closed.
+//!
+//! Invariant: the storage outlives everything that writes to it.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::LocalBoxFuture;
+use lockstep_model::meta::{Untold, UntoldNamespace};
+use lockstep_proto::{
+    auth::v1::auth_service_server::AuthServiceServer,
+    cache::v1::cache_service_server::CacheServiceServer,
+    cluster::v1::cluster_service_server::ClusterServiceServer,
+    lock::v1::lock_service_server::LockServiceServer,
+    queue::v1::queue_service_server::QueueServiceServer,
+    raft::v1::peer_service_server::PeerServiceServer,
+    session::v1::session_service_server::SessionServiceServer,
+};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic_health::pb::health_server::HealthServer;
+use tower::Layer as _;
+
+use crate::{
+    auth::Authorizer,
+    cluster::{entry::EntryPoint, follow, formation::Lobby, placement, router::Router},
+    frontend::{
+        grpc::{health::Readiness, layer::CallLayer},
+        http::{self, gateway::Calls},
+        peer::{MembersOnly, PeerServer, disconnect_removed},
+    },
+    net::{
+        directory::Directory,
+        peer::Peers,
+        transport::{self, Dialer, descriptors::Shares},
+    },
+    process::{
+        clock,
+        config::Config,
+        memory::{self, Memory, Share},
+    },
+    raft::snapshot_pace::Pace,
+    replica::handover::hand_over,
+    server::replica_host::ReplicaHost,
+    service::{
+        accounts::{following, service::AuthServer},
+        admin::cluster::ClusterServer,
+        cache::{coherence::Cache, renewal, service::CacheServer, uplink},
+        locks::{chase, owner::Owners, service::LockServer, session_ends::SessionEnds},
+        propagate::keep_telling,
+        queues::service::QueueServer,
+    },
+    storage::{Storage, identity::Identity, recover::mark::Mark, watch_space},
+    telemetry::traces,
+};
+
+mod certified_cluster;
+mod component;
+mod describe;
+mod opening;
+pub mod replica_host;
+mod security;
+
+use component::{component, listener, what_ended};
+use describe::describe_self;
+use security::Security;
+
+/// How long an orderly stop may take before what is left is dropped.
+const STOP_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Runs a node until `stop` is cancelled.
+///
+/// # Errors
+/// If it cannot start, or fails while it runs.
+// Boxed here, or the program that awaits it would compile most of the node a second time.
+#[inline(never)]
+pub fn run(config: Config, stop: CancellationToken) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+    Box::pin(open_and_serve(config, stop))
+}
+
+async fn open_and_serve(config: Config, stop: CancellationToken) -> anyhow::Result<()> {
+    let shares = transport::descriptors::claim()?;
+    let opened = stop.run_until_cancelled(Security::open(&config)).await;
+    let Some(security) = opened.transpose()? else {
+        return Ok(());
+    };
+    traces::start(config.otlp_endpoint.as_deref(), &config.name)?;
+    let Some(storage) = opening::open(&config, shares.http, &security.tls, &stop).await? else {
+        return Ok(());
+    };
+    let storage = Arc::new(storage);
+    let served = serve(&config, shares, &security, Arc::clone(&storage), stop).await;
+    security.authorizer.flush().await;
+    storage.shutdown().await?;
+    traces::stop().await;
+    tracing::info!("stopped");
+    served
+}
+
+async fn serve(
+    config: &Config,
+    shares: Shares,
+    security: &Security,
+    storage: Arc<Storage>,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    let mark = Mark::of_startable(&storage)?;
+    let dialer = Dialer::new(config.dial.clone(), security.tls.clone());
+    let lobby = Lobby::open(config.clone(), dialer.clone(), Arc::clone(&storage))?;
+    let lobby = Arc::new(lobby.recovered_from(mark.map(|mark| mark.old)));
+    let entry = EntryPoint::new(Arc::clone(&lobby));
+    let peer_server = PeerServer::new(
+        Arc::clone(&lobby),
+        entry.clone(),
+        security.authorizer.clone(),
+    );
+    let listening = CancellationToken::new();
+    let mut tasks = open_listeners(
+        config,
+        shares,
+        security,
+        &entry,
+        &peer_server,
+        &storage,
+        &listening,
+    )
+    .await?;
+    let identity = tokio::select! {
+        identity = lobby.join() => identity?,
+        () = stop.cancelled() => return Ok(()),
+    };
+    let certified = security.tls.realm();
+    certified_cluster::check(&storage, identity.cluster, certified.as_ref()).await?;
+    tracing::info!(node = %identity.node, cluster = %identity.cluster, "in the cluster");
+    let outwaiting = outwait_sessions(&lobby, mark);
+    if stop.run_until_cancelled(outwaiting).await.is_none() {
+        return Ok(());
+    }
+    let tending = CancellationToken::new();
+    let (router, mut components) =
+        start(config, &identity, &storage, dialer, &entry, &tending).await;
+    let describing = describe_self(config.clone(), identity, Arc::clone(&router));
+    let describing = Box::pin(tending.clone().run_until_cancelled_owned(describing));
+    let describing = async move { describing.await.unwrap_or_default() };
+    components.spawn(component("the description of this node", describing));
+    let following = following::follow(
+        Arc::clone(&router),
+        security.authorizer.clone(),
+        tending.clone(),
+    );
+    components.spawn(component("the follower of users and roles", following));
+    let closing = disconnect_removed(Arc::clone(&router), security.tls.clone(), tending.clone());
+    components.spawn(component("the watch over removed nodes", closing));
+    let failure = tokio::select! {
+        () = stop.cancelled() => None,
+        ended = tasks.join_next() => ended,
+        ended = components.join_next() => ended,
+    };
+    tracing::info!("stopping");
+    let halting = halt(&router, &listening, &tending, tasks, components);
+    if timeout(STOP_TIMEOUT, halting).await.is_err() {
+        tracing::warn!("not everything stopped in time");
+    }
+    match failure {
+        Some(ended) => Err(what_ended(ended)),
+        None => Ok(()),
+    }
+}
+
+/// Waits until the sessions of a cluster that this one was recovered from are over.
+async fn outwait_sessions(lobby: &Lobby, mark: Option<Mark>) {
+    let Some(left) = mark.and_then(|mark| mark.hold_off(clock::now())) else {
+        return;
+    };
+    let words = format!(
+        "clients' old sessions to run out, {} ms more",
+        left.as_millis()
+    );
+    tracing::info!("recovered: waiting for {words}");
+    lobby.holds_back(words);
+    sleep(left).await;
+}
+
+async fn halt(
+    router: &Router,
+    listening: &CancellationToken,
+    tending: &CancellationToken,
+    mut tasks: JoinSet<anyhow::Result<()>>,
+    mut components: JoinSet<anyhow::Result<()>>,
+) {
+    if let Err(error) = router.cache.agent.stop().await {
+        tracing::warn!(
+            ?error,
+            "not all that the cache has acknowledged is committed"
+        );
+    }
+    let replicas = router.replicas();
+    hand_over(&replicas, None).await;
+    listening.cancel();
+    while tasks.join_next().await.is_some() {}
+    tending.cancel();
+    while components.join_next().await.is_some() {}
+    renewal::leave(router).await;
+    for replica in router.replicas() {
+        replica.shut_down().await;
+    }
+}
+
+/// Opens the three listeners. They answer before there is a cluster.
+async fn open_listeners(
+    config: &Config,
+    shares: Shares,
+    security: &Security,
+    entry: &EntryPoint,
+    peer_server: &PeerServer,
+    storage: &Arc<Storage>,
+    stop: &CancellationToken,
+) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
+    let tls = &security.tls;
+    let (address, most) = (config.client_listen, shares.clients);
+    let clients = transport::listen(address, transport::CLIENTS, most, tls).await?;
+    let peers = transport::listen(config.peer_listen, transport::PEERS, shares.peers, tls).await?;
+    let health = transport::listen(config.http_listen, transport::HTTP, shares.http, tls).await?;
+    let mut tasks = JoinSet::new();
+    let following = security.clone().follow(Arc::clone(storage), stop.clone());
+    let following = async {
+        following.await;
+        Ok(())
+    };
+    tasks.spawn(listener(
+        "the watch over certificates and rights",
+        following,
+    ));
+    let serving = serve_peers(peers, peer_server.clone(), stop.clone());
+    tasks.spawn(listener("the listener for peers", serving));
+    let services = client_services(config, entry, &security.authorizer, stop)?;
+    let calls = CallLayer::new(entry.clone(), security.authorizer.clone());
+    let over_http = Calls::new(calls.layer(services.clone()))?;
+    let serving = serve_clients(clients, calls, services, stop.clone());
+    tasks.spawn(listener("the listener for clients", serving));
+    let authorizer = security.authorizer.clone();
+    let storage = Arc::clone(storage);
+    let serving = http::serve(
+        health,
+        entry.clone(),
+        storage,
+        authorizer,
+        over_http,
+        stop.clone(),
+    );
+    let serving = async { serving.await.map_err(anyhow::Error::new) };
+    tasks.spawn(listener("the listener for HTTP", serving));
+    tracing::info!(
+        name = config.name,
+        version = crate::VERSION,
+        clients = config.client_advertise,
+        peers = config.peer_advertise,
+        http = %config.http_listen,
+        "started"
+    );
+    Ok(tasks)
+}
+
+async fn serve_peers(
+    listener: transport::Acceptor,
+    server: PeerServer,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    let service = PeerServiceServer::new(server.clone())
+        .max_decoding_message_size(transport::MAX_PEER_MESSAGE_BYTES)
+        .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES);
+    let serving = transport::server()
+        .add_service(MembersOnly::new(service, server))
+        .serve_with_incoming(transport::incoming(listener));
+    // Peers' streams never end by themselves, so they are cut.
+    tokio::select! {
+        served = serving => served.map_err(anyhow::Error::new),
+        () = stop.cancelled() => Ok(()),
+    }
+}
+
+async fn serve_clients(
+    listener: transport::Acceptor,
+    calls: CallLayer,
+    services: Routes,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    let serving = transport::server()
+        .layer(calls)
+        .add_routes(services)
+        .serve_with_incoming_shutdown(transport::incoming(listener), stop.cancelled_owned());
+    serving.await.map_err(anyhow::Error::new)
+}
+
+/// What clients can call.
+fn client_services(
+    config: &Config,
+    entry: &EntryPoint,
+    authorizer: &Authorizer,
+    stop: &CancellationToken,
+) -> anyhow::Result<Routes> {
+    let open = transport::MAX_OPEN_MESSAGE_BYTES;
+    let health = HealthServer::new(Readiness {
+        entry: entry.clone(),
+        stop: stop.clone(),
+    });
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(lockstep_proto::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let locks = LockServer {
+        ends: SessionEnds::default(),
+        owners: Owners::default(),
+        elections_as_locks: config.elections_as_locks,
+        entry: entry.clone(),
+        stop: stop.clone(),
+    };
+    let sessions = SessionServiceServer::new(locks.clone())
+        .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
+    let locks = LockServiceServer::new(locks)
+        .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
+    let queues = QueueServer::new(entry.clone(), config.queue_defaults, stop.clone());
+    let queues = QueueServiceServer::new(queues)
+        .max_decoding_message_size(transport::MAX_PUBLISH_MESSAGE_BYTES)
+        .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES);
+    let cache = CacheServer::new(entry.clone(), config.cache_write_policy, stop.clone());
+    let cache = CacheServiceServer::new(cache)
+        .max_decoding_message_size(transport::MAX_CACHE_MESSAGE_BYTES)
+        .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES);
+    let cluster = ClusterServiceServer::new(ClusterServer {
+        entry: entry.clone(),
+        stop: stop.clone(),
+        turns: Arc::default(),
+        authorizer: authorizer.clone(),
+    })
+    .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
+    let auth = AuthServiceServer::new(AuthServer {
+        entry: entry.clone(),
+        authorizer: authorizer.clone(),
+        admitting: Arc::default(),
+    })
+    .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
+    let services = Routes::new(health.max_decoding_message_size(open))
+        .add_service(auth)
+        .add_service(reflection().build_v1()?.max_decoding_message_size(open))
+        .add_service(
+            reflection()
+                .build_v1alpha()?
+                .max_decoding_message_size(open),
+        )
+        .add_service(sessions)
+        .add_service(locks)
+        .add_service(queues)
+        .add_service(cache)
+        .add_service(cluster);
+    Ok(services)
+}
+
+/// How long a node whose storage has stopped goes on: whoever looks at its health learns why.
+const LINGER: Duration = Duration::from_secs(10);
+
+/// Ends some time after the storage has stopped: nothing but a start from what is on the disk helps, and not
+/// everybody who starts nodes looks at their health.
+async fn outlast(storage: Arc<Storage>, stop: CancellationToken) {
+    /// How often it is looked at.
+    const PERIOD: Duration = Duration::from_secs(1);
+    let lasts = async {
+        while !storage.has_stopped() {
+            sleep(PERIOD).await;
+        }
+        sleep(LINGER).await;
+    };
+    let _ = stop.run_until_cancelled(lasts).await;
+}
+
+/// Opens the replicas that the placement gives to this node, and starts what looks after them, the
+/// tables and the placement.
+async fn start(
+    config: &Config,
+    identity: &Identity,
+    storage: &Arc<Storage>,
+    dialer: Dialer,
+    entry: &EntryPoint,
+    stop: &CancellationToken,
+) -> (Arc<Router>, JoinSet<anyhow::Result<()>>) {
+    let directory = Arc::new(Directory::new(identity.node, identity.plan.clone()));
+    let peers = Arc::new(Peers::new(
+        Arc::clone(&directory),
+        dialer,
+        Pace::new(config.snapshot_bytes_per_second),
+        stop.clone(),
+    ));
+    let memory = Arc::new(Memory::new(config.memory));
+    memory::fit_pages_to(directory.data_shards().count(), &memory);
+    let (held, used) = (Arc::clone(storage), memory);
+    let cache = Arc::new(Cache::new(
+        identity.node,
+        directory.data_shards(),
+        config.timing.leader_lease(),
+        config.cache_bytes,
+    ));
+    let router = Arc::new(Router::new(directory, peers, held, used, cache));
+    let host = ReplicaHost::new(
+        config.clone(),
+        identity.clone(),
+        Arc::clone(storage),
+        Arc::clone(&router),
+        stop.clone(),
+    );
+    // Those that are open serve while others are being opened.
+    entry.open(Arc::clone(&router));
+    host.open_all().await;
+    let mut components = JoinSet::new();
+    components.spawn(component("the replica host", host.run()));
+    let lasting = outlast(Arc::clone(storage), stop.clone());
+    components.spawn(component("the storage", lasting));
+    let watching = watch_space(storage.space(), stop.clone());
+    components.spawn(component("the watch over disk space", watching));
+    let watching = share_memory(Arc::clone(&router), stop.clone());
+    components.spawn(component("the watch over memory", watching));
+    let following = follow::follow(Arc::clone(&router), stop.clone());
+    components.spawn(component("the follower of the tables", following));
+    let chasing = chase::chase(Arc::clone(&router), stop.clone());
+    components.spawn(component("the search for deadlocks", chasing));
+    let telling = keep_telling::<Untold>(Arc::clone(&router), stop.clone());
+    components.spawn(component("the spreading of queues' definitions", telling));
+    let telling = keep_telling::<UntoldNamespace>(Arc::clone(&router), stop.clone());
+    components.spawn(component("the spreading of namespaces", telling));
+    let linking = uplink::keep(Arc::clone(&router), stop.clone());
+    components.spawn(component("the cache's agent", linking));
+    let driving = placement::drive(Arc::clone(&router), config.replace_lost_after, stop.clone());
+    components.spawn(component("the driver of the placement", driving));
+    (router, components)
+}
+
+/// Watches the node's memory, and has what only saves time give way, until cancelled.
+async fn share_memory(router: Arc<Router>, stop: CancellationToken) {
+    let fit = |memory: &Memory, share: &mut Share| router.cache.agent.fit(memory, share);
+    let forget_old = || {
+        for replica in router.replicas() {
+            replica.bodies.forget_old();
+        }
+    };
+    memory::watch(Arc::clone(&router.memory), fit, forget_old, stop).await;
+}

@@ -1,0 +1,100 @@
+//! What a node says of itself, and of what keeps it from being heard.
+//!
+//! Invariant: it is repeated until the meta shard has it; nothing else waits for it. Only the zone can change while
+//! a node runs: on Kubernetes it may be written into the node's file after the start.
+
+use std::{future::pending, io, sync::Arc, time::Duration};
+
+use lockstep_model::{
+    Command, MetaCommand, ShardId,
+    meta::{MAX_ZONE_BYTES, NodeRecord},
+};
+use tokio::time::sleep;
+
+use crate::{
+    cluster::{neighbours, router::Router},
+    net::request::Request,
+    process::{config::Config, text_file},
+    storage::identity::{Identity, founding_command},
+    telemetry::throttle::Throttle,
+};
+
+/// Pause before the meta shard is asked again.
+const PAUSE: Duration = Duration::from_millis(200);
+/// How often the zone's file is read. Until the zone is known, replicas may be placed wrongly and then move again, so
+/// this is short.
+const READ_ZONE: Duration = Duration::from_secs(1);
+
+static UNREADABLE: Throttle = Throttle::new();
+
+/// Writes the founding plan into the meta shard if that is not done yet, then keeps this node's record up to date.
+/// Does not end by itself.
+pub(super) async fn describe_self(config: Config, identity: Identity, router: Arc<Router>) {
+    tell(&router, founding_command(&identity.plan)).await;
+    let mut told = None;
+    loop {
+        let zone = zone(&config).await;
+        if told.as_ref() != Some(&zone) {
+            let node = NodeRecord {
+                node: identity.node,
+                name: config.name.clone(),
+                client_address: config.client_advertise.clone(),
+                peer_address: config.peer_advertise.clone(),
+                zone: zone.clone(),
+                version: crate::VERSION.to_owned(),
+            };
+            tell(&router, Command::Meta(MetaCommand::DescribeNode { node })).await;
+            told = Some(zone);
+        }
+        if config.zone_file.is_none() {
+            return pending().await;
+        }
+        sleep(READ_ZONE).await;
+    }
+}
+
+/// The node's failure domain, empty while it is not known.
+async fn zone(config: &Config) -> String {
+    let Some(file) = config.zone_file.as_ref().filter(|_| config.zone.is_empty()) else {
+        return config.zone.clone();
+    };
+    let written = text_file::spawn(text_file::read, file).await;
+    let written = written.unwrap_or_else(|error| {
+        // The file may be written after the start.
+        if error.kind() != io::ErrorKind::NotFound && UNREADABLE.happened().is_some() {
+            tracing::warn!(file = %file.display(), "zone_file cannot be read: {error}");
+        }
+        String::new()
+    });
+    let written = written.trim();
+    if written.len() > MAX_ZONE_BYTES {
+        tracing::warn!(file = %file.display(), "the zone in this file is longer than {MAX_ZONE_BYTES} bytes, and is ignored");
+        return String::new();
+    }
+    written.to_owned()
+}
+
+/// Repeats a command until the meta shard has it.
+async fn tell(router: &Arc<Router>, command: Command) {
+    while let Err(error) = router
+        .execute(ShardId::META, &Request::Command(command.clone()))
+        .await
+    {
+        tracing::debug!(%error, "the meta shard does not answer yet");
+        explain(router).await;
+        sleep(PAUSE).await;
+    }
+    *router.unheard.lock() = None;
+}
+
+/// Finds out why nobody answers, for `/readyz`, and says so once.
+async fn explain(router: &Router) {
+    let why = neighbours::look(router).await;
+    let mut known = router.unheard.lock();
+    if let Some(words) = &why
+        && *known != why
+    {
+        tracing::warn!("the cluster's tables cannot be reached: {words}");
+    }
+    *known = why;
+}

@@ -1,0 +1,350 @@
+//! Opens, closes and deletes the replicas on this node as the placement says.
+//!
+//! Invariants: the tables that cause a replica to be opened or deleted are stored first. So a
+//! restart cannot bring the replica back empty under an old vote, and remains of a replica that the
+//! tables do not place here can be deleted. A Raft group is started only by its founders, once. From an
+//! older copy of the directory nothing is opened.
+
+pub mod clock_sync;
+mod older_copy;
+mod opener;
+pub mod reaper;
+pub mod tend;
+
+use std::{
+    collections::BTreeMap,
+    io,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::{StreamExt as _, stream};
+use lockstep_model::{NodeId, ShardId};
+use openraft::errors::{InitializeError, RaftError};
+use parking_lot::Mutex;
+use tokio::{task::spawn_blocking, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+use self::opener::Opener;
+use crate::{
+    cluster::router::Router,
+    process::config::Config,
+    raft::types::PeerAddress,
+    replica::Replica,
+    service::{cache::coherence::home, queues::chores},
+    storage::{DropShardError, Storage, identity::Identity},
+    telemetry::metrics,
+};
+
+/// How often the placement is checked even if nothing has changed, to retry what could not be
+/// opened or deleted.
+const PERIOD: Duration = Duration::from_secs(5);
+/// How many replicas are opened at a time when the node starts: decoding one keeps a core busy, and holds
+/// its snapshot and its machine in memory; one that is large must not keep all others waiting.
+const OPENED_AT_A_TIME: usize = 4;
+/// How long the others let the preferred leader start a group first. It may be slower to open its
+/// replicas, and whoever starts after it takes leadership away.
+const BEGIN_ANYWAY: Duration = Duration::from_secs(5);
+
+/// Opens and closes replicas.
+pub struct ReplicaHost {
+    opener: Arc<Opener>,
+    identity: Identity,
+    storage: Arc<Storage>,
+    router: Arc<Router>,
+    stop: CancellationToken,
+    /// Stops what looks after each replica.
+    tending: Mutex<BTreeMap<ShardId, CancellationToken>>,
+    /// Shards of which something may be left on disk, and why it could not be deleted. At most one
+    /// entry per shard.
+    left_over: Mutex<BTreeMap<ShardId, String>>,
+    /// True if the directory is an older copy: then nothing is opened, nor deleted.
+    is_older: AtomicBool,
+}
+
+impl ReplicaHost {
+    /// Starts with a router that has no replicas.
+    #[must_use]
+    pub fn new(
+        config: Config,
+        identity: Identity,
+        storage: Arc<Storage>,
+        router: Arc<Router>,
+        stop: CancellationToken,
+    ) -> Self {
+        let shards = router.directory().shards();
+        let elsewhere = shards.filter(|shard| !identity.holds(*shard));
+        let left_over = elsewhere.map(|shard| (shard, String::new())).collect();
+        let opener = Opener {
+            config,
+            node: identity.node,
+            storage: Arc::clone(&storage),
+            router: Arc::clone(&router),
+        };
+        Self {
+            opener: Arc::new(opener),
+            identity,
+            storage,
+            router,
+            stop,
+            tending: Mutex::default(),
+            left_over: Mutex::new(left_over),
+            is_older: AtomicBool::new(false),
+        }
+    }
+
+    /// Opens what is placed here, unless the directory is an older copy.
+    pub async fn open_all(&self) {
+        if let Some(why) = older_copy::find(&self.router, &self.storage).await {
+            tracing::error!("{why}");
+            self.is_older.store(true, Ordering::Relaxed);
+            for shard in self.placed() {
+                self.router.closed.add(shard, why.clone());
+            }
+            self.router.set_opened();
+            return;
+        }
+        let opener = Arc::clone(&self.opener);
+        self.open_each(move |shard| {
+            let opener = Arc::clone(&opener);
+            async move { opener.open(shard).await }
+        })
+        .await;
+    }
+
+    /// Opens a few at a time, and admits requests to each as soon as it is open.
+    async fn open_each<O>(&self, open: impl Fn(ShardId) -> O)
+    where
+        O: Future<Output = Option<Arc<Replica>>> + Send + 'static,
+    {
+        let opening = stream::iter(self.placed())
+            .map(|shard| tokio::spawn(open(shard)))
+            .buffer_unordered(OPENED_AT_A_TIME);
+        let mut opening = pin!(opening);
+        while let Some(opened) = opening.next().await {
+            match opened {
+                Ok(Some(replica)) => self.let_in(replica),
+                // Why is noted.
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::error!(%error, "cannot open a replica; retrying");
+                }
+            }
+        }
+        self.router.set_opened();
+        if self.is_founding() {
+            self.begin();
+        }
+    }
+
+    /// True if the groups may still have to be started.
+    fn is_founding(&self) -> bool {
+        self.identity.plan.placement.revision == 1
+    }
+
+    /// Admits peers and clients to a replica, and only then lets it stand for election: one that
+    /// nobody reaches could not lead, and would take leadership from another.
+    fn let_in(&self, replica: Arc<Replica>) {
+        self.router.add(Arc::clone(&replica));
+        if replica.eligibility.is_admitted() {
+            replica.raft.runtime_config().elect(true);
+        }
+        self.tend(replica);
+    }
+
+    /// Starts the groups once all replicas are open: the other founders open theirs at the same
+    /// time, and a leader that they cannot hear yet would be replaced by the next one to start.
+    fn begin(&self) {
+        for replica in self.router.replicas() {
+            let preferred = self.router.directory().preferred_leader(replica.shard);
+            let began = first_members(self.identity.clone(), replica, preferred);
+            tokio::spawn(self.stop.clone().run_until_cancelled_owned(began));
+        }
+    }
+
+    /// Uses the stored tables, because the directory may already have newer ones.
+    fn placed(&self) -> Vec<ShardId> {
+        let shards = self.router.directory().shards();
+        shards.filter(|shard| self.identity.holds(*shard)).collect()
+    }
+
+    /// Follows the placement until cancelled.
+    pub async fn run(mut self) {
+        let mut changes = self.router.directory().watch_changes();
+        loop {
+            changes.mark_unchanged();
+            if self.store_tables().await {
+                self.reconcile().await;
+            }
+            tokio::select! {
+                () = self.stop.cancelled() => return,
+                changed = changes.changed() => if changed.is_err() { return },
+                () = sleep(PERIOD) => {}
+            }
+        }
+    }
+
+    /// Stores the tables before acting on them. False if that failed: nothing may be deleted then.
+    async fn store_tables(&mut self) -> bool {
+        let view = self.router.directory().view();
+        if view.revision == self.identity.plan.revision {
+            return true;
+        }
+        let newer = Identity {
+            plan: view,
+            ..self.identity.clone()
+        };
+        if let Err(error) = newer.save(&self.storage).await {
+            tracing::error!(%error, "cannot store the cluster's tables");
+            return false;
+        }
+        self.identity = newer;
+        true
+    }
+
+    async fn reconcile(&self) {
+        if self.is_older.load(Ordering::Relaxed) {
+            return;
+        }
+        let placed = self.placed();
+        for shard in self.router.closed.retain(&placed) {
+            metrics::get().replica_opened(shard);
+        }
+        for shard in &placed {
+            if self.router.replica(*shard).is_none()
+                && let Some(replica) = self.opener.open(*shard).await
+            {
+                tracing::info!(%shard, "replica opened");
+                self.let_in(replica);
+            }
+        }
+        for replica in self.router.replicas() {
+            if !placed.contains(&replica.shard) {
+                self.close(replica).await;
+            } else if let Some(why) = replica.stopped() {
+                self.give_up(replica, &why).await;
+            }
+        }
+        self.collect().await;
+    }
+
+    /// Removes a replica that Raft has given up. It is reopened at the next check, because the
+    /// cause, such as a full disk, may have gone away. Until then the node is not ready.
+    async fn give_up(&self, replica: Arc<Replica>, why: &str) {
+        let shard = replica.shard;
+        metrics::get().replica_stopped(shard);
+        self.router.closed.add(shard, why.to_owned());
+        tracing::error!(%shard, why, "the replica has stopped; reopening it");
+        self.stop_tending(shard);
+        self.router.remove(shard);
+        replica.shut_down().await;
+    }
+
+    fn stop_tending(&self, shard: ShardId) {
+        if let Some(tending) = self.tending.lock().remove(&shard) {
+            tending.cancel();
+        }
+    }
+
+    fn tend(&self, replica: Arc<Replica>) {
+        let one = self.stop.child_token();
+        let shard = replica.shard;
+        let queues = chores::run(Arc::clone(&replica), Arc::clone(&self.router), one.clone());
+        let home = home::run(
+            Arc::clone(&replica),
+            Arc::clone(&self.router.cache),
+            Arc::clone(self.router.directory()),
+            one.clone(),
+        );
+        let clock = clock_sync::run(Arc::clone(&replica), Arc::clone(&self.router), one.clone());
+        let tending = tend::tend(replica, Arc::clone(&self.router), one.clone());
+        tokio::spawn(async move {
+            // If one of them panics, the replica is opened anew.
+            tokio::join!(tending, queues, home, clock);
+        });
+        self.tending.lock().insert(shard, one);
+    }
+
+    async fn close(&self, replica: Arc<Replica>) {
+        let shard = replica.shard;
+        tracing::info!(%shard, "the replica has moved away: deleting it here");
+        self.stop_tending(shard);
+        self.router.closed.remove(shard);
+        self.router.remove(shard);
+        replica.shut_down().await;
+        drop(replica);
+        self.left_over.lock().insert(shard, String::new());
+    }
+
+    /// Deletes the remains of replicas that are no longer placed here: those that were just closed,
+    /// and those that an earlier attempt or process failed to delete.
+    async fn collect(&self) {
+        let left: Vec<ShardId> = self.left_over.lock().keys().copied().collect();
+        for shard in left {
+            if self.identity.holds(shard) {
+                // It is placed here again, and continues with what it has.
+                self.left_over.lock().remove(&shard);
+                continue;
+            }
+            match self.delete(shard).await {
+                Ok(found) => {
+                    self.left_over.lock().remove(&shard);
+                    if found {
+                        tracing::info!(%shard, "deleted the remains of a replica that has moved away");
+                    }
+                }
+                // Its last user is just finishing.
+                Err(DropShardError::StillOpen(open)) => tracing::debug!(%shard, %open),
+                Err(error) => {
+                    let words = error.to_string();
+                    let told = self.left_over.lock().insert(shard, words.clone());
+                    if told != Some(words) {
+                        tracing::error!(%shard, %error, "cannot delete a replica that has moved away; retrying");
+                    }
+                }
+            }
+        }
+    }
+
+    /// Deletes a replica; false if there was nothing to delete. Its promises are kept.
+    async fn delete(&self, shard: ShardId) -> Result<bool, DropShardError> {
+        self.storage.settle().await?;
+        let storage = Arc::clone(&self.storage);
+        let found = spawn_blocking(move || storage.has_replica(shard)).await;
+        let found = found.map_err(io::Error::other)??;
+        if found {
+            self.storage.drop_shard(shard).await?;
+        }
+        Ok(found)
+    }
+}
+
+/// Gives a new group its first members. Every founder does this with the same members, which Raft
+/// allows. The preferred leader does it first, because whoever starts the group stands for
+/// election.
+async fn first_members(identity: Identity, replica: Arc<Replica>, preferred: Option<NodeId>) {
+    if preferred != Some(identity.node) {
+        sleep(BEGIN_ANYWAY).await;
+    }
+    let voters = identity.plan.placement.shards.get(&replica.shard);
+    let members: BTreeMap<u64, PeerAddress> = identity
+        .plan
+        .nodes
+        .iter()
+        .filter(|node| voters.is_some_and(|voters| voters.contains(&node.node)))
+        .map(|node| (node.node.0, PeerAddress(node.peer_address.clone())))
+        .collect();
+    match replica.raft.initialize(members).await {
+        Ok(()) => tracing::info!(shard = %replica.shard, "began"),
+        // It has a log, so the group was already started, here or elsewhere.
+        Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
+        Err(error) => tracing::error!(shard = %replica.shard, %error, "the group cannot begin"),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

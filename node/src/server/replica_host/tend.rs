@@ -1,0 +1,353 @@
+//! The task that looks after one replica: it follows who leads, and does the leader's chores.
+//!
+//! Invariant: only a replica that a quorum has just confirmed as leader proposes chores (expiry,
+//! checkpoints, ended waits), and only after its state has caught up with its own log.
+
+use std::{
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use lockstep_model::{
+    Answer, ClusterVersion, Command, Machine, MetaAnswer, MetaQuery, Query, SessionCommand,
+    SessionId, ShardId, ShardTime, session::EndReason,
+};
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::reaper::Reaper;
+use crate::{
+    cluster::router::Router,
+    net::{directory::Directory, request::Request},
+    process::{boot_time::BootTime, crash},
+    raft::types::LeaderId,
+    replica::{Replica, clock},
+};
+
+/// How often deadlines are looked at: an expiry is late by this at most.
+const TICK: Duration = Duration::from_millis(200);
+
+/// Looks after a replica until cancelled.
+pub async fn tend(replica: Arc<Replica>, router: Arc<Router>, stop: CancellationToken) {
+    // If it goes without being told to, by a panic too, the replica is of no use.
+    let ended = replica.untended.clone().drop_guard();
+    crash::part("what looks after a replica");
+    let mut metrics = replica.raft.server_metrics();
+    let mut ticks = interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut lead = Lead::Follows;
+    let reaper = Reaper::new(Arc::clone(&replica), Arc::clone(&router));
+    let directory = router.directory();
+    let waits = WaitExpiry::default();
+    loop {
+        let over = waits.next(&replica, lead);
+        let wake = tokio::select! {
+            () = stop.cancelled() => {
+                ended.disarm();
+                return;
+            }
+            () = over => Wake::Deadline,
+            changed = metrics.changed() => {
+                if changed.is_err() { return }
+                Wake::Raft
+            }
+            _ = ticks.tick() => Wake::Tick,
+            () = replica.clock.changed.notified() => Wake::Changed,
+        };
+        let (leads, leader) = {
+            let seen = metrics.borrow_watched();
+            let leads = seen.state == ServerState::Leader;
+            (leads.then_some(seen.vote.leader_id), seen.current_leader)
+        };
+        if !replica.eligibility.is_admitted() {
+            admit(&replica);
+        }
+        directory.set_leader(replica.shard, leader.map(lockstep_model::NodeId));
+        if replica.shard == ShardId::META {
+            follow_tables(&replica, directory);
+        }
+        if wake == Wake::Tick {
+            if directory.version() >= ClusterVersion::V3 {
+                router.storage.allow_trimming();
+            }
+            let replicas = router.replicas().len();
+            replica.keeper.look(
+                &replica.raft,
+                &replica.machine,
+                &router.storage.space(),
+                replicas,
+            );
+        }
+        if lead.is_over(leads) {
+            tracing::info!(shard = %replica.shard, "lost leadership");
+            replica.clock.stop();
+            replica.waiters.clear();
+            // Another leader may have served them meanwhile.
+            replica.consumers.clear();
+            lead = Lead::Follows;
+        }
+        lead = match (lead, leads) {
+            (Lead::Follows, Some(vote)) => begin(&replica, vote).await,
+            (Lead::Leads(_), Some(_)) => {
+                serve(&replica, &waits, &reaper, wake);
+                lead
+            }
+            (Lead::Leads(_) | Lead::Follows, None) => Lead::Follows,
+        };
+    }
+}
+
+/// What a leader has to do when it wakes.
+fn serve(replica: &Arc<Replica>, waits: &WaitExpiry, reaper: &Reaper, wake: Wake) {
+    match wake {
+        // With every batch: nothing may be done here that grows with what the shard holds.
+        Wake::Raft => {}
+        Wake::Deadline => waits.expire(replica),
+        Wake::Changed => {
+            waits.expire(replica);
+            reaper.wake();
+        }
+        Wake::Tick => {
+            waits.expire(replica);
+            look_after_sessions(replica);
+            reaper.wake();
+        }
+    }
+}
+
+/// What there is to look at.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wake {
+    /// The earliest deadline of a wait has come.
+    Deadline,
+    /// What Raft says of the replica has changed.
+    Raft,
+    /// A moment has passed.
+    Tick,
+    /// The earliest deadline of a wait has changed, or a session has ended.
+    Changed,
+}
+
+/// Lets a replica stand for election once nothing from before binds it any more.
+fn admit(replica: &Replica) {
+    let metrics = replica.raft.metrics();
+    let last = metrics.borrow_watched().last_applied;
+    if replica.eligibility.admits(last, BootTime::now()) {
+        tracing::debug!(shard = %replica.shard, "nothing from before this start binds the replica any more: it stands for election");
+        replica.raft.runtime_config().elect(true);
+    }
+}
+
+/// Whether the leader's chores have begun, and under which vote.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lead {
+    Follows,
+    Leads(LeaderId),
+}
+
+impl Lead {
+    /// True if the lead is lost, even if this replica leads again: another one may have led meanwhile, and
+    /// extended sessions that this clock takes for silent.
+    fn is_over(self, seen: Option<LeaderId>) -> bool {
+        match self {
+            Self::Follows => false,
+            Self::Leads(vote) => seen != Some(vote),
+        }
+    }
+}
+
+/// Starts the session clock once all that earlier leaders committed is applied here.
+async fn begin(replica: &Replica, vote: LeaderId) -> Lead {
+    if replica.confirm_leadership().await.is_err() {
+        return Lead::Follows;
+    }
+    if let Machine::Data(shard) = &*replica.machine.read() {
+        let sessions = shard.home_sessions().map(|session| clock::Start {
+            session: session.session,
+            ttl: session.ttl,
+            left: session.checkpoint,
+            revoked: session.revoked,
+        });
+        replica.clock.start(sessions, BootTime::now());
+    }
+    tracing::info!(shard = %replica.shard, "leads");
+    Lead::Leads(vote)
+}
+
+/// Ends waits whose time is over.
+#[derive(Default)]
+struct WaitExpiry {
+    under_way: Arc<AtomicBool>,
+}
+
+impl WaitExpiry {
+    /// Returns when the earliest deadline of the shard's waits has come, if this replica leads.
+    fn next(&self, replica: &Replica, lead: Lead) -> impl Future<Output = ()> + use<> {
+        let until = match lead {
+            Lead::Leads(_) if !self.under_way.load(Ordering::Acquire) => {
+                deadline(replica).map(|deadline| replica.shard_time.until(deadline))
+            }
+            Lead::Leads(_) | Lead::Follows => None,
+        };
+        async move {
+            match until {
+                Some(until) => sleep(until).await,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Proposes to end the waits that are over; one proposal at a time.
+    fn expire(&self, replica: &Arc<Replica>) {
+        let over = deadline(replica).is_some_and(|deadline| deadline <= replica.shard_time.now());
+        if !over || self.under_way.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let (replica, under_way) = (Arc::clone(replica), Arc::clone(&self.under_way));
+        tokio::spawn(async move {
+            propose(&replica, Command::Expire).await;
+            under_way.store(false, Ordering::Release);
+            replica.clock.changed.notify_one();
+        });
+    }
+}
+
+fn deadline(replica: &Replica) -> Option<ShardTime> {
+    match &*replica.machine.read() {
+        Machine::Data(shard) => shard.next_deadline(),
+        Machine::Meta(_) => None,
+    }
+}
+
+/// Every meta replica tells its node what the tables say.
+fn follow_tables(replica: &Replica, directory: &Directory) {
+    if let Answer::Meta(MetaAnswer::Cluster(Some(view))) = replica
+        .machine
+        .read()
+        .query(&Query::Meta(MetaQuery::Cluster))
+    {
+        directory.update(view);
+    }
+}
+
+/// Ends what is over, and writes down what is silent: in the order in which the clock decides.
+fn look_after_sessions(replica: &Arc<Replica>) {
+    let write_down = |remaining| {
+        let checkpoint = Command::Session(SessionCommand::Checkpoint { remaining });
+        if let Err(error) = replica.proposer.enqueue(checkpoint) {
+            tracing::debug!(shard = %replica.shard, %error, "checkpoint not written; the next one will do");
+        }
+    };
+    let expired = replica.clock.tick(BootTime::now(), write_down);
+    if !expired.is_empty() {
+        let replica = Arc::clone(replica);
+        tokio::spawn(async move { expire(&replica, expired).await });
+    }
+}
+
+async fn propose(replica: &Replica, command: Command) {
+    if let Err(error) = replica.execute(Request::Command(command)).await {
+        tracing::debug!(shard = %replica.shard, %error, "a chore failed; retrying");
+    }
+}
+
+/// Ends sessions whose time is over, if a quorum confirms that it is for this replica to say. They end
+/// together: what the last of many held is free as soon as what the first one held.
+async fn expire(replica: &Replica, mut sessions: Vec<SessionId>) {
+    if replica.confirm_leadership().await.is_err() {
+        replica.clock.not_expired(&sessions);
+        return;
+    }
+    // The lead may have been lost and won again: then the others have time once more.
+    sessions.retain(|session| replica.clock.is_ending(*session));
+    let end = |session| {
+        let command = Command::Session(SessionCommand::End {
+            session,
+            reason: EndReason::Expired,
+        });
+        (session, replica.proposer.enqueue(command))
+    };
+    let ending: Vec<_> = sessions.into_iter().map(end).collect();
+    for (session, enqueued) in ending {
+        let ended = match enqueued {
+            Ok(enqueued) => enqueued.wait().await,
+            Err(error) => Err(error),
+        };
+        match ended {
+            Ok(_) => tracing::info!(%session, shard = %replica.shard, "session expired"),
+            Err(error) => {
+                tracing::debug!(%session, %error, "expiry not committed");
+                replica.clock.not_expired(&[session]);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+
+    use super::*;
+    use crate::{replica::clock::KeepAlive, server::replica_host::tests::Alone};
+
+    #[test]
+    fn a_lead_that_was_lost_and_won_again_is_another() {
+        let vote = |term| LeaderId { term, node_id: 1 };
+        let lead = Lead::Leads(vote(4));
+        assert!(!lead.is_over(Some(vote(4))));
+        assert!(lead.is_over(Some(vote(6))), "node 2 may have led in term 5");
+        assert!(lead.is_over(None));
+        assert!(!Lead::Follows.is_over(None) && !Lead::Follows.is_over(Some(vote(4))));
+    }
+
+    /// One entry of the log each would take seconds.
+    #[tokio::test]
+    async fn sessions_that_die_together_end_together() {
+        const DEAD: u64 = 1_000;
+        let alone = Alone::start().await;
+        join_all((1..=DEAD).map(|session| alone.open_session(SessionId(session)))).await;
+        let mut expired = alone.expired();
+        while expired.len() < DEAD as usize {
+            expired.extend(alone.expired());
+        }
+        let last = || {
+            let metrics = alone.replica.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.last_log_index.unwrap_or_default()
+        };
+        let before = last();
+        expire(&alone.replica, expired).await;
+        assert!(last() - before < 20, "{} entries", last() - before);
+        let Machine::Data(shard) = &*alone.replica.machine.read() else {
+            panic!("no data shard");
+        };
+        assert_eq!(shard.home_sessions().count(), 0);
+    }
+
+    /// Another leader may have extended it while this one confirmed that it leads.
+    #[tokio::test]
+    async fn what_an_earlier_lead_found_expired_is_not_ended() {
+        let alone = Alone::start().await;
+        let session = SessionId(1);
+        alone.open_session(session).await;
+        let expired = alone.expired();
+        let ttl = lockstep_model::Millis(60_000);
+        let start = clock::Start {
+            session,
+            ttl,
+            left: None,
+            revoked: false,
+        };
+        let clock = &alone.replica.clock;
+        clock.start([start].into_iter(), BootTime::now());
+        expire(&alone.replica, expired).await;
+        let kept = clock.keep_alive(session, BootTime::now(), || ());
+        assert_eq!(kept, KeepAlive::Alive(ttl));
+    }
+}

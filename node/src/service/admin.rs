@@ -1,0 +1,13 @@
+//! The client services: decode, validate, route, encode. No state, no decisions.
+//!
+//! Invariant: nothing reaches the log unchecked, and every refusal carries a gRPC code, a stable
+//! reason and a message that says what to do.
+
+pub mod backup;
+pub mod cluster;
+pub mod cluster_version;
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a command has its kinds of reply; every other one is a peer's mistake"
+)]
+pub mod nodes;

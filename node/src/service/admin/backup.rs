@@ -1,0 +1,519 @@
+//! Backup and restore.
+//!
+//! Invariants: a backup stream finishes with its end marker or with an error. A restore changes
+//! nothing unless every shard would accept it, clients see nothing of it until the whole backup has
+//! arrived intact, and it is safe to repeat. Both stop when their client goes away or the node stops.
+
+mod ask;
+mod export;
+mod import;
+mod stream;
+
+use std::{pin::Pin, sync::Arc, time::Duration};
+
+use bytes::BytesMut;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use lockstep_model::{
+    Answer, ClusterVersion, Command, DecodeError, FencingToken, LockCommand, LockRefusal, Machine,
+    MetaAnswer, MetaQuery, MetaRefusal, Millis, Query, Refusal, ShardId,
+    backup::{BackupId, Begin, Phase},
+    cache::id::Term,
+    locks::LAST_START,
+    rule::{Service, Verb},
+    shard::Shard,
+};
+use lockstep_proto::{
+    cluster::v1::{self as pb, backup_part::Part},
+    raft::v1 as raft_pb,
+};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    task::spawn_blocking,
+    time::timeout,
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use self::{
+    export::Export,
+    stream::{PieceReader, Sender, Source, bad, next, put},
+};
+use crate::{
+    VERSION,
+    auth::Access,
+    cluster::{entry::EntryPoint, router::Router, shard_state},
+    error::fault::Fault,
+    process::clock,
+    raft::snapshot_partial::MAX_SNAPSHOT_BYTES,
+    service::{accounts::following, queues::propagate::answered},
+    storage::migration,
+};
+
+/// Backups and restores in progress on a node: each may hold a shard's whole state.
+const MAX_AT_ONCE: usize = 1;
+/// Parts that wait for the connection.
+const PARTS_AHEAD: usize = 4;
+/// How long the client may take to read the final error.
+const LAST_WORD: Duration = Duration::from_secs(1);
+
+/// Permits for backups and restores.
+pub struct Turns(Arc<Semaphore>);
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(MAX_AT_ONCE)))
+    }
+}
+
+impl Turns {
+    /// Takes one.
+    ///
+    /// # Errors
+    /// If none is left.
+    pub fn take(&self) -> Result<OwnedSemaphorePermit, Fault> {
+        Arc::clone(&self.0).try_acquire_owned().map_err(|_| {
+            Fault::unavailable(
+                "OVERLOADED",
+                "this node has a backup or a restore under way: wait for its end, or ask another node",
+            )
+        })
+    }
+}
+
+/// The parts of a backup.
+pub type Parts = ReceiverStream<Result<pb::BackupResponse, Status>>;
+
+/// The node stops.
+pub fn stopping() -> Fault {
+    Fault::unavailable("SHUTTING_DOWN", "this node is stopping: ask another")
+}
+
+/// Sends a backup, until `stop`.
+///
+/// # Errors
+/// If the caller may not read what it asks for.
+pub fn save(
+    router: Arc<Router>,
+    access: &Access,
+    request: pb::BackupRequest,
+    turn: OwnedSemaphorePermit,
+    stop: CancellationToken,
+) -> Result<Parts, Fault> {
+    if request.with_contents {
+        access.may_with_all(Service::Queue, Verb::Read)?;
+        access.may_with_all(Service::Cache, Verb::Read)?;
+    }
+    let (parts, outgoing) = mpsc::channel(PARTS_AHEAD);
+    tokio::spawn(async move {
+        let _turn = turn;
+        let saving = Box::pin(save_all(&router, request, &parts));
+        let saved = stop.run_until_cancelled(saving).await;
+        if let Err(status) = saved.unwrap_or_else(|| Err(stopping().into())) {
+            // A client that is gone, or does not read, notices the missing end.
+            let _ = timeout(LAST_WORD, parts.send(Err(status))).await;
+        }
+    });
+    Ok(ReceiverStream::new(outgoing))
+}
+
+async fn save_all(
+    router: &Arc<Router>,
+    request: pb::BackupRequest,
+    parts: &Sender,
+) -> Result<(), Status> {
+    let directory = router.directory();
+    let shards = directory.settings.shards;
+    let taken_at_ms = clock::now().0;
+    let export = match request.with_contents && directory.version() >= ClusterVersion::V3 {
+        true => Some(Export::plan(router, request.encrypted).await?),
+        false => None,
+    };
+    let head = pb::BackupHead {
+        cluster_id: directory.cluster.to_string(),
+        version: VERSION.to_owned(),
+        shards,
+        replication_factor: directory.settings.replication_factor,
+        ring_version: directory.settings.ring_version,
+        taken_at_ms,
+        contents: export.as_ref().map(Export::describe),
+    };
+    put(parts, Part::Head(head)).await?;
+    if let Some(export) = export {
+        for (shard, last) in export.last_tokens() {
+            put_last_token(parts, shard, last).await?;
+        }
+        let end = export.send(router, parts).await?;
+        return put(parts, Part::End(end)).await;
+    }
+    for shard in (1..=shards).map(ShardId) {
+        if request.with_contents {
+            let last = read_present(router, shard, migration::last_token).await?;
+            put_last_token(parts, shard, last).await?;
+            continue;
+        }
+        let state = shard_state::read(router, shard).await;
+        let mut state = state.map_err(Fault::from)?;
+        while let Some(message) = state.next().await {
+            put(parts, translate(shard.0, message?)?).await?;
+        }
+    }
+    let end = pb::BackupEnd {
+        shards,
+        ..pb::BackupEnd::default()
+    };
+    put(parts, Part::End(end)).await
+}
+
+/// Sends the state of a shard that holds nothing but this token. A restore reads no more of it, and the rest has secrets.
+async fn put_last_token(parts: &Sender, shard: ShardId, last: FencingToken) -> Result<(), Status> {
+    let data = Machine::Data(Shard::new(shard).successor(last)).snapshot();
+    let described = pb::BackupShard {
+        shard: shard.0,
+        total_bytes: data.len() as u64,
+        ..pb::BackupShard::default()
+    };
+    put(parts, Part::Shard(described)).await?;
+    let (offset, crc) = (0, crc32fast::hash(&data));
+    put(parts, Part::Chunk(pb::BackupChunk { offset, data, crc })).await
+}
+
+fn translate(shard: u32, message: raft_pb::ReadShardResponse) -> Result<Part, Status> {
+    use raft_pb::read_shard_response::Part as Read;
+    match message.part {
+        Some(Read::Head(head)) => {
+            let applied = head.applied.unwrap_or_default();
+            Ok(Part::Shard(pb::BackupShard {
+                shard,
+                term: applied.term,
+                index: applied.index,
+                total_bytes: head.total_bytes,
+            }))
+        }
+        Some(Read::Chunk(raft_pb::SnapshotChunk { offset, data, crc })) => {
+            let data = data.into();
+            Ok(Part::Chunk(pb::BackupChunk { offset, data, crc }))
+        }
+        None => Err(Status::data_loss(format!(
+            "shard {shard} sent a part that this version does not know"
+        ))),
+    }
+}
+
+/// How much further tokens jump for each millisecond of a backup's age: more than a shard can grant. A second restore of
+/// one backup thus starts above the first one's tokens. Only the clock can tell the two apart.
+const TOKENS_PER_MS: u64 = 1_000;
+/// Ten years: a wrong clock must not use up the tokens.
+const MAX_AGE_MS: u64 = 10 * 365 * 86_400_000;
+
+/// The parts of a backup, on their way in.
+pub type Incoming = Pin<Box<dyn Stream<Item = Result<pb::RestoreRequest, Status>> + Send>>;
+
+/// Restores a backup: raises the tokens of every data shard above all those in it, and loads its contents.
+///
+/// # Errors
+/// If the backup is incomplete, the caller lacks a right, or a shard is in use or has no leader.
+pub async fn restore(
+    entry: &EntryPoint,
+    access: &Access,
+    parts: Incoming,
+) -> Result<pb::RestoreResponse, Status> {
+    let router = entry.router()?;
+    let mut parts: Source = Box::pin(parts.map_ok(|request| request.part.and_then(|it| it.part)));
+    let (above, head) = tokens_above(&mut parts).await?;
+    let now = clock::now();
+    let age_ms = now.0.saturating_sub(head.taken_at_ms).min(MAX_AGE_MS);
+    let start = FencingToken((above.0 + age_ms * TOKENS_PER_MS).min(LAST_START));
+    let shards = router.directory().settings.shards;
+    let mut response = pb::RestoreResponse {
+        shards,
+        tokens_above: above.0,
+        ..pb::RestoreResponse::default()
+    };
+    if let Some(contents) = head.contents {
+        check_contents(entry, access, &contents).await?;
+        let begin = Begin {
+            backup: BackupId(contents.backup_id),
+            phase: Phase::Importing,
+            tokens_above: start,
+            terms_before: (contents.namespaces > 0).then_some(Term(contents.terms_before)),
+            history: Millis(contents.history_ms.min(MAX_AGE_MS) + age_ms),
+        };
+        let claim = import::claim(&router, begin).await?;
+        let pieces = PieceReader { parts, offset: 0 };
+        Box::pin(claim.load(&router, &contents, pieces)).await?;
+        import::finish(&router, begin.backup).await?;
+        (response.complete, response.repeated) = (true, claim.was_finished);
+    } else if router.directory().version() >= ClusterVersion::V3 {
+        // Such a backup has no id, but no cluster takes two in one millisecond.
+        let cluster = u64::from(crc32fast::hash(head.cluster_id.as_bytes()));
+        let begin = Begin {
+            backup: BackupId(head.taken_at_ms ^ (cluster << u32::BITS)),
+            phase: Phase::Replaying { since: now },
+            tokens_above: start,
+            terms_before: None,
+            history: Millis(0),
+        };
+        let repeated = import::claim(&router, begin).await?.was_finished;
+        (response.complete, response.repeated) = (repeated, repeated);
+        response.backup_id = (!repeated).then_some(begin.backup.0);
+    } else {
+        raise_tokens(&router, above, start).await?;
+    }
+    tracing::info!(shards, %above, response.repeated, "restored from a backup");
+    Ok(response)
+}
+
+/// Notes that a client has replayed all of a backup without contents.
+///
+/// # Errors
+/// If no such restore was begun, or a shard has no leader.
+pub async fn finish_restore(router: &Router, backup: BackupId) -> Result<(), Fault> {
+    let (_, meta, _) = ask::summary(router, ShardId::META).await?;
+    let restore = meta.restore.filter(|restore| restore.backup == backup);
+    if restore.is_none_or(|restore| restore.phase == Phase::Importing) {
+        let words = "must be one that Restore has given";
+        return Err(Fault::invalid("backup_id", words));
+    }
+    import::finish(router, backup).await
+}
+
+/// Demands what creating the queues and namespaces one by one would.
+async fn check_contents(
+    entry: &EntryPoint,
+    access: &Access,
+    contents: &pb::BackupContents,
+) -> Result<(), Fault> {
+    if contents.queues > 0 {
+        access.may_with_all(Service::Queue, Verb::Admin)?;
+    }
+    if contents.namespaces > 0 {
+        access.may_with_all(Service::Cache, Verb::Admin)?;
+    }
+    if contents.requires_encryption {
+        entry.demand_encryption().await?;
+    }
+    Ok(())
+}
+
+/// A restore before cluster version 3, where only its tokens show that a cluster was restored: they are `above` those of
+/// the backup.
+async fn raise_tokens(
+    router: &Router,
+    above: FencingToken,
+    start: FencingToken,
+) -> Result<(), Status> {
+    let mut to_raise = Vec::new();
+    for shard in (1..=router.directory().settings.shards).map(ShardId) {
+        match read_present(router, shard, Machine::restore).await? {
+            // An earlier attempt has raised it.
+            Machine::Data(present) if present.last_token() >= above => {}
+            Machine::Data(present) if present.may_begin_above(start) => to_raise.push(shard),
+            Machine::Data(_) | Machine::Meta(_) => {
+                return Err(Fault::from(Refusal::Lock(LockRefusal::NotEmpty { shard })).into());
+            }
+        }
+    }
+    // An earlier attempt has created nothing unless it raised them all.
+    if !to_raise.is_empty() && has_definitions(router).await? {
+        return Err(Fault::from(MetaRefusal::NotEmpty).into());
+    }
+    for shard in to_raise {
+        let raise = Command::Lock(LockCommand::RaiseTokens { above: start });
+        answered(router.command(shard, raise).await.map_err(Fault::from)?)?;
+    }
+    Ok(())
+}
+
+/// True if there is a queue, a namespace, a user or a role.
+async fn has_definitions(router: &Router) -> Result<bool, Fault> {
+    let ask = |query| router.query(ShardId::META, Query::Meta(query));
+    let limit = 1;
+    let queues = ask(MetaQuery::Queues { after: None, limit }).await?;
+    let namespaces = ask(MetaQuery::Namespaces { after: None, limit }).await?;
+    let accounts = following::read(router, 0).await?;
+    Ok(
+        matches!(queues, Answer::Meta(MetaAnswer::Queues(page)) if !page.rows.is_empty())
+            || matches!(namespaces, Answer::Meta(MetaAnswer::Namespaces(page)) if !page.rows.is_empty())
+            || !accounts.users.is_empty()
+            || !accounts.roles.is_empty(),
+    )
+}
+
+/// Reads a backup up to its contents, or to its end if it has none. Returns its head, and the token above which the
+/// restored cluster has to start: one number for all shards, so that the number of shards may differ.
+async fn tokens_above(parts: &mut Source) -> Result<(FencingToken, pb::BackupHead), Status> {
+    let Some(Part::Head(head)) = next(parts).await? else {
+        return Err(bad("a backup begins with its head"));
+    };
+    let mut above = FencingToken(0);
+    for shard in 1..=head.shards {
+        let Some(Part::Shard(described)) = next(parts)
+            .await?
+            .filter(|part| matches!(part, Part::Shard(described) if described.shard == shard))
+        else {
+            return Err(bad(format!("shard {shard} must come next")));
+        };
+        // Only this number is read, so that the backup may be of any earlier format.
+        let last = read_shard(parts, &described, migration::last_token).await?;
+        let found = Shard::new(ShardId(shard)).successor(last);
+        let own = found.tokens_of_successor().ok_or_else(|| {
+            bad(format!(
+                "shard {shard} has given the last tokens that there are"
+            ))
+        })?;
+        above = above.max(own);
+    }
+    let whole = pb::BackupEnd {
+        shards: head.shards,
+        ..pb::BackupEnd::default()
+    };
+    let goes_on = head.contents.is_some();
+    if head.shards == 0 || (!goes_on && next(parts).await? != Some(Part::End(whole))) {
+        return Err(bad("the backup has no end: it was cut short"));
+    }
+    Ok((above, head))
+}
+
+/// What `decode` makes of the present state of a shard of this cluster.
+async fn read_present<T: Send + 'static>(
+    router: &Router,
+    shard: ShardId,
+    decode: fn(&[u8]) -> Result<T, DecodeError>,
+) -> Result<T, Status> {
+    let parts = shard_state::read(router, shard).await;
+    let parts = parts.map_err(Fault::from)?;
+    let mut parts: Source =
+        Box::pin(parts.map(move |message| translate(shard.0, message?).map(Some)));
+    let lost = |what: &str| Status::data_loss(format!("shard {shard} was not read: {what}"));
+    let Some(Part::Shard(described)) = next(&mut parts).await? else {
+        return Err(lost("it has no head"));
+    };
+    let read = read_shard(&mut parts, &described, decode).await;
+    let read = read.map_err(|status| lost(status.message()))?;
+    // Its end is when the next may be read.
+    match next(&mut parts).await? {
+        None => Ok(read),
+        Some(_) => Err(lost("it goes on after its end")),
+    }
+}
+
+async fn read_shard<T: Send + 'static>(
+    parts: &mut Source,
+    described: &pb::BackupShard,
+    decode: fn(&[u8]) -> Result<T, DecodeError>,
+) -> Result<T, Status> {
+    let (shard, total) = (described.shard, described.total_bytes);
+    if total > MAX_SNAPSHOT_BYTES {
+        return Err(bad(format!(
+            "shard {shard} has {total} bytes, which is over the bound of {MAX_SNAPSHOT_BYTES}"
+        )));
+    }
+    let mut state = BytesMut::new();
+    while (state.len() as u64) < total {
+        let Some(Part::Chunk(chunk)) = next(parts).await? else {
+            return Err(bad(format!("shard {shard} ends before its last chunk")));
+        };
+        let in_order = chunk.offset == state.len() as u64;
+        let fits = chunk.offset.saturating_add(chunk.data.len() as u64) <= total;
+        if !in_order || !fits || chunk.data.is_empty() || crc32fast::hash(&chunk.data) != chunk.crc
+        {
+            return Err(bad(format!(
+                "the chunk at {} of shard {shard} is damaged or out of order",
+                chunk.offset
+            )));
+        }
+        state.extend_from_slice(&chunk.data);
+    }
+    let decoded = spawn_blocking(move || decode(&state)).await;
+    decoded
+        .map_err(|_| Status::unavailable("the node is stopping"))?
+        .map_err(|error| {
+            bad(format!(
+                "the state of shard {shard} cannot be read: {error}"
+            ))
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_model::locks::TOKEN_GAP;
+    use tonic::Code;
+
+    use super::*;
+
+    /// A backup of shards that have given as many tokens as their number, in chunks of a few bytes.
+    fn backup(shards: u32) -> Vec<Part> {
+        let head = pb::BackupHead {
+            shards,
+            ..pb::BackupHead::default()
+        };
+        let mut parts = vec![Part::Head(head)];
+        for shard in 1..=shards {
+            let given = Shard::new(ShardId(shard)).successor(FencingToken(u64::from(shard)));
+            let state = Machine::Data(given).snapshot();
+            parts.push(Part::Shard(pb::BackupShard {
+                shard,
+                total_bytes: state.len() as u64,
+                ..pb::BackupShard::default()
+            }));
+            for (at, data) in state.chunks(4).enumerate() {
+                parts.push(Part::Chunk(pb::BackupChunk {
+                    offset: 4 * at as u64,
+                    crc: crc32fast::hash(data),
+                    data: data.to_vec(),
+                }));
+            }
+        }
+        parts.push(Part::End(pb::BackupEnd {
+            shards,
+            ..pb::BackupEnd::default()
+        }));
+        parts
+    }
+
+    async fn check(parts: Vec<Part>) -> Result<FencingToken, Code> {
+        let parts = parts.into_iter().map(|part| Ok(Some(part)));
+        let mut parts: Source = Box::pin(futures::stream::iter(parts));
+        let above = tokens_above(&mut parts).await;
+        above
+            .map(|(above, _)| above)
+            .map_err(|status| status.code())
+    }
+
+    #[tokio::test]
+    async fn a_restore_acts_on_nothing_but_a_whole_backup() {
+        let refused = Err(Code::InvalidArgument);
+        let whole = backup(2);
+        let above = FencingToken(2 + TOKEN_GAP);
+        assert_eq!(check(whole.clone()).await, Ok(above));
+        for at in 0..whole.len() {
+            assert_eq!(check(whole[..at].to_vec()).await, refused, "cut at {at}");
+            let mut missing = whole.clone();
+            missing.remove(at);
+            assert_eq!(check(missing).await, refused, "without part {at}");
+            let mut twice = whole.clone();
+            twice.insert(at, whole[at].clone());
+            // Nothing after the end is read.
+            let last = at + 1 == whole.len();
+            let expected = if last { Ok(above) } else { refused };
+            assert_eq!(check(twice).await, expected, "part {at} twice");
+            let mut damaged = whole.clone();
+            if let Part::Chunk(chunk) = &mut damaged[at] {
+                chunk.data[0] ^= 1;
+                assert_eq!(check(damaged).await, refused, "part {at} damaged");
+            }
+        }
+        for shards in [0, 1, 3] {
+            let mut other = whole.clone();
+            other[0] = Part::Head(pb::BackupHead {
+                shards,
+                ..pb::BackupHead::default()
+            });
+            assert_eq!(check(other).await, refused, "{shards} shards");
+        }
+        let mut swapped = backup(1);
+        swapped.swap(2, 3);
+        assert_eq!(check(swapped).await, refused, "out of order");
+    }
+}

@@ -1,0 +1,235 @@
+//! Claims a cluster for a backup, loads its pieces, and opens the cluster to clients.
+//!
+//! Invariants: no shard is claimed unless all would accept. Pieces are loaded one after another, in the order of the
+//! backup, so that each shard can tell by their numbers which it has. The meta shard finishes first.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use lockstep_model::{
+    CacheCommand, Command, LockRefusal, MetaRefusal, Millis, Refusal, Reply, ShardId,
+    backup::{BackupId, Begin, Phase, Piece, RestoreCommand},
+    body::Body,
+    queue::{PRODUCER_LIFE, route::shard_of_partition},
+};
+use lockstep_proto::cluster::v1 as pb;
+use tonic::Status;
+
+use super::{
+    ask::{Summary, summaries},
+    stream::{PieceReader, bad},
+};
+use crate::{
+    cluster::router::Router, error::fault::Fault, process::clock, service::queues::propagate,
+};
+
+/// How long a replay can be repeated: after that, partitions have forgotten which of its messages they stored.
+const REPLAY_LIFE: Millis = PRODUCER_LIFE;
+
+/// A cluster that is claimed for a backup.
+pub(super) struct Claim {
+    /// True if an earlier restore of it was complete.
+    pub(super) was_finished: bool,
+    /// The last piece that each shard has.
+    steps: BTreeMap<ShardId, u64>,
+}
+
+/// Claims all shards, unless they are claimed for this backup already.
+pub(super) async fn claim(router: &Router, begin: Begin) -> Result<Claim, Fault> {
+    let shards = summaries(router).await?;
+    let meta = shards.first().and_then(|(_, meta, _)| meta.restore);
+    let meta = meta.filter(|restore| restore.backup == begin.backup);
+    let was_finished = meta.is_some_and(|restore| restore.phase == Phase::Finished);
+    if was_finished {
+        // The earlier one may have broken off before it told the data shards.
+        finish(router, begin.backup).await?;
+    }
+    // An import must be able to go on: clients could only take locks meanwhile, and the tokens were raised first.
+    let is_importing = meta.is_some_and(|restore| restore.phase == Phase::Importing);
+    if !is_importing {
+        shards.iter().try_for_each(|shard| check(shard, &begin))?;
+    }
+    if meta.is_none() {
+        to_data_shards(router, RestoreCommand::Begin(begin).into()).await?;
+        run(router, ShardId::META, RestoreCommand::Begin(begin).into()).await?;
+    }
+    let steps = shards.iter();
+    let steps = steps.filter_map(|(shard, it, _)| Some((*shard, it.restore?.step)));
+    Ok(Claim {
+        was_finished,
+        steps: steps.collect(),
+    })
+}
+
+/// Refuses a shard that is in use.
+fn check((shard, summary, _): &Summary, begin: &Begin) -> Result<(), Fault> {
+    let shard = *shard;
+    let why = match summary.restore {
+        None if summary.is_unused => return Ok(()),
+        None if shard == ShardId::META => return Err(MetaRefusal::NotEmpty.into()),
+        None => return Err(Refusal::from(LockRefusal::NotEmpty { shard }).into()),
+        Some(restore) if restore.backup != begin.backup => {
+            "another backup was restored into this cluster"
+        }
+        Some(restore) if restore.is_used => "this cluster was used since this backup was restored",
+        Some(restore) => match restore.phase {
+            Phase::Replaying { since }
+                if clock::now().0.saturating_sub(since.0) > REPLAY_LIFE.0 =>
+            {
+                "the restore of this older backup began over an hour ago, and would store messages twice"
+            }
+            Phase::Importing | Phase::Replaying { .. } | Phase::Finished => return Ok(()),
+        },
+    };
+    let words = format!("{why}: restore into a new cluster");
+    Err(Fault::failed("NOT_EMPTY", words).with("shard", shard))
+}
+
+/// Shows clients what was restored.
+pub(super) async fn finish(router: &Router, backup: BackupId) -> Result<(), Fault> {
+    let finish = Command::from(RestoreCommand::Finish { backup });
+    run(router, ShardId::META, finish.clone()).await?;
+    to_data_shards(router, finish).await
+}
+
+impl Claim {
+    /// Loads all pieces that the cluster lacks. `contents` is what the caller's rights were checked against.
+    pub(super) async fn load(
+        &self,
+        router: &Router,
+        contents: &pb::BackupContents,
+        mut pieces: PieceReader,
+    ) -> Result<(), Status> {
+        let mut step = 0;
+        while let Some((piece, bodies)) = pieces.read().await? {
+            step += 1;
+            if !is_announced(&piece, contents) {
+                return Err(bad("the contents are not those that the head describes"));
+            }
+            if !self.was_finished {
+                self.load_piece(router, step, piece, bodies).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn load_piece(
+        &self,
+        router: &Router,
+        step: u64,
+        piece: Piece,
+        bodies: Vec<Bytes>,
+    ) -> Result<(), Fault> {
+        let import = |shard, piece, bodies| self.import(router, shard, step, piece, bodies);
+        let directory = router.directory();
+        match piece {
+            Piece::Queues(ref records) => {
+                import(ShardId::META, piece.clone(), bodies).await?;
+                let told = records.iter().map(|it| propagate::tell_hosts(router, it));
+                try_join_all(told).await?;
+            }
+            Piece::Namespaces(ref records) => {
+                import(ShardId::META, piece.clone(), bodies).await?;
+                let told = records.iter().map(|record| {
+                    let set = CacheCommand::Set {
+                        namespace: record.namespace,
+                        revision: record.revision,
+                        definition: record.definition.clone(),
+                    };
+                    to_data_shards(router, set.into())
+                });
+                try_join_all(told).await?;
+            }
+            Piece::Messages { ref items, .. } if items.is_empty() => {}
+            Piece::Messages { partition, .. } => {
+                let shards = directory.settings.shards;
+                let shard = shard_of_partition(partition.queue, partition.number, shards);
+                import(shard, piece, bodies).await?;
+            }
+            Piece::Values { taken, values } => {
+                let mut shares: BTreeMap<ShardId, (Vec<_>, Vec<_>)> = BTreeMap::new();
+                let mut bodies = bodies.into_iter();
+                for value in values {
+                    let shard = directory.shard_of_cache_key(&value.key);
+                    let (own_values, own_bodies) = shares.entry(shard).or_default();
+                    own_bodies.extend(value.body.and_then(|_| bodies.next()));
+                    own_values.push(value);
+                }
+                let imports = shares.into_iter().map(|(shard, (values, bodies))| {
+                    import(shard, Piece::Values { taken, values }, bodies)
+                });
+                try_join_all(imports).await?;
+            }
+            Piece::LastQueue(_) | Piece::Accounts(_) => {
+                import(ShardId::META, piece, bodies).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn import(
+        &self,
+        router: &Router,
+        shard: ShardId,
+        step: u64,
+        piece: Piece,
+        bytes: Vec<Bytes>,
+    ) -> Result<(), Fault> {
+        if self.steps.get(&shard).is_some_and(|done| step <= *done) {
+            return Ok(());
+        }
+        let bodies = bytes.iter().map(|bytes| Body {
+            // A piece is far shorter.
+            length: u32::try_from(bytes.len()).unwrap_or(u32::MAX),
+            checksum: crc32fast::hash(bytes),
+        });
+        let command = RestoreCommand::Import {
+            step,
+            piece,
+            bodies: bodies.collect(),
+        };
+        accepted(router.store(shard, command.into(), bytes).await?)
+    }
+}
+
+fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
+    let may_require = |requires: bool| contents.requires_encryption || !requires;
+    match piece {
+        Piece::Queues(records) => records
+            .iter()
+            .all(|it| contents.queues > 0 && may_require(it.definition.require_encryption)),
+        Piece::Namespaces(records) => records
+            .iter()
+            .all(|it| contents.namespaces > 0 && may_require(it.definition.require_encryption)),
+        Piece::Messages { .. }
+        | Piece::Values { .. }
+        | Piece::LastQueue(_)
+        | Piece::Accounts(_) => true,
+    }
+}
+
+async fn to_data_shards(router: &Router, command: Command) -> Result<(), Fault> {
+    let shards = (1..=router.directory().settings.shards).map(ShardId);
+    let all = shards.map(|shard| run(router, shard, command.clone()));
+    try_join_all(all).await.map(drop)
+}
+
+async fn run(router: &Router, shard: ShardId, command: Command) -> Result<(), Fault> {
+    accepted(router.command(shard, command).await?)
+}
+
+fn accepted(reply: Reply) -> Result<(), Fault> {
+    if let Reply::Refused(Refusal::Malformed { what }) = reply {
+        return Err(Fault::invalid("part", what));
+    }
+    if let Reply::Refused(refusal @ Refusal::Queue(_)) = reply {
+        let mut fault = Fault::from(refusal);
+        fault.message = format!(
+            "the backup does not fit: restore it into a new cluster with more shards ({})",
+            fault.message
+        );
+        return Err(fault);
+    }
+    propagate::answered(reply).map(drop)
+}

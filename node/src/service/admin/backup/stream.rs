@@ -1,0 +1,134 @@
+//! The parts of a backup on their way to and from a client, and the pieces in them.
+//!
+//! A piece is the model's encoding of a [`Piece`] and then its bodies, cut into chunks.
+//!
+//! Invariant: no wait for the client is longer than [`PROGRESS`].
+
+use std::pin::Pin;
+
+use bytes::{Bytes, BytesMut};
+use futures::{Stream, TryStreamExt as _};
+use lockstep_model::{
+    backup::Piece,
+    codec::{Decode as _, FORMAT_VERSION, Reader, encode_versioned},
+};
+use lockstep_proto::cluster::v1::{self as pb, backup_part::Part};
+use tokio::{sync::mpsc, time::timeout};
+use tonic::Status;
+
+use crate::{
+    cluster::{replication::snapshot_send::CHUNK_BYTES, shard_state::PROGRESS},
+    error::fault::Fault,
+};
+
+/// Most bytes of a piece: the largest message or value, and room for what is known of it.
+const MAX_PIECE_BYTES: usize = 20 << 20;
+
+/// Where the parts of a backup go.
+pub(super) type Sender = mpsc::Sender<Result<pb::BackupResponse, Status>>;
+
+/// The parts of a backup that is read; none stands for one of an unknown kind.
+pub(super) type Source = Pin<Box<dyn Stream<Item = Result<Option<Part>, Status>> + Send>>;
+
+pub(super) async fn put(parts: &Sender, part: Part) -> Result<(), Status> {
+    let part = Some(pb::BackupPart { part: Some(part) });
+    let sent = timeout(PROGRESS, parts.send(Ok(pb::BackupResponse { part }))).await;
+    sent.map_err(|_| slow("taken"))?
+        .map_err(|_| Status::cancelled("nobody takes the backup"))
+}
+
+/// The next part; none at the end, and for one of an unknown kind.
+pub(super) async fn next(parts: &mut Source) -> Result<Option<Part>, Status> {
+    let next = timeout(PROGRESS, parts.try_next()).await;
+    Ok(next.map_err(|_| slow("sent"))??.flatten())
+}
+
+fn slow(what: &str) -> Status {
+    let seconds = PROGRESS.as_secs();
+    Status::deadline_exceeded(format!("no part of the backup was {what} for {seconds} s"))
+}
+
+/// The parts are not those of a whole backup.
+pub(super) fn bad(what: impl Into<String>) -> Status {
+    Fault::invalid("part", what).into()
+}
+
+/// Sends pieces.
+pub(super) struct PieceWriter<'a> {
+    pub(super) parts: &'a Sender,
+    /// The bytes that were sent so far.
+    pub(super) offset: u64,
+}
+
+impl PieceWriter<'_> {
+    pub(super) async fn write(&mut self, piece: &Piece, bodies: &[Bytes]) -> Result<(), Status> {
+        let mut bytes = encode_versioned(piece);
+        bodies.iter().for_each(|body| bytes.extend_from_slice(body));
+        let end = self.offset + bytes.len() as u64;
+        for data in bytes.chunks(CHUNK_BYTES) {
+            let offset = self.offset;
+            self.offset += data.len() as u64;
+            let chunk = pb::BackupPieceChunk {
+                offset,
+                data: data.to_vec(),
+                crc: crc32fast::hash(data),
+                ends_piece: self.offset == end,
+            };
+            put(self.parts, Part::PieceChunk(chunk)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Receives pieces.
+pub(super) struct PieceReader {
+    pub(super) parts: Source,
+    /// The bytes that were received so far.
+    pub(super) offset: u64,
+}
+
+impl PieceReader {
+    /// The next piece with its bodies; none after the last, if the backup is whole.
+    pub(super) async fn read(&mut self) -> Result<Option<(Piece, Vec<Bytes>)>, Status> {
+        let mut bytes = BytesMut::new();
+        loop {
+            let chunk = match next(&mut self.parts).await? {
+                Some(Part::PieceChunk(chunk)) => chunk,
+                Some(Part::End(end)) if bytes.is_empty() && end.piece_bytes == self.offset => {
+                    return Ok(None);
+                }
+                Some(Part::Head(_) | Part::Shard(_) | Part::Chunk(_) | Part::End(_)) | None => {
+                    return Err(bad("the backup has no end: it was cut short"));
+                }
+            };
+            let is_whole = !chunk.data.is_empty() && crc32fast::hash(&chunk.data) == chunk.crc;
+            let fits = bytes.len() + chunk.data.len() <= MAX_PIECE_BYTES;
+            if chunk.offset != self.offset || !is_whole || !fits {
+                return Err(bad(format!(
+                    "the contents are damaged or out of order at byte {}",
+                    self.offset
+                )));
+            }
+            self.offset += chunk.data.len() as u64;
+            bytes.extend_from_slice(&chunk.data);
+            if chunk.ends_piece {
+                let piece = decode(&bytes.freeze()).map(Some);
+                return piece.map_err(|why| bad(format!("the contents cannot be read: {why}")));
+            }
+        }
+    }
+}
+
+fn decode(bytes: &Bytes) -> Result<(Piece, Vec<Bytes>), Box<dyn std::error::Error>> {
+    let mut input = Reader::new(bytes);
+    if input.byte()? != FORMAT_VERSION {
+        return Err("a later release wrote them".into());
+    }
+    let piece = Piece::decode_from(&mut input)?;
+    let mut bodies = Vec::new();
+    for body in piece.bodies() {
+        bodies.push(bytes.slice_ref(input.take(body.length as usize)?));
+    }
+    input.finish()?;
+    Ok((piece, bodies))
+}

@@ -1,0 +1,23 @@
+//! The cache service: it takes calls to the agents and homes of [`crate::service::cache::coherence`].
+//!
+//! `service` is what gRPC calls. `execute` hands operations to this node's agent (`here`), or to the agent where the home
+//! is (`through`). An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
+//! caches `borrow` lines.
+//!
+//! Invariant: it keeps no lines and decides about none.
+
+pub mod borrow;
+pub mod coherence;
+pub mod convert;
+pub mod definitions;
+pub mod execute;
+pub mod here;
+pub mod inspect;
+mod redis;
+pub mod renewal;
+mod reporting;
+pub mod scan;
+pub mod service;
+pub mod through;
+pub mod uplink;
+pub mod watch;

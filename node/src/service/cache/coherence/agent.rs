@@ -1,0 +1,402 @@
+//! This node's cache controller: it answers from its lines, and asks their homes for what it lacks.
+//!
+//! Invariants: a value is shown only if its line's lease was still open after the line was read; the bytes of lines,
+//! and of calls that wait, are bounded.
+
+mod calls;
+mod eviction;
+mod lending;
+mod limits;
+mod write_back;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::{BuildHasher as _, RandomState},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use lockstep_model::{
+    Millis, NodeId, Serial, ShardId,
+    cache::{
+        id::{
+            AgentId, BootTime, CacheKey, CacheValue, ClientId, LeaseNumber, NamespaceId, Term,
+            Version,
+        },
+        lease::Timing,
+        line::{Access, Line, LineEffect, LineEvent, Mesi, deadline},
+        message::{LineToAgent, LineToHome},
+        operation::Operation,
+        quota::Counted,
+    },
+};
+use parking_lot::RwLock;
+use tokio::sync::Notify;
+
+pub use self::calls::Pending;
+use super::{
+    children::Children,
+    counts::{Counts, Holding},
+    lease::{Lease, NoRoom},
+    lines::{Policy, Room, Segment},
+    now,
+};
+use crate::service::cache::coherence::message::Letter;
+
+/// Parts of the lines that are locked apart: several for each core of a large machine.
+const SEGMENTS: usize = 64;
+/// Most bytes of calls that wait for homes: some of the largest values. Less on a small node.
+const MAX_WAITING_BYTES: usize = 128 << 20;
+/// Bytes that a call takes beside its value, about.
+const CALL_BYTES: usize = 256;
+/// How long a call may take: an election, and the wait of a new home for agents that are gone.
+pub const CALL_TIMEOUT: Duration = Duration::from_millis(PATIENCE.0);
+/// How long a call waits for a key that only an absent Redis may know: as long as a short interruption lasts.
+const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for what a client has sent: from then on nobody waits for it.
+pub const PATIENCE: Millis = Millis(10_000);
+
+/// See the module.
+pub struct Agent {
+    /// Who it is, to homes.
+    pub id: AgentId,
+    /// Notified when a shard is used for the first time.
+    pub wanted: Notify,
+    /// Notified when there is something to report to a home.
+    pub reports_due: Notify,
+    /// How long leases are.
+    pub timing: Timing,
+    /// What it did.
+    pub counts: Counts,
+    /// The near caches that borrow its lines.
+    pub children: Children,
+    leases: BTreeMap<ShardId, Lease>,
+    segments: Box<[RwLock<Segment>]>,
+    hasher: RandomState,
+    room: Room,
+    /// The segment that a sweep looks at next.
+    hand: AtomicUsize,
+    /// Bytes of calls that wait.
+    waiting: Arc<AtomicUsize>,
+    /// The most of these.
+    max_waiting: AtomicUsize,
+    /// True while this node's memory leaves the cache no room to grow.
+    is_short_of_memory: AtomicBool,
+    /// True once nothing is acknowledged before it is committed.
+    is_stopping: AtomicBool,
+    calls: AtomicU64,
+    /// Stands for clients that do not number what they do.
+    client: ClientId,
+    serials: AtomicU64,
+}
+
+/// By what a client has its operation carried out once.
+#[derive(Clone, Copy, Debug)]
+pub struct Identity {
+    /// The client.
+    pub client: ClientId,
+    /// Its number of the operation.
+    pub serial: Serial,
+    /// True if it may have been carried out before.
+    pub is_repeat: bool,
+    /// How long after it was sent the client gives it up.
+    pub patience: Millis,
+}
+
+/// What is asked of a key.
+#[derive(Clone, Debug)]
+pub struct Asked {
+    /// The key.
+    pub key: CacheKey,
+    /// Its shard.
+    pub shard: ShardId,
+    /// When writes are acknowledged.
+    pub policy: Policy,
+    /// What the limit of its namespace counts, if there is one.
+    pub limit: Option<Counted>,
+    /// None: doing it again may have an effect again.
+    pub identity: Option<Identity>,
+    /// When it was sent, as far as is known.
+    pub sent: BootTime,
+    /// The operation.
+    pub operation: Operation,
+}
+
+/// Why a call is not answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallError {
+    /// Nothing was done: too much waits.
+    Busy,
+    /// Nothing was done: the home's node has no room.
+    NoRoom(ShardId, NoRoom),
+    /// Nothing was done: the key's home does not answer.
+    NoHome(ShardId),
+    /// Nothing was done: the key's home cannot ask the Redis behind it.
+    NoRedis,
+    /// The key's home does not answer, and what became of the call is unknown.
+    Unknown(ShardId),
+    /// The namespace was deleted, with all its keys.
+    NamespaceGone(NamespaceId),
+}
+
+impl Agent {
+    /// One without lines. It has leases from the homes of these shards, and its lines take up to `capacity` bytes.
+    #[must_use]
+    pub fn new(
+        node: NodeId,
+        shards: impl Iterator<Item = ShardId>,
+        timing: Timing,
+        capacity: usize,
+    ) -> Self {
+        Self {
+            id: AgentId {
+                node,
+                incarnation: rand::random(),
+            },
+            wanted: Notify::new(),
+            reports_due: Notify::new(),
+            timing,
+            counts: Counts::default(),
+            children: Children::default(),
+            leases: shards.map(|shard| (shard, Lease::new(shard))).collect(),
+            segments: (0..SEGMENTS).map(|_| RwLock::default()).collect(),
+            hasher: RandomState::new(),
+            room: Room::new(capacity),
+            hand: AtomicUsize::new(0),
+            waiting: Arc::default(),
+            max_waiting: AtomicUsize::new(MAX_WAITING_BYTES),
+            is_short_of_memory: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
+            calls: AtomicU64::new(1),
+            client: ClientId(rand::random()),
+            serials: AtomicU64::new(1),
+        }
+    }
+
+    /// The leases from homes.
+    pub fn leases(&self) -> impl Iterator<Item = &Lease> {
+        self.leases.values()
+    }
+
+    /// The lease from the home of a shard.
+    pub fn lease(&self, shard: ShardId) -> Option<&Lease> {
+        self.leases.get(&shard)
+    }
+
+    fn hash(&self, namespace: NamespaceId, name: &[u8]) -> u64 {
+        self.hasher.hash_one((namespace, name))
+    }
+
+    fn hash_of(&self, key: &CacheKey) -> u64 {
+        self.hash(key.namespace(), key.name())
+    }
+
+    fn segment(&self, hash: u64) -> &RwLock<Segment> {
+        // The table uses the other bits.
+        let place = (hash >> 48) as usize % SEGMENTS;
+        #[expect(clippy::indexing_slicing, reason = "there are SEGMENTS of them")]
+        &self.segments[place]
+    }
+
+    /// What a key holds, if that is known here for sure.
+    #[must_use]
+    pub fn hit(
+        &self,
+        namespace: NamespaceId,
+        name: &[u8],
+    ) -> Option<(Option<CacheValue>, Version)> {
+        let hash = self.hash(namespace, name);
+        let segment = self.segment(hash).read();
+        let slot = segment.get(hash, namespace, name)?;
+        let lease = self.leases.get(&slot.shard)?.read();
+        // Read last: the value was the latest at this moment.
+        let now = now();
+        let found = slot.hit(now, &lease.link)?;
+        slot.mark();
+        let hits = match slot.mesi(now, &lease.link) {
+            Mesi::Shared => &segment.hits.shared,
+            Mesi::Exclusive | Mesi::Modified | Mesi::Invalid => &segment.hits.exclusive,
+        };
+        hits.fetch_add(1, Ordering::Relaxed);
+        Some(found)
+    }
+
+    /// A home says something about a line.
+    pub fn receive(self: &Arc<Self>, letter: Letter<LineToAgent>) {
+        let hash = self.hash_of(&letter.key);
+        let mut segment = self.segment(hash).write();
+        let under = Some((letter.shard, letter.term, letter.lease));
+        let is_outdated = matches!(
+            letter.message,
+            LineToAgent::Recall {
+                may_read: false,
+                ..
+            }
+        );
+        let expires = letter.ttl.and_then(|left| {
+            let open = segment.if_open(hash, &letter.key)?;
+            Some(deadline(open.sent, left))
+        });
+        let event = match expires {
+            Some(expires) => LineEvent::ReceiveExpiring(letter.message, expires),
+            None => LineEvent::Receive(letter.message),
+        };
+        self.step(&mut segment, hash, &letter.key, under, event);
+        if is_outdated {
+            self.drop_outdated(&mut segment, hash, &letter.key);
+        }
+        self.make_room(&mut segment);
+        drop(segment);
+        self.sweep();
+    }
+
+    /// Namespaces of which it may have lines.
+    #[must_use]
+    pub fn namespaces(&self) -> BTreeSet<NamespaceId> {
+        let mut all = BTreeSet::new();
+        for segment in &self.segments {
+            all.extend(segment.read().namespaces());
+        }
+        all
+    }
+
+    /// A namespace was deleted: nobody is told any more that something was written there. Its lines go with the
+    /// next calls of [`Self::fit`].
+    pub fn forget(&self, namespace: NamespaceId) {
+        for segment in &self.segments {
+            let mut segment = segment.write();
+            segment.waiting.retain(|_, (of, _)| *of != namespace);
+            segment.begin_purge(namespace);
+        }
+    }
+
+    /// The lease from a shard's home has begun: what waits for it goes on.
+    pub fn leased(self: &Arc<Self>, shard: ShardId) {
+        for segment in &self.segments {
+            let mut segment = segment.write();
+            let busy: Vec<_> = segment.busy.iter().cloned().collect();
+            for key in busy {
+                let hash = self.hash_of(&key);
+                if segment
+                    .if_open(hash, &key)
+                    .is_some_and(|slot| slot.shard == shard)
+                {
+                    self.step(&mut segment, hash, &key, None, LineEvent::LeaseChanged);
+                }
+            }
+        }
+    }
+
+    /// Something happens to a line; if a home says it, then under a lease, or it is ignored.
+    fn step(
+        self: &Arc<Self>,
+        segment: &mut Segment,
+        hash: u64,
+        key: &CacheKey,
+        under: Option<(ShardId, Term, LeaseNumber)>,
+        event: LineEvent,
+    ) {
+        let mut stray = Line::default();
+        let slot = segment.get(hash, key.namespace(), key.name());
+        let shard = slot.map(|slot| slot.shard);
+        let shard = shard.or(under.map(|(shard, ..)| shard));
+        let Some(lease) = shard.and_then(|shard| self.leases.get(&shard)) else {
+            return;
+        };
+        let present = lease.read();
+        let stands = |(shard, term, number)| {
+            (lease.shard, present.link.term(), present.link.lease()) == (shard, term, number)
+        };
+        if !under.is_none_or(stands) {
+            return;
+        }
+        self.counts.event(&event);
+        let slot = segment.open(hash, key);
+        let policy = slot.as_ref().map_or(Policy::Durable, |slot| slot.policy);
+        let mut requests = lease.next_request();
+        let mut access = Access {
+            now: now(),
+            link: &present.link,
+            acknowledge: policy.acknowledge(),
+            requests: &mut requests,
+            allowance: None,
+        };
+        let effects = match slot {
+            Some(slot) => {
+                let effects = self.step_line(lease, slot, &mut access, event);
+                if effects.iter().any(awaits_answer) {
+                    slot.sent = access.now;
+                }
+                if let Policy::Local(delay) = policy
+                    && slot.line.has_unsent()
+                    && !std::mem::replace(&mut slot.is_to_flush, true)
+                {
+                    self.flush_later(key.clone(), Duration::from_millis(delay.0));
+                }
+                effects
+            }
+            None => stray.step(&mut access, event),
+        };
+        segment.settle(hash, key, &self.room);
+        for effect in effects {
+            match effect {
+                LineEffect::Answer(call, reply) => {
+                    if let Some((_, answer)) = segment.waiting.remove(&call.id) {
+                        let _ = answer.send(reply);
+                    }
+                }
+                LineEffect::Lost => Counts::count(&self.counts.lost_writes),
+                LineEffect::Send(message) => {
+                    self.counts.sent(&message);
+                    present.send(lease.shard, key, message);
+                }
+            }
+        }
+    }
+
+    /// What it has. Looks at every line.
+    #[must_use]
+    pub fn holding(&self) -> Holding {
+        let mut holding = Holding::default();
+        for segment in &self.segments {
+            let segment = segment.read();
+            for slot in segment.slots() {
+                if let Some(lease) = self.leases.get(&slot.shard) {
+                    holding.add(slot.mesi(now(), &lease.read().link), slot.bytes());
+                }
+            }
+            holding.hits_exclusive += segment.hits.exclusive.load(Ordering::Relaxed);
+            holding.hits_shared += segment.hits.shared.load(Ordering::Relaxed);
+        }
+        holding.bytes = self.room.used() as u64;
+        holding
+    }
+
+    /// The state of a key's line, and the version that it has.
+    #[must_use]
+    pub fn inspect(&self, key: &CacheKey) -> (Mesi, Option<Version>) {
+        let hash = self.hash_of(key);
+        let segment = self.segment(hash).read();
+        let slot = segment.get(hash, key.namespace(), key.name());
+        let lease = slot.and_then(|slot| self.leases.get(&slot.shard));
+        let (Some(slot), Some(lease)) = (slot, lease) else {
+            return (Mesi::Invalid, None);
+        };
+        let lease = lease.read();
+        (slot.mesi(now(), &lease.link), slot.version())
+    }
+}
+
+/// True for a message that the home answers. A line has one of them under way at a time.
+const fn awaits_answer(effect: &LineEffect) -> bool {
+    matches!(
+        effect,
+        LineEffect::Send(LineToHome::Ask { .. } | LineToHome::Write { .. })
+    )
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,263 @@
+//! Calls that no hit answers, from their admission to their answer.
+//!
+//! Invariants: the calls of a key are carried out in the order in which they were enqueued; a call whose caller is
+//! gone is given up.
+
+use std::{
+    collections::HashSet,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use lockstep_model::{
+    Serial, ShardId,
+    cache::{
+        id::{CacheKey, CallId},
+        line::{LineEvent, Mesi},
+        operation::{Call, CallReply, Operation},
+    },
+};
+use tokio::{sync::oneshot, time::timeout};
+
+use super::{
+    Agent, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, Identity, PATIENCE,
+};
+use crate::service::cache::coherence::{
+    counts::Counts,
+    lease::{Lease, NoRoom},
+    lines::{Policy, Segment},
+    now,
+};
+
+/// A call that has its place among those of its key.
+pub struct Pending {
+    agent: Arc<Agent>,
+    id: CallId,
+    key: CacheKey,
+    shard: ShardId,
+    answer: oneshot::Receiver<CallReply>,
+    /// True if it was answered or given up.
+    is_over: bool,
+    _bytes: Held,
+}
+
+/// Nobody waits for it any more: its client may ask another node.
+impl Drop for Pending {
+    fn drop(&mut self) {
+        if !self.is_over {
+            self.agent.give_up(&self.key, self.id);
+        }
+    }
+}
+
+/// Bytes of a call, for as long as its caller waits.
+struct Held {
+    waiting: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.waiting.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+impl Pending {
+    /// Waits for the answer.
+    ///
+    /// # Errors
+    /// If there is none in time.
+    pub async fn wait(mut self) -> Result<CallReply, CallError> {
+        let mut answer = timeout(CUT_OFF_TIMEOUT, &mut self.answer).await;
+        if answer.is_err() && !self.agent.is_cut_off(self.shard, &self.key) {
+            let left = CALL_TIMEOUT.saturating_sub(CUT_OFF_TIMEOUT);
+            answer = timeout(left, &mut self.answer).await;
+        }
+        let is_cut_off = answer.is_err() && self.agent.is_cut_off(self.shard, &self.key);
+        self.is_over = true;
+        match answer {
+            Ok(Ok(reply)) => Ok(reply),
+            Ok(Err(_)) => Err(CallError::NamespaceGone(self.key.namespace())),
+            Err(_) if self.agent.give_up(&self.key, self.id) => Err(match is_cut_off {
+                true => CallError::NoRedis,
+                false => CallError::NoHome(self.shard),
+            }),
+            Err(_) => Err(CallError::Unknown(self.shard)),
+        }
+    }
+}
+
+impl Agent {
+    /// Counts what a call takes, if there is room for it.
+    fn admit(
+        &self,
+        lease: &Lease,
+        key: &CacheKey,
+        operation: &Operation,
+    ) -> Result<Held, CallError> {
+        let value = match operation {
+            Operation::Put { value, .. } => Some(value.as_bytes().len()),
+            Operation::Add { .. } => Some(0),
+            Operation::Get | Operation::Delete { .. } | Operation::Touch { .. } => None,
+        };
+        let is_short = self.is_short_of_memory.load(Ordering::Relaxed);
+        if value.is_some()
+            && let Some(no_room) = lease
+                .refuses_growth()
+                .or(is_short.then_some(NoRoom::Memory))
+        {
+            return Err(CallError::NoRoom(lease.shard, no_room));
+        }
+        let bytes = CALL_BYTES + key.name().len() + value.unwrap_or_default();
+        let waiting = self.waiting.fetch_add(bytes, Ordering::Relaxed);
+        let held = Held {
+            waiting: Arc::clone(&self.waiting),
+            bytes,
+        };
+        match waiting > self.max_waiting.load(Ordering::Relaxed) {
+            true => Err(CallError::Busy),
+            false => Ok(held),
+        }
+    }
+
+    /// Makes room for another line. Lines that cannot go may take as much again as lines may.
+    fn find_room(self: &Arc<Self>) -> Result<(), CallError> {
+        self.sweep();
+        let max_waiting = self.max_waiting.load(Ordering::Relaxed);
+        match self.room.used() / 2 > self.room.capacity().max(max_waiting) {
+            true => Err(CallError::Busy),
+            false => Ok(()),
+        }
+    }
+
+    /// Enqueues a single call and starts it, before another call can change its line's policy.
+    ///
+    /// # Errors
+    /// If there is no room for it.
+    pub fn begin(self: &Arc<Self>, asked: Asked) -> Result<Pending, CallError> {
+        self.find_room()?;
+        self.begin_without_room(asked)
+    }
+
+    /// As [`Self::begin`], for a call that adds nothing to the lines.
+    pub(super) fn begin_without_room(self: &Arc<Self>, asked: Asked) -> Result<Pending, CallError> {
+        self.enter(asked, |segment, hash, key| self.go_on(segment, hash, key))
+    }
+
+    /// Carries enqueued calls out. Those of one key share a commit.
+    pub fn start<'a>(self: &Arc<Self>, calls: impl IntoIterator<Item = &'a Pending>) {
+        let keys: HashSet<_> = calls.into_iter().map(|call| &call.key).collect();
+        for key in keys {
+            let hash = self.hash_of(key);
+            self.go_on(&mut self.segment(hash).write(), hash, key);
+        }
+    }
+
+    fn go_on(self: &Arc<Self>, segment: &mut Segment, hash: u64, key: &CacheKey) {
+        self.step(segment, hash, key, None, LineEvent::LeaseChanged);
+        self.make_room(segment);
+    }
+
+    /// Gives a call its place among those of its key. [`Self::start`] has to follow.
+    ///
+    /// # Errors
+    /// If there is no room for it.
+    pub fn enqueue(self: &Arc<Self>, asked: Asked) -> Result<Pending, CallError> {
+        self.find_room()?;
+        self.enter(asked, |segment, hash, key| {
+            segment.settle(hash, key, &self.room);
+        })
+    }
+
+    /// Enqueues a call, and runs `then` under the same lock.
+    fn enter(
+        self: &Arc<Self>,
+        asked: Asked,
+        then: impl FnOnce(&mut Segment, u64, &CacheKey),
+    ) -> Result<Pending, CallError> {
+        let Asked {
+            key,
+            shard,
+            policy,
+            limit,
+            identity,
+            sent,
+            operation,
+        } = asked;
+        let lease = self.leases.get(&shard).ok_or(CallError::NoHome(shard))?;
+        let held = self.admit(lease, &key, &operation)?;
+        let policy = match self.is_stopping.load(Ordering::Relaxed) {
+            true => Policy::Durable,
+            false => policy,
+        };
+        let identity = identity.unwrap_or_else(|| Identity {
+            client: self.client,
+            serial: Serial(self.serials.fetch_add(1, Ordering::Relaxed)),
+            is_repeat: false,
+            patience: PATIENCE,
+        });
+        let now = now();
+        if !operation.only_reads() {
+            Counts::count(&self.counts.writes);
+        }
+        if !lease.read().link.is_open(now) {
+            Counts::count(&self.counts.lease_waits);
+        }
+        let id = CallId(self.calls.fetch_add(1, Ordering::Relaxed));
+        let call = Call {
+            id,
+            client: identity.client,
+            serial: identity.serial,
+            is_repeat: identity.is_repeat,
+            age: now.since(sent),
+            patience: identity.patience.min(PATIENCE),
+            operation,
+        };
+        let (sender, answer) = oneshot::channel();
+        let hash = self.hash_of(&key);
+        {
+            let mut segment = self.segment(hash).write();
+            let open = segment.open_or_insert(hash, &key, shard, &self.hasher);
+            let open = open.ok_or(CallError::Busy)?;
+            open.policy = policy;
+            // A line that owes its quota something keeps its limit.
+            open.limit = limit.or(open.limit);
+            open.line.enqueue(now, call);
+            let namespace = key.namespace();
+            segment.waiting.insert(id, (namespace, sender));
+            then(&mut segment, hash, &key);
+        }
+        if lease.want() {
+            self.wanted.notify_waiters();
+        }
+        Ok(Pending {
+            agent: Arc::clone(self),
+            id,
+            key,
+            shard,
+            answer,
+            is_over: false,
+            _bytes: held,
+        })
+    }
+
+    /// True if a key is not here, and its home cannot ask the Redis behind it.
+    fn is_cut_off(&self, shard: ShardId, key: &CacheKey) -> bool {
+        let lease = self.leases.get(&shard);
+        let is_cut_off = lease.is_some_and(|lease| lease.is_cut_off(key.namespace()));
+        is_cut_off && self.inspect(key).0 == Mesi::Invalid
+    }
+
+    /// True if a call was not carried out, and will not be.
+    fn give_up(&self, key: &CacheKey, id: CallId) -> bool {
+        let hash = self.hash_of(key);
+        let mut segment = self.segment(hash).write();
+        segment.waiting.remove(&id);
+        let open = segment.if_open(hash, key);
+        let is_undone = open.is_some_and(|open| open.line.give_up(id));
+        segment.settle(hash, key, &self.room);
+        is_undone
+    }
+}

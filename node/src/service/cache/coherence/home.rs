@@ -1,0 +1,589 @@
+//! The home of a shard's keys, where the shard is led.
+//!
+//! Invariants: there is one home in a term, made once all entries of earlier terms are applied here; it gives leases
+//! only while a majority has confirmed the leader; and what it proposes is repeated until it is applied, or refused for
+//! good.
+
+mod expiry;
+mod limits;
+mod saving;
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use lockstep_model::{
+    CacheCommand, CacheRefusal, Machine, Refusal, Reply, ShardId,
+    body::BodyRef,
+    cache::{
+        content::{Answers, Content},
+        home::{Granted, HolderView, Home, HomeEffect, HomeEvent, Proposal},
+        id::{AgentId, BootTime, CacheKey, CacheValue, LeaseNumber, NamespaceId, Term, Version},
+        lease::{Renewal, Timing},
+        memory::{command::RowWrite, definition::MAX_BYTES},
+        message::{LineToAgent, LineToHome, ToHome},
+    },
+};
+use openraft::{ServerState, async_runtime::WatchReceiver as _};
+use parking_lot::{Mutex, RwLock};
+use tokio::{
+    sync::Notify,
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
+};
+use tokio_util::sync::CancellationToken;
+
+pub use self::limits::EVICTED_KEYS;
+use self::{
+    limits::Limits,
+    saving::{Loaded, Savers},
+};
+use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
+use crate::{
+    net::{directory::Directory, request::RequestError},
+    replica::Replica,
+    service::cache::coherence::message::Letter,
+};
+
+/// How often leases and ages are looked at: a writer waits for so much longer, and an expired value keeps its room.
+const TICK: Duration = Duration::from_millis(100);
+/// Pause before something is proposed, or read, again.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// The homes on this node.
+pub struct Homes {
+    timing: Timing,
+    homes: RwLock<BTreeMap<ShardId, Arc<ShardHome>>>,
+}
+
+/// See the module. It is there while the replica is, and has a home while that leads.
+pub struct ShardHome {
+    replica: Arc<Replica>,
+    directory: Arc<Directory>,
+    downlinks: Arc<Downlinks>,
+    timing: Timing,
+    home: Mutex<Option<Home>>,
+    /// Notified when a home begins, or admits an agent.
+    changed: Notify,
+    /// True while a command to forget is proposed.
+    forgets: AtomicBool,
+    /// What serves namespaces that have a Redis behind them.
+    savers: Savers,
+    /// What holds namespaces to their limits.
+    limits: Limits,
+}
+
+/// What became of a renewal, and what the agent is to know beside it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Renewed {
+    /// The term of the home; none if there is none.
+    pub term: Option<Term>,
+    /// True if the agent has the lease.
+    pub is_renewed: bool,
+    /// Why nothing is to be written that needs more room.
+    pub no_room: Option<NoRoom>,
+    /// Namespaces that have all the bytes here that they may have.
+    pub full: HashSet<NamespaceId>,
+    /// Namespaces that have a limit.
+    pub limited: HashSet<NamespaceId>,
+    /// Namespaces that were deleted.
+    pub gone: Vec<NamespaceId>,
+    /// Namespaces whose Redis does not answer.
+    pub cut_off: Vec<NamespaceId>,
+}
+
+impl Homes {
+    /// None yet.
+    #[must_use]
+    pub const fn new(timing: Timing) -> Self {
+        Self {
+            timing,
+            homes: RwLock::new(BTreeMap::new()),
+        }
+    }
+
+    /// The home of a shard with a replica here.
+    #[must_use]
+    pub fn get(&self, shard: ShardId) -> Option<Arc<ShardHome>> {
+        self.homes.read().get(&shard).cloned()
+    }
+
+    /// All that are here.
+    #[must_use]
+    pub fn all(&self) -> Vec<Arc<ShardHome>> {
+        self.homes.read().values().cloned().collect()
+    }
+
+    /// An agent says something about a line.
+    pub fn receive(&self, agent: AgentId, letter: Letter<LineToHome>) {
+        if let Some(home) = self.get(letter.shard) {
+            if matches!(letter.message, LineToHome::Ask { .. }) {
+                home.expire_first(letter.term, &letter.key);
+            }
+            let event = HomeEvent::Receive {
+                from: agent,
+                lease: letter.lease,
+                message: ToHome::Line(letter.key, letter.message),
+            };
+            home.step(letter.term, event);
+        }
+    }
+}
+
+/// Is the home of a replica's keys while that leads, until cancelled.
+pub async fn run(
+    replica: Arc<Replica>,
+    cache: Arc<Cache>,
+    directory: Arc<Directory>,
+    stop: CancellationToken,
+) {
+    let shard = replica.shard;
+    if shard == ShardId::META {
+        return;
+    }
+    let homes = &cache.homes;
+    let home = Arc::new(ShardHome {
+        downlinks: Arc::clone(&cache.downlinks),
+        timing: homes.timing,
+        home: Mutex::default(),
+        changed: Notify::new(),
+        forgets: AtomicBool::new(false),
+        savers: Savers::default(),
+        directory,
+        limits: Limits::default(),
+        replica,
+    });
+    homes.homes.write().insert(shard, Arc::clone(&home));
+    let mut metrics = home.replica.raft.server_metrics();
+    let mut ticks = interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => break,
+            _ = ticks.tick() => {}
+            changed = metrics.changed() => if changed.is_err() { break },
+        }
+        home.look().await;
+    }
+    home.savers.stop();
+    homes.homes.write().remove(&shard);
+}
+
+impl ShardHome {
+    /// Whose home it is.
+    #[must_use]
+    pub fn shard(&self) -> ShardId {
+        self.replica.shard
+    }
+
+    /// The term of the home that is here.
+    #[must_use]
+    pub fn term(&self) -> Option<Term> {
+        self.home.lock().as_ref().map(Home::term)
+    }
+
+    /// The term in which the replica leads, as versions count it; none if it does not lead.
+    fn led_term(&self) -> Option<Term> {
+        let raft = {
+            let metrics = self.replica.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.state == ServerState::Leader).then_some(metrics.current_term)?
+        };
+        match &*self.replica.machine.read() {
+            Machine::Data(shard) => Some(shard.cache().term(raft)),
+            Machine::Meta(_) => None,
+        }
+    }
+
+    /// True if the home of a term is here, and the replica leads in it.
+    fn leads(&self, term: Term) -> bool {
+        self.term() == Some(term) && self.led_term() == Some(term)
+    }
+
+    /// Begins and ends with the lead, and does what is due.
+    async fn look(self: &Arc<Self>) {
+        let led = self.led_term();
+        match (led, self.term()) {
+            (Some(led), Some(term)) if led == term => {
+                self.tick(term);
+                self.tend_savers(term);
+                self.tend_limits();
+            }
+            (Some(_), _) => self.begin().await,
+            (None, Some(_)) => {
+                *self.home.lock() = None;
+                self.savers.stop();
+                self.limits.reset(None);
+            }
+            (None, None) => {}
+        }
+    }
+
+    /// A home in a new term, in the place of that of an earlier one.
+    async fn begin(&self) {
+        *self.home.lock() = None;
+        let Some(term) = self.led_term() else { return };
+        // All entries of earlier terms are applied when this returns.
+        if self.replica.confirm_leadership().await.is_err() || self.led_term() != Some(term) {
+            return;
+        }
+        if !self.replica.time.is_synced() {
+            return;
+        }
+        let admitted = match &*self.replica.machine.read() {
+            Machine::Data(shard) => shard.cache().agents().clone(),
+            Machine::Meta(_) => return,
+        };
+        let home = Home::new(term, self.timing, now(), admitted);
+        *self.home.lock() = Some(home);
+        self.limits.reset(Some(term));
+        self.changed.notify_waiters();
+        tracing::debug!(shard = %self.replica.shard, %term, "the home of its keys is here");
+    }
+
+    /// Until when a majority has confirmed the leader.
+    fn confirmed(&self) -> Option<BootTime> {
+        let until = self.replica.leads_until()?;
+        Some(BootTime(until.millis()))
+    }
+
+    /// Something happens to the home of a term; nothing does if it is not here any more.
+    fn step(self: &Arc<Self>, term: Term, event: HomeEvent) -> bool {
+        let confirmed = self.confirmed();
+        let effects = {
+            let mut home = self.home.lock();
+            let Some(home) = home.as_mut().filter(|home| home.term() == term) else {
+                return false;
+            };
+            let now = now();
+            if let Some(confirmed) = confirmed {
+                home.step(now, HomeEvent::Confirmed(confirmed));
+            }
+            home.step(now, event)
+        };
+        self.carry_out(term, effects)
+    }
+
+    /// True if a lease was renewed by it.
+    fn carry_out(self: &Arc<Self>, term: Term, effects: Vec<HomeEffect>) -> bool {
+        let mut is_renewed = false;
+        for effect in effects {
+            match effect {
+                HomeEffect::Renew(_, _) => is_renewed = true,
+                HomeEffect::Send(agent, lease, key, message) => {
+                    if let Some(out) = self.downlinks.get(agent) {
+                        out.send(Letter {
+                            shard: self.replica.shard,
+                            term,
+                            lease,
+                            ttl: self.ttl_with(&key, &message),
+                            key,
+                            message,
+                        });
+                    }
+                }
+                HomeEffect::Grant(key, granted) => {
+                    tokio::spawn(Arc::clone(self).grant(term, key, granted));
+                }
+                HomeEffect::Propose(proposal) => {
+                    tokio::spawn(Arc::clone(self).propose(term, proposal));
+                }
+            }
+        }
+        is_renewed
+    }
+
+    /// An agent that knows these namespaces wants a lease, or more of it. Waits for a while for what may hinder
+    /// that.
+    pub async fn renew(
+        self: &Arc<Self>,
+        agent: AgentId,
+        renewal: Renewal,
+        patience: Duration,
+        known: &[NamespaceId],
+    ) -> Renewed {
+        let (term, is_renewed) = self.try_renew(agent, renewal, patience).await;
+        let mut renewed = Renewed {
+            term,
+            is_renewed,
+            no_room: self.no_room(),
+            cut_off: self.savers.cut_off(known),
+            ..Renewed::default()
+        };
+        if let Machine::Data(shard) = &*self.replica.machine.read() {
+            let (memory, known) = (shard.cache(), known.iter().copied());
+            renewed.full = known.clone().filter(|one| memory.is_full(*one)).collect();
+            let is_limited = |one| memory.limit(one).is_some_and(|it| it.max_bytes < MAX_BYTES);
+            renewed.limited = known.clone().filter(|one| is_limited(*one)).collect();
+            renewed.gone = known.filter(|one| memory.is_gone(*one)).collect();
+        }
+        renewed
+    }
+
+    async fn try_renew(
+        self: &Arc<Self>,
+        agent: AgentId,
+        renewal: Renewal,
+        patience: Duration,
+    ) -> (Option<Term>, bool) {
+        let deadline = Instant::now() + patience;
+        loop {
+            let changed = self.changed.notified();
+            let term = self.term();
+            if let Some(term) = term {
+                let event = HomeEvent::Receive {
+                    from: agent,
+                    lease: renewal.lease,
+                    message: ToHome::Renew(renewal),
+                };
+                let is_renewed = term == renewal.term && self.step(term, event);
+                if is_renewed || term != renewal.term {
+                    return (Some(term), is_renewed);
+                }
+            }
+            let is_hopeless = term.is_none() && self.led_term().is_none();
+            if is_hopeless || timeout_at(deadline, changed).await.is_err() {
+                return (term, false);
+            }
+        }
+    }
+
+    /// An agent uses nothing any more, and never will.
+    pub fn dismiss(self: &Arc<Self>, agent: AgentId) {
+        if let Some(term) = self.term() {
+            tokio::spawn(Arc::clone(self).propose(term, Proposal::Dismiss(agent)));
+        }
+    }
+
+    /// Sends a line to the agent that has it now, with what the key holds.
+    async fn grant(self: Arc<Self>, term: Term, key: CacheKey, granted: Granted) {
+        // A restore raises the term under this home, which ends at its next look. Its grants would be older than the
+        // restored values.
+        if self.led_term().is_some_and(|led| led != term) {
+            return;
+        }
+        let Some(out) = self.downlinks.get(granted.agent) else {
+            return;
+        };
+        let (content, _turn) = loop {
+            let found = match self.is_elsewhere(&key) {
+                true => self.load(term, &key, granted.grant).await,
+                false => Some(Loaded::Here),
+            };
+            let turn = out.turn().await;
+            match found {
+                Some(Loaded::Here) => match self.read(term, &key, &granted).await {
+                    Ok(content) => break (content, turn),
+                    Err(error) => {
+                        tracing::error!(shard = %self.replica.shard, ?key, error, "a cached value cannot be read");
+                    }
+                },
+                Some(Loaded::Foreign) => {
+                    let Granted {
+                        agent,
+                        lease,
+                        request,
+                        grant,
+                        ..
+                    } = granted;
+                    let refuse = LineToAgent::Refuse { request, grant };
+                    self.carry_out(term, vec![HomeEffect::Send(agent, lease, key, refuse)]);
+                    return;
+                }
+                Some(Loaded::Nothing) => break (Some(self.nothing(term, &granted)), turn),
+                None => {}
+            }
+            drop(turn);
+            sleep(PAUSE).await;
+            if !self.is_leased(term, granted.agent, granted.lease) {
+                return;
+            }
+        };
+        out.send(Letter {
+            shard: self.replica.shard,
+            term,
+            lease: granted.lease,
+            ttl: self.time_left(&key).map(|(left, _)| left),
+            key,
+            message: LineToAgent::Grant {
+                request: granted.request,
+                grant: granted.grant,
+                mode: granted.mode,
+                content,
+            },
+        });
+    }
+
+    fn is_leased(&self, term: Term, agent: AgentId, lease: LeaseNumber) -> bool {
+        let home = self.home.lock();
+        let home = home.as_ref().filter(|home| home.term() == term);
+        home.is_some_and(|home| home.is_leased(now(), agent, lease))
+    }
+
+    /// What a key holds that is nowhere.
+    fn nothing(&self, term: Term, granted: &Granted) -> Content {
+        let floor = match &*self.replica.machine.read() {
+            Machine::Data(shard) => shard.cache().floor(),
+            Machine::Meta(_) => Version::NONE,
+        };
+        Content {
+            value: None,
+            version: floor.min(first(term, granted)),
+            answers: Answers::default(),
+        }
+    }
+
+    /// What a key holds; none if the agent knows it.
+    async fn read(
+        &self,
+        term: Term,
+        key: &CacheKey,
+        granted: &Granted,
+    ) -> Result<Option<Content>, String> {
+        let view = match &*self.replica.machine.read() {
+            Machine::Data(shard) => shard.cache().get(key),
+            Machine::Meta(_) => return Ok(None),
+        };
+        if granted.known == Some(view.version) {
+            return Ok(None);
+        }
+        let value = match view.body {
+            Some(body) => Some(self.value(&body).await?),
+            None => None,
+        };
+        Ok(Some(Content {
+            value,
+            // Without a row, it may be that of a key which was granted later.
+            version: view.version.min(first(term, granted)),
+            answers: view.answers,
+        }))
+    }
+
+    /// A value, from the log.
+    async fn value(&self, body: &BodyRef) -> Result<CacheValue, String> {
+        let content = self.replica.bodies.content(body).await;
+        let content = content.map_err(|error| error.to_string())?;
+        let content = content.ok_or("its log entry is missing")?;
+        let bytes = content.body(body.ordinal);
+        let bytes = bytes.map_err(|error| error.to_string())?;
+        CacheValue::new(&bytes).map_err(|error| error.to_string())
+    }
+
+    /// Has a change committed, and tells the home.
+    async fn propose(self: Arc<Self>, term: Term, proposal: Proposal) {
+        let mut written = None;
+        let (event, command, value) = match proposal {
+            Proposal::Write(key, write) => {
+                written = Some(key.clone());
+                let (write, value) = RowWrite::split(write, crc32fast::hash);
+                let event = HomeEvent::Applied(key.clone());
+                (event, CacheCommand::Write { key, write }, value)
+            }
+            Proposal::Expire(key, version, then) => {
+                let event = HomeEvent::Applied(key.clone());
+                (event, self.expiry(key, version, then), None)
+            }
+            Proposal::Release(key, version) => {
+                let event = HomeEvent::Applied(key.clone());
+                (event, CacheCommand::Release { key, version }, None)
+            }
+            Proposal::Admit(agent) => {
+                let event = HomeEvent::Admitted(agent);
+                (event, CacheCommand::Admit { agent }, None)
+            }
+            Proposal::Dismiss(agent) => {
+                let event = HomeEvent::Dismissed(agent);
+                (event, CacheCommand::Dismiss { agent }, None)
+            }
+        };
+        let bodies: Vec<Bytes> = value.into_iter().map(Bytes::from_owner).collect();
+        // When the lead was lost and won again, the home of the earlier term is here for a moment more. What it proposed
+        // would come behind the back of the next one, which may have given the key to somebody else.
+        while self.leads(term) {
+            let proposed = self
+                .replica
+                .proposer
+                .store(command.clone().into(), bodies.clone());
+            match proposed.await {
+                Ok(Reply::Cache(_)) => {
+                    if let HomeEvent::Applied(key) = &event {
+                        self.applied(key);
+                    }
+                    self.step(term, event);
+                    self.changed.notify_waiters();
+                    return;
+                }
+                Ok(Reply::Refused(Refusal::Cache(CacheRefusal::NamespaceGone { .. }))) => {
+                    // Whoever still has a lease then has renewed it, and heard that the namespace is gone: nobody is
+                    // told that the write was stored.
+                    let lease = Timing::surely(self.timing.agent_lease);
+                    sleep(Duration::from_millis(lease.0)).await;
+                    self.step(term, event);
+                    return;
+                }
+                // It is told of it.
+                Ok(Reply::Refused(Refusal::Cache(CacheRefusal::NoNamespace { .. }))) => {}
+                Ok(reply) => {
+                    tracing::error!(shard = %self.replica.shard, ?reply, ?written, "a change of the cache is refused");
+                    if let Some(key) = &written {
+                        self.disown(key).await;
+                        self.step(term, event);
+                        return;
+                    }
+                }
+                Err(error) => {
+                    tracing::debug!(shard = %self.replica.shard, %error, "a change of the cache is not committed yet");
+                }
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// What the owner of a key has written is refused, and always will be: it is wrong about what the key holds. It
+    /// loses its connection, and so its leases from here. Then it asks for the key again, and does once more what
+    /// somebody still waits for.
+    async fn disown(&self, key: &CacheKey) {
+        for holder in self.holders(key) {
+            self.downlinks.end(holder.agent);
+        }
+        let lease = Timing::surely(self.timing.agent_lease);
+        sleep(Duration::from_millis(lease.0)).await;
+    }
+
+    /// Why nothing is to be written here that needs more room.
+    fn no_room(&self) -> Option<NoRoom> {
+        if self.replica.refuses_growth() == Some(RequestError::DiskLow) {
+            return Some(NoRoom::Disk);
+        }
+        self.replica.memory.is_short().then_some(NoRoom::Memory)
+    }
+
+    /// For how long the oldest recall has waited for an answer, or for the end of its holder's lease.
+    #[must_use]
+    pub fn longest_recall(&self) -> Option<Duration> {
+        let waited = self.home.lock().as_ref()?.longest_recall(now())?;
+        Some(Duration::from_millis(waited.0))
+    }
+
+    /// Who has a key, as far as the home knows.
+    #[must_use]
+    pub fn holders(&self, key: &CacheKey) -> Vec<HolderView> {
+        let home = self.home.lock();
+        let holders = home.iter().flat_map(|home| home.holders(now(), key));
+        holders.collect()
+    }
+}
+
+/// The version before all that is written under a grant.
+const fn first(term: Term, granted: &Granted) -> Version {
+    Version {
+        term,
+        grant: granted.grant,
+        sequence: 0,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,130 @@
+//! Looks namespaces up at the meta shard, and tells the other shards of them.
+//!
+//! Invariant: a change reaches every shard that needs it: see [`crate::service::propagate`].
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use lockstep_model::{
+    Answer, CacheCommand, MetaAnswer, MetaCommand, MetaQuery, Query, Reply, ShardId,
+    cache::id::{NamespaceId, NamespaceName},
+    meta::{NamespaceRecord, UntoldNamespace},
+};
+use tokio::time::timeout;
+
+use crate::{
+    cluster::router::Router,
+    error::fault::Fault,
+    service::{
+        cache::coherence::namespaces::Namespace,
+        propagate::{MAX_AT_ONCE, Told},
+    },
+};
+
+/// How long a request waits for fresh settings. Reads must go on while the meta shard is away.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The namespace of a name.
+///
+/// # Errors
+/// If there is none, or it is not known here and the meta shard does not answer.
+pub async fn find(router: &Arc<Router>, text: &str) -> Result<Arc<Namespace>, Fault> {
+    let namespaces = &router.cache.namespaces;
+    let Some(known) = namespaces.get(text) else {
+        return Box::pin(current(router, text)).await;
+    };
+    if known.begin_check() {
+        let checked = tokio::spawn(check(Arc::clone(router), Arc::clone(&known)));
+        // Only a request starts the check, so after a quiet time the settings may be of any age.
+        if known.was_idle() && timeout(CHECK_TIMEOUT, checked).await.is_ok() {
+            return Ok(namespaces.get(text).unwrap_or(known));
+        }
+    }
+    Ok(known)
+}
+
+/// The namespace that has a name now, for requests that no shard would refuse if it were an earlier one.
+///
+/// # Errors
+/// If there is none, or the meta shard does not answer.
+pub async fn current(router: &Router, text: &str) -> Result<Arc<Namespace>, Fault> {
+    let name = NamespaceName::new(text);
+    let name = name.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
+    let record = look_up(router, &name).await?;
+    Ok(router.cache.namespaces.remember(record))
+}
+
+/// Looks at a namespace again.
+async fn check(router: Arc<Router>, known: Arc<Namespace>) {
+    let namespaces = &router.cache.namespaces;
+    match look_up(&router, &known.record.name).await {
+        Ok(record) => {
+            namespaces.remember(record);
+        }
+        Err(fault) if fault.reason == "NAMESPACE_NOT_FOUND" => {
+            namespaces.forget(&known.record.name);
+        }
+        Err(_) => known.fail_check(),
+    }
+}
+
+/// Asks the meta shard.
+///
+/// # Errors
+/// If there is no such namespace, or it does not answer.
+pub async fn look_up(router: &Router, name: &NamespaceName) -> Result<NamespaceRecord, Fault> {
+    let query = Query::Meta(MetaQuery::Namespace { name: name.clone() });
+    let answer = router.query(ShardId::META, query).await?;
+    let Answer::Meta(MetaAnswer::Namespace(Some(record))) = answer else {
+        return Err(Fault::no_namespace(name));
+    };
+    Ok(record)
+}
+
+impl Told for UntoldNamespace {
+    type Key = (NamespaceId, Option<u64>);
+
+    const QUESTION: MetaQuery = MetaQuery::UntoldNamespaces { limit: MAX_AT_ONCE };
+
+    fn of(answer: MetaAnswer) -> Vec<Self> {
+        let MetaAnswer::UntoldNamespaces(all) = answer else {
+            return Vec::new();
+        };
+        all
+    }
+
+    fn key(&self) -> Self::Key {
+        let revision = self.record.as_ref().map(|record| record.revision);
+        (self.namespace, revision)
+    }
+
+    async fn tell(&self, router: &Router) -> Result<(), Fault> {
+        let namespace = self.namespace;
+        let command = match &self.record {
+            Some(record) => CacheCommand::Set {
+                namespace,
+                revision: record.revision,
+                definition: record.definition.clone(),
+            },
+            None => CacheCommand::Remove { namespace },
+        };
+        let shards = router.directory().data_shards();
+        let told = shards.map(|shard| router.command(shard, command.clone().into()));
+        for reply in join_all(told).await {
+            answered(reply?)?;
+        }
+        let revision = self.record.as_ref().map_or(0, |record| record.revision);
+        let told = MetaCommand::NamespaceTold {
+            namespace,
+            revision,
+        };
+        answered(router.command(ShardId::META, told.into()).await?)
+    }
+}
+
+fn answered(reply: Reply) -> Result<(), Fault> {
+    if let Reply::Refused(refusal) = reply {
+        return Err(refusal.into());
+    }
+    Ok(())
+}

@@ -1,0 +1,248 @@
+//! Asking homes for leases, and answering agents of other nodes.
+//!
+//! Invariant: who asks counts a lease from before it sent the question, so an answer may take as long as it will.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::future::join_all;
+use lockstep_model::{
+    NodeId, ShardId,
+    cache::{
+        id::{AgentId, BootTime, LeaseNumber, NamespaceId, Term},
+        lease::Renewal,
+    },
+};
+use lockstep_proto::raft::v1 as pb;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::reporting;
+use crate::{
+    cluster::router::Router,
+    net::peer::PeerClient,
+    service::cache::coherence::{downlink::agent_of, home::Renewed, lease::NoRoom},
+};
+
+/// How long a home may wait until it can give a lease: less than the lease would last.
+pub(super) const PATIENCE: Duration = Duration::from_millis(500);
+/// How long an answer may take beyond that: later it is worth nothing.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How leases are renewed.
+#[derive(Clone)]
+pub(super) enum Leases {
+    /// The homes are on this node.
+    Here,
+    /// They are on another.
+    There {
+        /// The node.
+        node: NodeId,
+        /// Over a connection that has nothing else to carry.
+        client: PeerClient,
+    },
+}
+
+impl Leases {
+    /// Asks for leases, or for more of them; one answer for each, or none at all. Homes may wait as long as
+    /// `patience` until they can give them.
+    pub(super) async fn renew(
+        &self,
+        router: &Router,
+        shards: &[ShardId],
+        renewals: &[Renewal],
+        patience: Duration,
+    ) -> Option<Vec<Renewed>> {
+        let agent = router.cache.agent.id;
+        // A name may stand for another namespace by now, while lines of the one that was deleted are still here.
+        let mut known = router.cache.agent.namespaces();
+        known.extend(router.cache.namespaces.ids());
+        let known: Vec<_> = known.into_iter().collect();
+        let asked = async {
+            match self {
+                Self::Here => {
+                    let answers = shards.iter().zip(renewals).map(|(shard, renewal)| {
+                        renew_here(router, agent, *shard, *renewal, patience, &known)
+                    });
+                    Some(join_all(answers).await)
+                }
+                Self::There { node, client } => {
+                    let leases = shards.iter().zip(renewals);
+                    let leases = leases.map(|(shard, renewal)| pb::CacheLease {
+                        shard: shard.0,
+                        term: renewal.term.0,
+                        lease: renewal.lease.0,
+                        sent: renewal.sent.0,
+                    });
+                    let request = pb::RenewCacheLeasesRequest {
+                        leases: leases.collect(),
+                        patience_ms: u64::try_from(patience.as_millis()).unwrap_or_default(),
+                        namespaces: known.iter().map(|namespace| namespace.0).collect(),
+                        ..to(router, *node)
+                    };
+                    let answer = client.clone().renew_cache_leases(request).await.ok()?;
+                    Some(answer.into_inner().answers.into_iter().map(heard).collect())
+                }
+            }
+        };
+        timeout(patience + ANSWER_TIMEOUT, asked).await.ok()?
+    }
+
+    /// Hands the homes the agent's reports. Their answers; none if they do not answer.
+    pub(super) async fn report(
+        &self,
+        router: &Router,
+        reports: Vec<pb::CacheReport>,
+    ) -> Option<Vec<pb::CacheCredit>> {
+        match self {
+            Self::Here => Some(reporting::serve(router, router.cache.agent.id, &reports)),
+            Self::There { node, client } => {
+                let request = pb::RenewCacheLeasesRequest {
+                    reports,
+                    ..to(router, *node)
+                };
+                let mut client = client.clone();
+                let answer = timeout(ANSWER_TIMEOUT, client.renew_cache_leases(request)).await;
+                Some(answer.ok()?.ok()?.into_inner().credits)
+            }
+        }
+    }
+}
+
+/// An empty request of this node's agent to the homes on a node.
+fn to(router: &Router, node: NodeId) -> pb::RenewCacheLeasesRequest {
+    let agent = router.cache.agent.id;
+    pb::RenewCacheLeasesRequest {
+        to: Some(router.peers().addressee(node, ShardId::META)),
+        agent: Some(pb::CacheAgent {
+            node_id: agent.node.0,
+            incarnation: agent.incarnation,
+        }),
+        ..pb::RenewCacheLeasesRequest::default()
+    }
+}
+
+/// Tells all homes that this node's agent uses nothing any more: it has stopped, and no later home waits for it.
+pub async fn leave(router: &Router) {
+    let mut homes: BTreeMap<NodeId, Vec<pb::CacheLease>> = BTreeMap::new();
+    for lease in router
+        .cache
+        .agent
+        .leases()
+        .filter(|lease| lease.is_wanted())
+    {
+        let Some(leader) = router.directory().leader(lease.shard) else {
+            continue;
+        };
+        homes.entry(leader).or_default().push(pb::CacheLease {
+            shard: lease.shard.0,
+            ..pb::CacheLease::default()
+        });
+    }
+    let told = homes.into_iter().map(|(node, leases)| async move {
+        let address = router.directory().node(node)?.peer_address;
+        let mut client = router.peers().apart(node, &address).ok()?;
+        let request = pb::RenewCacheLeasesRequest {
+            leases,
+            leaves: true,
+            ..to(router, node)
+        };
+        client.renew_cache_leases(request).await.ok()
+    });
+    // Who does not hear of it finds out by the lease.
+    let _ = timeout(ANSWER_TIMEOUT, join_all(told)).await;
+}
+
+/// Asks the home of a shard on this node.
+async fn renew_here(
+    router: &Router,
+    agent: AgentId,
+    shard: ShardId,
+    renewal: Renewal,
+    patience: Duration,
+    known: &[NamespaceId],
+) -> Renewed {
+    match router.cache.homes.get(shard) {
+        Some(home) => home.renew(agent, renewal, patience, known).await,
+        None => Renewed::default(),
+    }
+}
+
+/// Serves the agent of another node.
+///
+/// # Errors
+/// If it does not say who it is.
+pub async fn serve(
+    router: &Router,
+    request: pb::RenewCacheLeasesRequest,
+) -> Result<pb::RenewCacheLeasesResponse, Status> {
+    let agent = agent_of(request.agent)?;
+    if request.leaves {
+        let shards = request.leases.iter().map(|lease| ShardId(lease.shard));
+        let homes = shards.filter_map(|shard| router.cache.homes.get(shard));
+        homes.for_each(|home| home.dismiss(agent));
+        return Ok(pb::RenewCacheLeasesResponse::default());
+    }
+    let patience = Duration::from_millis(request.patience_ms).min(PATIENCE);
+    let known = request.namespaces.iter().map(|id| NamespaceId(*id));
+    let known: Vec<_> = known.collect();
+    let answers = request.leases.iter().map(|lease| {
+        let renewal = Renewal {
+            term: Term(lease.term),
+            lease: LeaseNumber(lease.lease),
+            sent: BootTime(lease.sent),
+        };
+        let shard = ShardId(lease.shard);
+        renew_here(router, agent, shard, renewal, patience, &known)
+    });
+    let answers = join_all(answers).await.into_iter().map(told);
+    Ok(pb::RenewCacheLeasesResponse {
+        answers: answers.collect(),
+        credits: reporting::serve(router, agent, &request.reports),
+    })
+}
+
+/// An answer for another node.
+fn told(renewed: Renewed) -> pb::CacheLeaseAnswer {
+    pb::CacheLeaseAnswer {
+        term: renewed.term.map_or(0, |term| term.0),
+        is_renewed: renewed.is_renewed,
+        refuses_growth: match renewed.no_room {
+            Some(NoRoom::Disk) => "DISK_LOW".to_owned(),
+            Some(NoRoom::Memory) => "MEMORY_LOW".to_owned(),
+            None => String::new(),
+        },
+        full_namespaces: renewed.full.iter().map(|namespace| namespace.0).collect(),
+        limited_namespaces: renewed
+            .limited
+            .iter()
+            .map(|namespace| namespace.0)
+            .collect(),
+        gone_namespaces: renewed.gone.iter().map(|namespace| namespace.0).collect(),
+        cut_off_namespaces: renewed
+            .cut_off
+            .iter()
+            .map(|namespace| namespace.0)
+            .collect(),
+    }
+}
+
+/// An answer of another node.
+fn heard(answer: pb::CacheLeaseAnswer) -> Renewed {
+    let full = answer.full_namespaces.into_iter().map(NamespaceId);
+    let limited = answer.limited_namespaces.into_iter().map(NamespaceId);
+    let gone = answer.gone_namespaces.into_iter().map(NamespaceId);
+    let cut_off = answer.cut_off_namespaces.into_iter().map(NamespaceId);
+    Renewed {
+        term: (answer.term != 0).then_some(Term(answer.term)),
+        is_renewed: answer.is_renewed,
+        no_room: match answer.refuses_growth.as_str() {
+            "DISK_LOW" => Some(NoRoom::Disk),
+            "MEMORY_LOW" => Some(NoRoom::Memory),
+            _ => None,
+        },
+        full: full.collect(),
+        limited: limited.collect(),
+        gone: gone.collect(),
+        cut_off: cut_off.collect(),
+    }
+}

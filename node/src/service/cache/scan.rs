@@ -1,0 +1,229 @@
+//! Reading keys in the order of their bytes, over all shards.
+//!
+//! Invariant: what was acknowledged before a scan began is seen by it: it is committed, or else its owner commits it
+//! first, unless that owner is lost or cut off. Each key is read by itself.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use lockstep_model::{
+    Answer, CacheAnswer, CacheQuery, Millis, Query, ShardId, ShardTime,
+    cache::{
+        id::{CacheKey, MAX_KEY_BYTES, NamespaceId},
+        memory::{WritePolicy, query::KeyView},
+    },
+    page::MAX_PAGE_BYTES,
+};
+use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{convert, definitions};
+use crate::{cluster::router::Router, error::fault::Fault};
+
+/// Small values that are read at once.
+const READS_AT_ONCE: usize = 32;
+/// How long a node that does not answer gets to commit a write that is due: far above a commit.
+const COMMIT_TIME: Duration = Duration::from_secs(1);
+/// The longest wait for such a node: the SDK gives up an attempt after a third of its ten seconds.
+const MAX_WAIT: Duration = Duration::from_millis(2_500);
+/// The wait for such a node where it has nothing to commit, as a rule.
+const BRIEF_WAIT: Duration = Duration::from_millis(250);
+/// How often a key is looked at again whose value was replaced while it was read.
+const MAX_TRIES: usize = 10;
+
+/// Reads a page.
+///
+/// # Errors
+/// If the request is malformed, or a shard does not answer.
+pub async fn scan(
+    router: &Arc<Router>,
+    request: pb::ScanRequest,
+) -> Result<pb::ScanResponse, Fault> {
+    let limit = convert::page_size(request.page_size)?;
+    check_prefix(&request.prefix)?;
+    let record = definitions::current(router, &request.namespace).await?;
+    let record = &record.record;
+    if record.definition.redis.is_some() {
+        let words = "has a Redis behind it, which alone knows all keys: list them there, with redis-cli --scan";
+        return Err(Fault::invalid("namespace", words));
+    }
+    let after = token(record.namespace, &request.page_token)?;
+    match record.definition.write_policy {
+        _ if after.is_some() => {}
+        WritePolicy::BackLocal(delay) => write_back(router, record.namespace, delay).await?,
+        // It may have been `back-local` until a moment ago, and still be for other nodes.
+        WritePolicy::Back | WritePolicy::Through => {
+            let _silent_node =
+                timeout(BRIEF_WAIT, write_back(router, record.namespace, Millis(0))).await;
+        }
+    }
+    let query = Query::Cache(CacheQuery::Scan {
+        namespace: record.namespace,
+        prefix: request.prefix.to_vec(),
+        after,
+        limit,
+    });
+    let page = read(router, query, limit).await?;
+    let mut values = Vec::with_capacity(page.rows.len());
+    for row in &page.rows {
+        values.push(entry(router, row, request.keys_only).boxed());
+    }
+    let mut values = stream::iter(values).buffered(reads_at_once(&page.rows));
+    let (mut entries, mut bytes, mut last) = (Vec::new(), 0, None);
+    let mut is_cut = false;
+    let mut keys = page.rows.iter().map(|((key, _), _)| key);
+    while let Some(entry) = values.next().await {
+        let key = keys.next();
+        if let Some(entry) = entry? {
+            bytes += entry.key.len() + entry.value.len();
+            if bytes > MAX_PAGE_BYTES && !entries.is_empty() {
+                is_cut = true;
+                break;
+            }
+            entries.push(entry);
+        }
+        last = key;
+    }
+    let last = last.filter(|_| page.more || is_cut);
+    Ok(pb::ScanResponse {
+        entries,
+        next_page_token: last.map(|key| hex(key.name())).unwrap_or_default(),
+    })
+}
+
+pub(super) fn check_prefix(prefix: &[u8]) -> Result<(), Fault> {
+    if prefix.len() > MAX_KEY_BYTES {
+        let words = format!("must have at most {MAX_KEY_BYTES} bytes, as keys have");
+        return Err(Fault::invalid("prefix", words));
+    }
+    Ok(())
+}
+
+/// A key with what it holds, and its shard and that shard's time.
+pub(super) type Row = ((CacheKey, KeyView), (ShardId, ShardTime));
+
+async fn read(router: &Router, query: Query, limit: u32) -> Result<Merged, Fault> {
+    let shards = router.directory().data_shards();
+    let asked = shards.map(|shard| {
+        let query = query.clone();
+        async move { (shard, router.query(shard, query).await) }
+    });
+    let mut all: Vec<Row> = Vec::new();
+    // Beyond the end of a shard's page, some of its keys are missing.
+    let mut known_to: Option<CacheKey> = None;
+    for (shard, answer) in join_all(asked).await {
+        let Answer::Cache(CacheAnswer::Keys { now, keys }) = answer? else {
+            continue;
+        };
+        if keys.len() == limit as usize
+            && let Some((last, _)) = keys.last()
+            && known_to.as_ref().is_none_or(|known| last < known)
+        {
+            known_to = Some(last.clone());
+        }
+        all.extend(keys.into_iter().map(|row| (row, (shard, now))));
+    }
+    all.sort_by(|((one, _), _), ((other, _), _)| one.cmp(other));
+    let whole = all.len();
+    all.retain(|((key, _), _)| known_to.as_ref().is_none_or(|known| key <= known));
+    all.truncate(limit as usize);
+    Ok(Merged {
+        more: known_to.is_some() || all.len() < whole,
+        rows: all,
+    })
+}
+
+struct Merged {
+    rows: Vec<Row>,
+    more: bool,
+}
+
+/// A key as clients see it; none if it has no value any more.
+pub(super) async fn entry(
+    router: &Router,
+    row: &Row,
+    keys_only: bool,
+) -> Result<Option<pb::KeyValue>, Fault> {
+    let ((key, view), (shard, now)) = row;
+    let mut view = view.clone();
+    for _ in 0..MAX_TRIES {
+        let is_expired = view.expires.is_some_and(|at| at <= *now);
+        let Some(body) = view.body.filter(|_| !is_expired) else {
+            return Ok(None);
+        };
+        let value = match keys_only {
+            true => Some(bytes::Bytes::new()),
+            false => router.read_body(*shard, &body).await?,
+        };
+        if let Some(value) = value {
+            return Ok(Some(pb::KeyValue {
+                key: bytes::Bytes::copy_from_slice(key.name()),
+                value,
+                version: Some(convert::version(view.version)),
+                ttl_ms: convert::left(view.expires, *now),
+                value_bytes: body.length.into(),
+            }));
+        }
+        // It was replaced meanwhile.
+        let get = Query::Cache(CacheQuery::Get { key: key.clone() });
+        if let Answer::Cache(CacheAnswer::Key(present)) = router.query(*shard, get).await? {
+            view = present;
+        }
+    }
+    let words = "a value is replaced faster than it can be read: try again";
+    Err(Fault::unavailable("OVERLOADED", words))
+}
+
+/// Has all agents commit what they have acknowledged. One that does not answer does so by itself within the `delay`, or
+/// has lost it.
+pub(crate) async fn write_back(
+    router: &Arc<Router>,
+    namespace: NamespaceId,
+    delay: Millis,
+) -> Result<(), Fault> {
+    let committed = Instant::now() + (Duration::from_millis(delay.0) + COMMIT_TIME).min(MAX_WAIT);
+    let directory = router.directory();
+    let nodes = directory.nodes().into_iter();
+    let others = nodes.filter(|node| node.node != directory.me);
+    let told = others.map(|node| async move {
+        let request = wire::WriteCacheBackRequest {
+            to: Some(router.peers().addressee(node.node, ShardId::META)),
+            namespace_id: namespace.0,
+        };
+        let Ok(peer) = router.peers().get(node.node, &node.peer_address) else {
+            return false;
+        };
+        peer.client().write_cache_back(request).await.is_ok()
+    });
+    router.cache.agent.write_back(Some(namespace)).await?;
+    if join_all(told).await.contains(&false) {
+        sleep_until(committed).await;
+    }
+    Ok(())
+}
+
+/// How many of these values are read at once: a page's worth, so that a slow client pins little.
+pub(super) fn reads_at_once(rows: &[Row]) -> usize {
+    let lengths = rows.iter().filter_map(|((_, view), _)| view.body.as_ref());
+    let largest = lengths.map(|body| body.length as usize).max().unwrap_or(0);
+    (MAX_PAGE_BYTES / largest.max(1)).clamp(1, READS_AT_ONCE)
+}
+
+/// The last key of the page before.
+fn token(namespace: NamespaceId, text: &str) -> Result<Option<CacheKey>, Fault> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let bad = || Fault::invalid("page_token", "must be one that an earlier answer has given");
+    let digits = text.as_bytes().chunks(2).map(|pair| {
+        let pair = str::from_utf8(pair).ok().filter(|pair| pair.len() == 2)?;
+        u8::from_str_radix(pair, 16).ok()
+    });
+    let bytes: Option<Vec<u8>> = digits.collect();
+    let key = CacheKey::new(namespace, &bytes.ok_or_else(bad)?);
+    key.map(Some).map_err(|_| bad())
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

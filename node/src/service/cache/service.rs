@@ -1,0 +1,536 @@
+//! `lockstep.cache.v1.CacheService`.
+//!
+//! Invariant: a request is checked as a whole before any part of it takes effect.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use lockstep_model::{
+    Answer, CacheAnswer, CacheQuery, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Millis, Query,
+    Reply, ShardId,
+    cache::{
+        id::{BootTime, NamespaceId, NamespaceName},
+        lease::{RENEWAL, Timing},
+    },
+    meta::{MAX_MANAGER_BYTES, NamespaceRecord, UntoldNamespace},
+};
+use lockstep_proto::cache::v1::{
+    self as pb, cache_service_server::CacheService, operation::Operation as Wire,
+    operation_result::Result as Outcome,
+};
+use tokio::{sync::mpsc, time::sleep};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{
+    borrow::{Borrower, MESSAGES_AHEAD},
+    convert::{self, failure},
+    definitions,
+    execute::{execute, execute_one},
+    inspect::{activity, inspect},
+    redis,
+    scan::scan,
+    watch::{Messages, watch},
+};
+use crate::{
+    auth::{Access, Verb},
+    cluster::{
+        entry::EntryPoint,
+        router::{Router, unexpected},
+    },
+    error::fault::Fault,
+    service::{
+        cache::coherence::{latency, now},
+        propagate::Told as _,
+    },
+};
+
+/// Answers of a stream that wait for the connection.
+const ANSWERS_AHEAD: usize = 64;
+/// Requests of a stream that are under way; beyond, the client's next ones wait.
+const MAX_EXECUTING: usize = 1_024;
+
+/// Serves clients' caches.
+#[derive(Clone)]
+pub struct CacheServer {
+    entry: EntryPoint,
+    /// For namespaces that name none.
+    write_policy: pb::WritePolicy,
+    stop: CancellationToken,
+}
+
+impl CacheServer {
+    /// A server at this way in; `stop` is cancelled when the node stops.
+    #[must_use]
+    pub const fn new(
+        entry: EntryPoint,
+        write_policy: pb::WritePolicy,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
+            entry,
+            write_policy,
+            stop,
+        }
+    }
+
+    /// Makes or changes a namespace, and tells the shards of it.
+    async fn define(
+        &self,
+        name: &str,
+        manager: String,
+        settings: Option<pb::NamespaceSettings>,
+        expected: Option<u64>,
+    ) -> Result<pb::Namespace, Fault> {
+        let name = namespace_name("name", name)?;
+        if manager.len() > MAX_MANAGER_BYTES {
+            let words = format!("must have at most {MAX_MANAGER_BYTES} bytes");
+            return Err(Fault::invalid("manager", words));
+        }
+        let router = self.entry.router()?;
+        let redis = settings
+            .as_ref()
+            .and_then(|settings| settings.redis.clone());
+        let eviction = settings.as_ref().map_or(0, |settings| settings.eviction);
+        let mut definition = convert::definition(settings, self.write_policy)?;
+        let present = match expected {
+            Some(_) => Some(definitions::look_up(&router, &name).await?.definition),
+            None => None,
+        };
+        definition.redis = redis::settings(&name, redis, present.as_ref())?;
+        definition.eviction = convert::eviction(eviction, &definition, present.as_ref())?;
+        if definition.require_encryption {
+            self.entry.demand_encryption().await?;
+        }
+        let command = MetaCommand::DefineNamespace {
+            name: name.clone(),
+            manager: manager.clone(),
+            definition: definition.clone(),
+            expected,
+        };
+        let (namespace, revision) = changed(router.command(ShardId::META, command.into()).await?)?;
+        let record = NamespaceRecord {
+            namespace,
+            name,
+            revision,
+            manager,
+            definition,
+        };
+        tell(&router, namespace, Some(record.clone())).await;
+        let wire = convert::namespace(&record);
+        let known = router.cache.namespaces.remember(record);
+        if present.is_some_and(|it| it.max_bytes > known.record.definition.max_bytes) {
+            // By then other nodes have heard that they need credit, and what they had under the old limit has lapsed.
+            sleep(Duration::from_millis(2 * RENEWAL.0)).await;
+        }
+        Ok(wire)
+    }
+
+    async fn one(
+        &self,
+        namespace: &str,
+        key: bytes::Bytes,
+        identity: Option<pb::Identity>,
+        operation: Wire,
+    ) -> Result<Outcome, Status> {
+        let operation = pb::Operation {
+            key,
+            identity,
+            operation: Some(operation),
+        };
+        Ok(execute_one(&self.entry.router()?, namespace, operation).await?)
+    }
+}
+
+/// Tells the shards of a namespace. If one does not answer, the meta shard's leader tells it again.
+async fn tell(router: &Router, namespace: NamespaceId, record: Option<NamespaceRecord>) {
+    let change = UntoldNamespace { namespace, record };
+    if let Err(fault) = change.tell(router).await {
+        tracing::debug!(%namespace, fault.message, "not every shard knows of a namespace yet");
+    }
+}
+
+fn namespace_name(field: &str, text: &str) -> Result<NamespaceName, Fault> {
+    NamespaceName::new(text).map_err(|bad| Fault::invalid(field, bad.to_string()))
+}
+
+/// The namespace and the revision in the meta shard's answer to a change.
+fn changed(reply: Reply) -> Result<(NamespaceId, u64), Fault> {
+    if let Reply::Refused(refusal) = reply {
+        return Err(refusal.into());
+    }
+    let Reply::Meta(MetaReply::Namespace {
+        namespace,
+        revision,
+    }) = reply
+    else {
+        return Err(unexpected(&reply).into());
+    };
+    Ok((namespace, revision))
+}
+
+/// An outcome of another kind than was asked for: no agent gives one.
+fn mismatch() -> Status {
+    Status::internal("the answer is not one to this operation")
+}
+
+#[tonic::async_trait]
+impl CacheService for CacheServer {
+    type BorrowStream = ReceiverStream<Result<pb::BorrowResponse, Status>>;
+    type ExecuteStreamStream = ReceiverStream<Result<pb::ExecuteStreamResponse, Status>>;
+    type WatchStream = Messages;
+
+    async fn create_namespace(
+        &self,
+        request: Request<pb::CreateNamespaceRequest>,
+    ) -> Result<Response<pb::CreateNamespaceResponse>, Status> {
+        let request = request.into_inner();
+        let namespace = self.define(&request.name, request.manager, request.settings, None);
+        let namespace = Some(namespace.await?);
+        Ok(Response::new(pb::CreateNamespaceResponse { namespace }))
+    }
+
+    async fn update_namespace(
+        &self,
+        request: Request<pb::UpdateNamespaceRequest>,
+    ) -> Result<Response<pb::UpdateNamespaceResponse>, Status> {
+        let request = request.into_inner();
+        let expected = Some(request.expected_revision);
+        let namespace = self.define(&request.name, request.manager, request.settings, expected);
+        let namespace = Some(namespace.await?);
+        Ok(Response::new(pb::UpdateNamespaceResponse { namespace }))
+    }
+
+    async fn delete_namespace(
+        &self,
+        request: Request<pb::DeleteNamespaceRequest>,
+    ) -> Result<Response<pb::DeleteNamespaceResponse>, Status> {
+        let request = request.into_inner();
+        let name = namespace_name("name", &request.name)?;
+        let router = self.entry.router()?;
+        let found = definitions::look_up(&router, &name).await;
+        let namespace = found.map_err(Fault::of_deletion)?.namespace;
+        let manager = request.manager;
+        let command = MetaCommand::DeleteNamespace { namespace, manager };
+        let reply = router.command(ShardId::META, command.into()).await;
+        changed(reply.map_err(Fault::from)?)?;
+        router.cache.namespaces.forget(&name);
+        tell(&router, namespace, None).await;
+        // Whoever has a lease then has heard of it. So no node shows an old key in a new namespace of the same name.
+        let lease = Timing::surely(router.cache.agent.timing.agent_lease);
+        sleep(Duration::from_millis(lease.0)).await;
+        Ok(Response::new(pb::DeleteNamespaceResponse {}))
+    }
+
+    async fn get_namespace(
+        &self,
+        request: Request<pb::GetNamespaceRequest>,
+    ) -> Result<Response<pb::GetNamespaceResponse>, Status> {
+        let name = namespace_name("name", &request.into_inner().name)?;
+        let router = self.entry.router()?;
+        let record = definitions::look_up(&router, &name).await?;
+        let namespace = record.namespace;
+        let describe = Query::Cache(CacheQuery::Describe { namespace });
+        let shards = router.directory().data_shards();
+        let views = shards.map(|shard| router.query(shard, describe.clone()));
+        let (mut keys, mut bytes) = (0, 0);
+        let mut redis = match &record.definition.redis {
+            Some(redis) => Some(redis::status(&router, namespace, redis).await),
+            None => None,
+        };
+        for view in join_all(views).await {
+            let view = view.map_err(Fault::from)?;
+            if let Answer::Cache(CacheAnswer::Namespace(Some(view))) = view {
+                keys += view.usage.keys;
+                bytes += view.usage.bytes;
+                if let Some(redis) = &mut redis {
+                    redis.unsaved_keys += view.unsaved.keys;
+                    redis.unsaved_bytes += view.unsaved.bytes;
+                }
+            }
+        }
+        Ok(Response::new(pb::GetNamespaceResponse {
+            namespace: Some(convert::namespace(&record)),
+            keys,
+            bytes,
+            redis,
+        }))
+    }
+
+    async fn list_namespaces(
+        &self,
+        request: Request<pb::ListNamespacesRequest>,
+    ) -> Result<Response<pb::ListNamespacesResponse>, Status> {
+        let request = request.into_inner();
+        let limit = convert::page_size(request.page_size)?;
+        let after = match request.page_token.as_str() {
+            "" => None,
+            token => Some(namespace_name("page_token", token)?),
+        };
+        let router = self.entry.router()?;
+        let query = Query::Meta(MetaQuery::Namespaces { after, limit });
+        let answer = router.query(ShardId::META, query).await;
+        let Answer::Meta(MetaAnswer::Namespaces(page)) = answer.map_err(Fault::from)? else {
+            return Ok(Response::new(pb::ListNamespacesResponse::default()));
+        };
+        let last = page.rows.last().filter(|_| page.more);
+        let next = last.map(|record| record.name.as_str().to_owned());
+        Ok(Response::new(pb::ListNamespacesResponse {
+            namespaces: page.rows.iter().map(convert::namespace).collect(),
+            next_page_token: next.unwrap_or_default(),
+        }))
+    }
+
+    async fn get(
+        &self,
+        request: Request<pb::GetRequest>,
+    ) -> Result<Response<pb::GetResponse>, Status> {
+        let request = request.into_inner();
+        let router = self.entry.router()?;
+        let cache = &router.cache;
+        let namespace = definitions::find(&router, &request.namespace).await?;
+        let began = Instant::now();
+        if let Some((value, version)) = cache.agent.hit(namespace.record.namespace, &request.key) {
+            if namespace.evicts() {
+                cache
+                    .agent
+                    .note_use(namespace.record.namespace, &request.key);
+            }
+            latency::READS.observe(began.elapsed().as_secs_f64());
+            return Ok(Response::new(pb::GetResponse {
+                value: value.map(convert::value),
+                version: Some(convert::version(version)),
+            }));
+        }
+        let get = Wire::Get(pb::Get {});
+        let Outcome::Get(answer) = self.one(&request.namespace, request.key, None, get).await?
+        else {
+            return Err(mismatch());
+        };
+        Ok(Response::new(answer))
+    }
+
+    async fn put(
+        &self,
+        request: Request<pb::PutRequest>,
+    ) -> Result<Response<pb::PutResponse>, Status> {
+        let request = request.into_inner();
+        let put = Wire::Put(pb::Put {
+            value: request.value,
+            lifetime: request.lifetime,
+            condition: request.condition,
+        });
+        let outcome = self.one(&request.namespace, request.key, request.identity, put);
+        let Outcome::Put(answer) = outcome.await? else {
+            return Err(mismatch());
+        };
+        Ok(Response::new(answer))
+    }
+
+    async fn delete(
+        &self,
+        request: Request<pb::DeleteRequest>,
+    ) -> Result<Response<pb::DeleteResponse>, Status> {
+        let request = request.into_inner();
+        let delete = Wire::Delete(pb::Delete {
+            condition: request.condition,
+        });
+        let outcome = self.one(&request.namespace, request.key, request.identity, delete);
+        let Outcome::Delete(answer) = outcome.await? else {
+            return Err(mismatch());
+        };
+        Ok(Response::new(answer))
+    }
+
+    async fn increment(
+        &self,
+        request: Request<pb::IncrementRequest>,
+    ) -> Result<Response<pb::IncrementResponse>, Status> {
+        let request = request.into_inner();
+        let increment = Wire::Increment(pb::Increment {
+            by: request.by,
+            lifetime: request.lifetime,
+        });
+        let outcome = self.one(&request.namespace, request.key, request.identity, increment);
+        let Outcome::Increment(answer) = outcome.await? else {
+            return Err(mismatch());
+        };
+        Ok(Response::new(answer))
+    }
+
+    async fn touch(
+        &self,
+        request: Request<pb::TouchRequest>,
+    ) -> Result<Response<pb::TouchResponse>, Status> {
+        let request = request.into_inner();
+        let touch = Wire::Touch(pb::Touch {
+            lifetime: request.lifetime,
+        });
+        let outcome = self.one(&request.namespace, request.key, request.identity, touch);
+        let Outcome::Touch(answer) = outcome.await? else {
+            return Err(mismatch());
+        };
+        Ok(Response::new(answer))
+    }
+
+    async fn execute(
+        &self,
+        request: Request<pb::ExecuteRequest>,
+    ) -> Result<Response<pb::ExecuteResponse>, Status> {
+        let access = Access::of(&request)?;
+        let router = self.entry.router()?;
+        let request = request.into_inner();
+        may_execute(&access, &request)?;
+        let executed = execute(&router, request, now()).await?;
+        Ok(Response::new(executed))
+    }
+
+    async fn execute_stream(
+        &self,
+        request: Request<Streaming<pb::ExecuteStreamRequest>>,
+    ) -> Result<Response<Self::ExecuteStreamStream>, Status> {
+        let opened = now();
+        let access = Access::of(&request)?;
+        let router = self.entry.router()?;
+        let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
+        let stop = self.stop.clone();
+        let requests = request.into_inner();
+        let serving = execute_all(router, access, opened, requests, answers, stop);
+        tokio::spawn(serving);
+        Ok(Response::new(ReceiverStream::new(outgoing)))
+    }
+
+    async fn borrow(
+        &self,
+        request: Request<Streaming<pb::BorrowRequest>>,
+    ) -> Result<Response<Self::BorrowStream>, Status> {
+        let (answers, outgoing) = mpsc::channel(MESSAGES_AHEAD);
+        let borrower = Borrower {
+            access: Access::of(&request)?,
+            router: self.entry.router()?,
+            answers,
+        };
+        tokio::spawn(borrower.serve(request.into_inner(), self.stop.clone()));
+        Ok(Response::new(ReceiverStream::new(outgoing)))
+    }
+
+    async fn scan(
+        &self,
+        request: Request<pb::ScanRequest>,
+    ) -> Result<Response<pb::ScanResponse>, Status> {
+        let router = self.entry.router()?;
+        Ok(Response::new(scan(&router, request.into_inner()).await?))
+    }
+
+    async fn watch(
+        &self,
+        request: Request<pb::WatchRequest>,
+    ) -> Result<Response<Messages>, Status> {
+        let messages = watch(
+            Access::of(&request)?,
+            self.entry.router()?,
+            request.into_inner(),
+            self.stop.clone(),
+        );
+        Ok(Response::new(messages.await?))
+    }
+
+    async fn inspect(
+        &self,
+        request: Request<pb::InspectRequest>,
+    ) -> Result<Response<pb::InspectResponse>, Status> {
+        let request = request.into_inner();
+        let router = self.entry.router()?;
+        let namespace = definitions::current(&router, &request.namespace).await?;
+        let key = convert::key("", namespace.record.namespace, &request.key)?;
+        Ok(Response::new(inspect(&router, key).await?))
+    }
+
+    async fn get_activity(
+        &self,
+        _: Request<pb::GetActivityRequest>,
+    ) -> Result<Response<pb::GetActivityResponse>, Status> {
+        Ok(Response::new(activity(&*self.entry.router()?)))
+    }
+}
+
+/// Reading needs less than writing.
+fn may_execute(access: &Access, request: &pb::ExecuteRequest) -> Result<(), Fault> {
+    let is_get = |one: &pb::Operation| matches!(one.operation, Some(Wire::Get(_)));
+    let verb = if request.operations.iter().all(is_get) {
+        Verb::Read
+    } else {
+        Verb::Use
+    };
+    access.may(verb, [request.namespace.as_str()])
+}
+
+/// When a client sent a message, or earlier. The client counts from after the stream was `opened` here: so a message is
+/// never taken to be younger than it is, and the clocks of two machines need not agree.
+fn sent_at(opened: BootTime, sent_ms: Option<u64>) -> BootTime {
+    let now = now();
+    sent_ms.map_or(now, |sent| opened.plus(Millis(sent)).min(now))
+}
+
+/// Serves a stream to its end: requests are carried out side by side, and answered as they are done. When its client is
+/// gone, what still waits is given up, because the client sends it again to another node.
+async fn execute_all(
+    router: Arc<Router>,
+    access: Access,
+    opened: BootTime,
+    mut requests: Streaming<pb::ExecuteStreamRequest>,
+    answers: mpsc::Sender<Result<pb::ExecuteStreamResponse, Status>>,
+    stop: CancellationToken,
+) {
+    use pb::execute_stream_response::Outcome;
+    let mut under_way = FuturesUnordered::new();
+    let (mut open, mut unreadable) = (true, None);
+    while open || !under_way.is_empty() {
+        tokio::select! {
+            request = requests.message(), if open && under_way.len() < MAX_EXECUTING => {
+                let Ok(Some(request)) = request else {
+                    unreadable = request.err().and_then(|status| Fault::undecodable(status.message()));
+                    open = false;
+                    continue;
+                };
+                let router = &router;
+                let sent = sent_at(opened, request.sent_ms);
+                let execute_request = request.execute.unwrap_or_default();
+                let allowed = may_execute(&access, &execute_request).and_then(|()| access.charge(&execute_request));
+                under_way.push(async move {
+                    let executed = match allowed {
+                        Ok(_charge) => execute(router, execute_request, sent).await,
+                        Err(fault) => Err(fault),
+                    };
+                    let outcome = match executed {
+                        Ok(executed) => Outcome::Executed(executed),
+                        Err(fault) => Outcome::Failure(failure(fault)),
+                    };
+                    pb::ExecuteStreamResponse {
+                        request_id: request.request_id,
+                        outcome: Some(outcome),
+                        now_ms: now().since(opened).0,
+                    }
+                });
+            }
+            Some(answer) = under_way.next() => {
+                if answers.send(Ok(answer)).await.is_err() {
+                    return;
+                }
+            }
+            () = answers.closed() => return,
+            () = stop.cancelled() => {
+                let fault = Fault::unavailable("SHUTTING_DOWN", "this node is stopping: go on at another");
+                let _ = answers.send(Err(fault.into())).await;
+                return;
+            }
+        }
+    }
+    if let Some(fault) = unreadable {
+        let _ = answers.send(Err(fault.into())).await;
+    }
+}

@@ -1,0 +1,337 @@
+//! The agent's connection with the homes on one node: letters on one, leases on another, so that no value delays them.
+//!
+//! Invariant: a lease begins only once the homes reach the agent over the connection that it belongs to, and ends with
+//! that.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::{
+    StreamExt as _,
+    future::BoxFuture,
+    stream::{BoxStream, FuturesUnordered},
+};
+use lockstep_model::{
+    NodeId, ShardId,
+    cache::{
+        lease::{RENEWAL, Renewal},
+        message::{LineToAgent, LineToHome},
+    },
+};
+use lockstep_proto::raft::v1 as pb;
+use rand::Rng as _;
+use tokio::{
+    task::JoinSet,
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use super::{
+    renewal::{Leases, PATIENCE},
+    reporting::keep_reporting,
+};
+use crate::{
+    cluster::router::Router,
+    service::cache::coherence::{
+        downlink,
+        home::Renewed,
+        lease::Lease,
+        message::Letter,
+        now,
+        outbox::{Outbox, Outgoing, outbox},
+    },
+};
+
+/// Pause before a node is connected with again; half of it at least.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How long a connection may take to open.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Keeps the agent connected with the homes that it uses, until cancelled.
+pub async fn keep(router: Arc<Router>, stop: CancellationToken) {
+    let agent = &router.cache.agent;
+    let mut changes = router.directory().watch_changes();
+    let mut connected = BTreeSet::new();
+    let mut uplinks = JoinSet::new();
+    loop {
+        let wanted = agent.wanted.notified();
+        let leaders = agent.leases().filter(|lease| lease.is_wanted());
+        let leaders = leaders.filter_map(|lease| router.directory().leader(lease.shard));
+        for node in leaders.collect::<BTreeSet<_>>() {
+            if connected.insert(node) {
+                let uplink = Uplink::new(Arc::clone(&router), node);
+                uplinks.spawn(async move {
+                    uplink.run().await;
+                    node
+                });
+            }
+        }
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = wanted => {}
+            _ = changes.changed() => {}
+            Some(ended) = uplinks.join_next() => match ended {
+                Ok(node) => {
+                    connected.remove(&node);
+                }
+                // It panicked, and so does this: the node stops, and says so.
+                Err(error) => std::panic::resume_unwind(error.into_panic()),
+            },
+        }
+    }
+}
+
+struct Uplink {
+    router: Arc<Router>,
+    node: NodeId,
+}
+
+/// A connection that is open.
+struct Connection {
+    number: u64,
+    out: Outbox<LineToHome>,
+    letters: BoxStream<'static, Vec<Letter<LineToAgent>>>,
+    leases: Leases,
+}
+
+/// What was asked for, and the answers, if there are any.
+type Answered = (Vec<Renewal>, Vec<ShardId>, Option<Vec<Renewed>>);
+
+impl Uplink {
+    const fn new(router: Arc<Router>, node: NodeId) -> Self {
+        Self { router, node }
+    }
+
+    /// The leases from homes on this node.
+    fn leases(&self) -> impl Iterator<Item = &Lease> {
+        let leases = self.router.cache.agent.leases();
+        leases.filter(|lease| {
+            lease.is_wanted() && self.router.directory().leader(lease.shard) == Some(self.node)
+        })
+    }
+
+    /// Until no home is on the node.
+    async fn run(self) {
+        while self.leases().next().is_some() {
+            match self.connect().await {
+                Ok(connection) => {
+                    let number = connection.number;
+                    self.serve(connection).await;
+                    for lease in self.router.cache.agent.leases() {
+                        lease.lost(number);
+                    }
+                }
+                Err(status) => {
+                    tracing::debug!(node = %self.node, %status, "the homes of cached keys cannot be reached");
+                }
+            }
+            let jitter = rand::rng().random_range(0.5..1.0);
+            sleep(PAUSE.mul_f64(jitter)).await;
+        }
+    }
+
+    async fn connect(&self) -> Result<Connection, Status> {
+        static OPENED: AtomicU64 = AtomicU64::new(1);
+        let number = OPENED.fetch_add(1, Ordering::Relaxed);
+        let (out, outgoing) = outbox();
+        if self.node == self.router.directory().me {
+            return Ok(self.connect_here(number, out, outgoing));
+        }
+        let directory = self.router.directory();
+        let unknown = || Status::unavailable("the node is not known any more");
+        let address = directory.node(self.node).ok_or_else(unknown)?.peer_address;
+        let apart = || {
+            let client = self.router.peers().apart(self.node, &address);
+            client.map_err(|error| Status::internal(error.to_string()))
+        };
+        let agent = self.router.cache.agent.id;
+        let first = pb::ExchangeCacheLinesRequest {
+            to: Some(self.router.peers().addressee(self.node, ShardId::META)),
+            agent: Some(pb::CacheAgent {
+                node_id: agent.node.0,
+                incarnation: agent.incarnation,
+            }),
+            messages: Vec::new(),
+        };
+        let requests = outgoing.into_stream().map(|letters| {
+            let messages = letters.into_iter().map(Letter::into_wire).collect();
+            pb::ExchangeCacheLinesRequest {
+                messages,
+                ..pb::ExchangeCacheLinesRequest::default()
+            }
+        });
+        let requests = tokio_stream::once(first).chain(requests);
+        let mut client = apart()?;
+        let opening = async {
+            let mut answers = client.exchange_cache_lines(requests).await?.into_inner();
+            // The homes reach the agent from now on.
+            answers.message().await?;
+            Ok::<_, Status>(answers)
+        };
+        let answers = timeout(OPEN_TIMEOUT, opening).await;
+        let answers = answers.map_err(|_| Status::unavailable("no answer in time"))??;
+        let letters = answers.map(|answer| {
+            let messages = answer.ok()?.messages;
+            let letters = messages.iter().map(Letter::from_wire);
+            letters.collect::<Result<Vec<_>, _>>().ok()
+        });
+        let letters = tokio_stream::StreamExt::map_while(letters, |letters| letters);
+        Ok(Connection {
+            number,
+            out,
+            letters: letters.boxed(),
+            leases: Leases::There {
+                node: self.node,
+                client: apart()?,
+            },
+        })
+    }
+
+    fn connect_here(
+        &self,
+        number: u64,
+        out: Outbox<LineToHome>,
+        outgoing: Outgoing<LineToHome>,
+    ) -> Connection {
+        let agent = self.router.cache.agent.id;
+        let (downlink, incoming) = self.router.cache.downlinks.open(agent);
+        let letters = outgoing.into_stream().boxed();
+        let cache = Arc::clone(&self.router.cache);
+        tokio::spawn(async move {
+            downlink::listen(cache, agent, letters).await;
+            // Ends the connection, as it does between two nodes.
+            drop(downlink);
+        });
+        Connection {
+            number,
+            out,
+            letters: incoming.into_stream().boxed(),
+            leases: Leases::Here,
+        }
+    }
+
+    /// Carries letters and renews leases until the connection ends, or no home is on the node.
+    async fn serve(&self, connection: Connection) {
+        let Connection {
+            number,
+            out,
+            mut letters,
+            leases,
+        } = connection;
+        let listening = async {
+            while let Some(letters) = letters.next().await {
+                for letter in letters {
+                    self.router.cache.agent.receive(letter);
+                }
+            }
+        };
+        let report = |reports| leases.report(&self.router, reports);
+        tokio::select! {
+            () = listening => {}
+            never = keep_reporting(&self.router, self.node, report) => match never {},
+            () = self.renew(number, &out, &leases) => {}
+        }
+    }
+
+    /// Begins leases as soon as there are homes, and renews them.
+    async fn renew(&self, connection: u64, out: &Outbox<LineToHome>, leases: &Leases) {
+        let agent = &self.router.cache.agent;
+        let mut changes = self.router.directory().watch_changes();
+        let mut ticks = interval(Duration::from_millis(RENEWAL.0));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut asked: FuturesUnordered<BoxFuture<'_, Answered>> = FuturesUnordered::new();
+        // Those that are being begun, each by itself, so that none waits for another's home.
+        let mut begun: HashSet<ShardId> = HashSet::new();
+        loop {
+            let wanted = agent.wanted.notified();
+            let mut shards = 0;
+            for lease in self.leases() {
+                shards += 1;
+                let is_open = {
+                    let present = lease.read();
+                    present.is_on(connection) && present.link.is_open(now())
+                };
+                if !is_open && begun.insert(lease.shard) {
+                    let renewal = lease.renew(now(), agent.timing, connection, out);
+                    let shard = vec![lease.shard];
+                    asked.push(Box::pin(self.ask(leases, shard, vec![renewal], PATIENCE)));
+                }
+            }
+            if shards == 0 {
+                return;
+            }
+            tokio::select! {
+                () = wanted => {}
+                _ = changes.changed() => {}
+                _ = ticks.tick() => {
+                    let open = self.leases().filter(|lease| !begun.contains(&lease.shard));
+                    let open = open.map(|lease| {
+                        (lease.shard, lease.renew(now(), agent.timing, connection, out))
+                    });
+                    let (shards, renewals): (Vec<_>, Vec<_>) = open.unzip();
+                    if !shards.is_empty() {
+                        asked.push(Box::pin(self.ask(leases, shards, renewals, Duration::ZERO)));
+                    }
+                }
+                Some((renewals, shards, answers)) = asked.next() => {
+                    self.answered(&renewals, &shards, answers);
+                    shards.iter().for_each(|shard| { begun.remove(shard); });
+                }
+            }
+        }
+    }
+
+    /// Takes answers in.
+    fn answered(&self, renewals: &[Renewal], shards: &[ShardId], answers: Option<Vec<Renewed>>) {
+        let agent = &self.router.cache.agent;
+        let answers = answers.unwrap_or_default();
+        for ((shard, renewal), answer) in shards.iter().zip(renewals).zip(answers) {
+            let Some(lease) = agent.lease(*shard) else {
+                continue;
+            };
+            // First, because who has the lease goes by what this says.
+            for namespace in answer.gone {
+                self.router.cache.namespaces.drop_gone(namespace);
+                agent.forget(namespace);
+            }
+            self.router.cache.namespaces.drop_unlimited(&answer.limited);
+            if let Some(term) = answer.term {
+                lease.hear(term, answer.no_room, answer.full);
+                lease.hear_of_redis(answer.cut_off);
+            }
+            if answer.is_renewed && lease.renewed(now(), *renewal, agent.timing) {
+                agent.leased(*shard);
+            }
+        }
+    }
+
+    async fn ask(
+        &self,
+        leases: &Leases,
+        shards: Vec<ShardId>,
+        renewals: Vec<Renewal>,
+        patience: Duration,
+    ) -> Answered {
+        let children = &self.router.cache.agent.children;
+        for (shard, renewal) in shards.iter().zip(&renewals) {
+            children
+                .outwait(|lender| lender.clear_for(now(), *shard, renewal.lease))
+                .await;
+        }
+        let answers = leases
+            .renew(&self.router, &shards, &renewals, patience)
+            .await;
+        if answers.iter().flatten().all(|answer| answer.term.is_none()) {
+            // Whoever leads is not found, or not ready yet.
+            sleep(PAUSE).await;
+        }
+        (renewals, shards, answers)
+    }
+}

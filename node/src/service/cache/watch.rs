@@ -1,0 +1,264 @@
+//! Following the keys of a prefix, over all shards.
+//!
+//! Invariants: events come from linearizable reads, one after another for each key, so a key never goes back; and no
+//! cursor is sent before the events that it covers.
+//!
+//! A watch polls each shard's history. It keeps nothing but its cursor, so a slow client delays nobody, and it goes on
+//! under any leader and on any node.
+
+mod cursor;
+
+use std::{convert::Infallible, mem::take, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::try_join_all,
+    stream::{self, FuturesUnordered},
+};
+use lockstep_model::{
+    Answer, CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, LogIndex, Query, ShardId,
+    cache::{
+        id::{NamespaceId, NamespaceName},
+        memory::query::Changes,
+    },
+    page::{MAX_PAGE, MAX_PAGE_BYTES},
+};
+use lockstep_proto::cache::v1 as pb;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::{Instant, sleep},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Code, Status};
+
+use self::cursor::Cursor;
+use super::{
+    definitions,
+    scan::{Row, check_prefix, entry, reads_at_once},
+};
+use crate::{auth::Access, cluster::router::Router, error::fault::Fault};
+
+/// How often a watch looks at a shard. The changes of a key in between make one event.
+const POLL: Duration = Duration::from_millis(100);
+/// How long a replica on this node is believed that has no news: it may be cut off.
+const TRUST: Duration = Duration::from_secs(3);
+/// How often a client hears from its watch at least.
+const HEARTBEAT: Duration = Duration::from_secs(1);
+/// Most watches of a node: each looks at every shard ten times a second. One caller gets half of them.
+const MAX_WATCHES: usize = 1_024;
+/// Messages that wait for the connection: few, because they hold values.
+const MESSAGES_AHEAD: usize = 2;
+/// How often a shard is asked for its position: the second time it has one, unless its leader changes again.
+const MAX_TRIES: usize = 3;
+
+static WATCHES: Semaphore = Semaphore::const_new(MAX_WATCHES);
+
+/// What a client gets.
+pub(super) type Messages = ReceiverStream<Result<pb::WatchResponse, Status>>;
+
+struct Watch {
+    router: Arc<Router>,
+    namespace: NamespaceId,
+    prefix: Bytes,
+    cursor: Mutex<Cursor>,
+    messages: mpsc::Sender<Result<pb::WatchResponse, Status>>,
+}
+
+/// Begins a watch. It ends with its client, or when `stop` is cancelled.
+pub(super) async fn watch(
+    access: Access,
+    router: Arc<Router>,
+    request: pb::WatchRequest,
+    stop: CancellationToken,
+) -> Result<Messages, Fault> {
+    check_prefix(&request.prefix)?;
+    let resumed = Cursor::parse(&request.cursor)?;
+    let share = access.cache_watch(MAX_WATCHES / 2)?;
+    let permit = WATCHES.try_acquire().map_err(|_| {
+        let words = "this node serves too many watches of the cache: use another node";
+        Fault::new(Code::ResourceExhausted, "OVERLOADED", words).retriable()
+    })?;
+    // What this node remembers of the name may be a namespace that was deleted.
+    let name = NamespaceName::new(&request.namespace);
+    let name = name.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
+    let namespace = definitions::look_up(&router, &name).await?.namespace;
+    // Also when resuming: a node that is cut off refuses, and the client finds another.
+    let present = present(&router, namespace).await?;
+    let missed = resumed
+        .as_ref()
+        .is_some_and(|it| !it.is_comparable(&present));
+    let (messages, outgoing) = mpsc::channel(MESSAGES_AHEAD);
+    let watch = Watch {
+        router,
+        namespace,
+        prefix: request.prefix,
+        cursor: Mutex::new(resumed.filter(|_| !missed).unwrap_or(present)),
+        messages,
+    };
+    watch
+        .send(pb::WatchResponse {
+            missed,
+            ..pb::WatchResponse::default()
+        })
+        .await;
+    tokio::spawn(async move {
+        watch.serve(stop).await;
+        drop((permit, share));
+    });
+    Ok(ReceiverStream::new(outgoing))
+}
+
+/// The cursor after all that is committed now.
+async fn present(router: &Router, namespace: NamespaceId) -> Result<Cursor, Fault> {
+    let directory = router.directory();
+    let positions = directory.data_shards().map(|shard| async move {
+        let (to, _) = ask(router, shard, namespace, &[], None).await?;
+        Ok::<_, Fault>((shard, to))
+    });
+    Ok(Cursor {
+        origin: (directory.cluster, namespace),
+        positions: try_join_all(positions).await?.into_iter().collect(),
+    })
+}
+
+/// Asks a shard's leader: the next position, and the keys that changed up to there, unless some were missed.
+async fn ask(
+    router: &Router,
+    shard: ShardId,
+    namespace: NamespaceId,
+    prefix: &[u8],
+    after: Option<LogIndex>,
+) -> Result<(LogIndex, Option<Vec<Row>>), Fault> {
+    for _ in 0..MAX_TRIES {
+        let query = Query::Cache(CacheQuery::Changes {
+            namespace,
+            prefix: prefix.to_vec(),
+            after,
+        });
+        let answer = router.query(shard, query).await?;
+        let Answer::Cache(CacheAnswer::Changes { now, changes }) = answer else {
+            break;
+        };
+        match changes {
+            Changes::Keys { to, keys } => {
+                let rows = keys.into_iter().map(|key| (key, (shard, now)));
+                return Ok((to, Some(rows.collect())));
+            }
+            Changes::Missed { to } => return Ok((to, None)),
+            Changes::Gone => return Err(CacheRefusal::NamespaceGone { namespace }.into()),
+            // Any command gives it one, and this one only does what is due anyway.
+            Changes::NoPosition => drop(router.command(shard, CacheCommand::Forget.into()).await?),
+        }
+    }
+    let words = format!("shard {shard} has no steady leader: try again");
+    Err(Fault::unavailable("NO_LEADER", words))
+}
+
+impl Watch {
+    async fn serve(&self, stop: CancellationToken) {
+        let positions = self.cursor.lock().positions.clone();
+        let shards = positions
+            .into_iter()
+            .map(|(shard, after)| self.follow(shard, after));
+        let mut shards: FuturesUnordered<_> = shards.collect();
+        let fault = tokio::select! {
+            Some(Err(fault)) = shards.next() => fault,
+            never = self.beat() => match never {},
+            () = self.messages.closed() => return,
+            () = stop.cancelled() => Fault::unavailable("SHUTTING_DOWN", "this node is stopping: go on at another"),
+        };
+        // A client that does not read hears no reason.
+        let _ = self
+            .messages
+            .send_timeout(Err(fault.into()), HEARTBEAT)
+            .await;
+    }
+
+    async fn beat(&self) -> Infallible {
+        loop {
+            sleep(HEARTBEAT).await;
+            self.send(pb::WatchResponse::default()).await;
+        }
+    }
+
+    async fn follow(&self, shard: ShardId, mut after: LogIndex) -> Result<Infallible, Fault> {
+        let mut asked = Instant::now();
+        loop {
+            let mut has_more = false;
+            if asked.elapsed() < TRUST
+                && let Some(to) = self.quiet_until(shard, after)
+            {
+                after = to;
+            } else {
+                let (to, rows) = ask(
+                    &self.router,
+                    shard,
+                    self.namespace,
+                    &self.prefix,
+                    Some(after),
+                )
+                .await?;
+                (after, asked) = (to, Instant::now());
+                has_more = rows
+                    .as_ref()
+                    .is_some_and(|rows| rows.len() >= MAX_PAGE as usize);
+                self.tell(rows).await?;
+            }
+            self.cursor.lock().positions.insert(shard, after);
+            if !has_more {
+                sleep(POLL).await;
+            }
+        }
+    }
+
+    /// Up to where a replica on this node has nothing for the watch. That saves asking the leader.
+    fn quiet_until(&self, shard: ShardId, after: LogIndex) -> Option<LogIndex> {
+        let here = self.router.cache.homes.get(shard)?;
+        match here.memory(|memory| memory.changes(self.namespace, &self.prefix, Some(after)))? {
+            Changes::Keys { to, keys } => keys.is_empty().then_some(to),
+            Changes::Missed { .. } | Changes::NoPosition | Changes::Gone => None,
+        }
+    }
+
+    /// Sends changed keys with their values, or that some were missed.
+    async fn tell(&self, rows: Option<Vec<Row>>) -> Result<(), Fault> {
+        let mut message = pb::WatchResponse {
+            missed: rows.is_none(),
+            ..pb::WatchResponse::default()
+        };
+        let rows = rows.unwrap_or_default();
+        let reads = rows
+            .iter()
+            .map(|row| entry(&self.router, row, false).boxed());
+        let mut entries = stream::iter(reads.collect::<Vec<_>>()).buffered(reads_at_once(&rows));
+        let mut bytes = 0;
+        for ((key, _), _) in &rows {
+            let entry = entries.next().await.transpose()?.flatten();
+            let size = key.name().len() + entry.as_ref().map_or(0, |entry| entry.value.len());
+            if bytes > 0 && bytes + size > MAX_PAGE_BYTES {
+                self.send(take(&mut message)).await;
+                bytes = 0;
+            }
+            bytes += size;
+            match entry {
+                Some(entry) => message.written.push(entry),
+                None => message.deleted.push(Bytes::copy_from_slice(key.name())),
+            }
+        }
+        if bytes > 0 || message.missed {
+            self.send(message).await;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, message: pb::WatchResponse) {
+        // If the client is gone, `serve` ends.
+        if let Ok(room) = self.messages.reserve().await {
+            let cursor = self.cursor.lock().to_bytes();
+            room.send(Ok(pb::WatchResponse { cursor, ..message }));
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! The lock service of a node, and the search for deadlocks that span shards.
+//!
+//! `service` is the gRPC service, `operation` handles locks on the session stream, and `convert` is
+//! the one place that translates between wire types and the model's. `legacy` and
+//! `legacy_sessions` are what clients of the first release need beyond that.
+
+pub mod acquire;
+pub mod changes;
+pub mod chase;
+pub mod convert;
+mod cycle;
+pub mod detached;
+pub mod lanes;
+pub mod legacy;
+mod legacy_sessions;
+pub mod look;
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a command has its kinds of reply; every other one is a peer's mistake"
+)]
+pub mod operation;
+pub mod owner;
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a command has its kinds of reply; every other one is a peer's mistake"
+)]
+pub mod service;
+pub mod session_ends;
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a command has its kinds of reply; every other one is a peer's mistake"
+)]
+mod sessions;
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a command has its kinds of reply; every other one is a peer's mistake"
+)]
+pub mod stream;
+pub mod watch;

@@ -1,0 +1,105 @@
+//! What the leader of a shard does for its queues without being asked: ends what is due, and brings messages that
+//! were given up to where they belong.
+//!
+//! Invariant: a new leader ends no lease before consumers have had time to find it.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use lockstep_model::{Machine, QueueCommand, ShardTime};
+use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::{absent::Absent, moves::Moves, partition::head_of};
+use crate::{cluster::router::Router, replica::Replica};
+
+/// How often is looked for what is due.
+const PERIOD: Duration = Duration::from_millis(200);
+/// Least pause before the next TTL or delay is ended: those that follow closely share a log entry.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+/// How often consumers are offered for again that got nothing although there are messages: each time costs an entry.
+const RETRY: Duration = Duration::from_secs(1);
+/// How long after it was elected a leader ends no lease: longer than consumers take to find it.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// Does the chores of a replica while it leads, until cancelled.
+pub async fn run(replica: Arc<Replica>, router: Arc<Router>, stop: CancellationToken) {
+    // Moving waits for other shards, which may not answer: what is due here does not wait for them.
+    let chores = async { tokio::join!(look_after(&replica), move_messages(&replica, &router)) };
+    let _ = stop.run_until_cancelled(chores).await;
+}
+
+async fn look_after(replica: &Replica) {
+    let mut ticks = ticks();
+    let mut leads_since: Option<(u64, Instant)> = None;
+    let mut retried = Instant::now();
+    let mut absent = Absent::default();
+    loop {
+        let timer = leads_since.and_then(|_| replica.next_timer());
+        let until = timer.map_or(PERIOD, |due| replica.time.until(due));
+        let _ = timeout(until.max(MIN_PAUSE), ticks.tick()).await;
+        if !replica.leads() {
+            if leads_since.take().is_some() {
+                replica.consumers.clear();
+            }
+            continue;
+        }
+        // Another one may have led between two looks.
+        let term = replica.term();
+        leads_since = leads_since.filter(|(of, _)| *of == term);
+        let (_, since) = *leads_since.get_or_insert_with(|| (term, Instant::now()));
+        replica
+            .consumers
+            .review(|partition| head_of(replica, partition));
+        if retried.elapsed() >= RETRY {
+            retried = Instant::now();
+            replica.consumers.retry();
+        }
+        // If it fails, they are still over at the next look.
+        let _ = replica.end_timers().await;
+        if since.elapsed() >= GRACE {
+            expire(replica).await;
+            absent.look(replica);
+        } else {
+            absent = Absent::default();
+        }
+    }
+}
+
+async fn move_messages(replica: &Replica, router: &Router) {
+    let mut ticks = ticks();
+    let mut moves = Moves::default();
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => {}
+            () = replica.consumers.due.notified() => {}
+        }
+        if replica.leads() {
+            moves.carry_out(replica, router).await;
+        }
+    }
+}
+
+fn ticks() -> Interval {
+    let mut ticks = interval(PERIOD);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+fn next_due(replica: &Replica) -> Option<ShardTime> {
+    match &*replica.machine.read() {
+        Machine::Data(shard) => shard.next_due_in_queues(),
+        Machine::Meta(_) => None,
+    }
+}
+
+async fn expire(replica: &Replica) {
+    while next_due(replica).is_some_and(|due| due <= replica.time.now()) {
+        let expired = replica.proposer.propose(QueueCommand::ExpireDue.into());
+        if expired.await.is_err() {
+            return;
+        }
+    }
+}

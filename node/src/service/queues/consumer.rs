@@ -1,0 +1,629 @@
+//! One consumer of a queue: gathers what all of its partitions deliver, wherever they are led.
+//!
+//! Invariants: the consumer is given no more deliveries than it takes at a time, those that it brings along from an
+//! earlier stream among them; each partition is followed from
+//! leader to leader, and told what was received, so that nothing is skipped and nothing comes twice by a change of
+//! leaders.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::future::join_all;
+use lockstep_model::{
+    Answer, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply,
+    queue::{
+        FIRST_ISOLATION, Head,
+        id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionId, PartitionNumber},
+    },
+};
+use lockstep_proto::{
+    queue::v1 as pb,
+    raft::v1::{
+        self as wire, consume_partition_request::Request, consume_partition_response::Response,
+    },
+};
+use tokio::{sync::mpsc, time::sleep};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::{
+    content,
+    credit::{Credit, Loan},
+    definitions::Queue,
+    oldest::Arrivals,
+    partition::{head_from_wire, head_to_wire},
+    receipt::Receipt,
+};
+use crate::{cluster::router::Router, error::fault::Fault, service::queues::propagate};
+
+mod link;
+
+use link::{Link, LinkEvent, Order};
+
+/// Messages from partitions that wait for the consumer; a partition beyond that waits itself.
+const EVENTS_AHEAD: usize = 64;
+/// How long a new consumer waits for all partitions before it takes from some: the last may have the urgent messages.
+const GATHERING: Duration = Duration::from_millis(300);
+
+/// The last delivery that a consumer has of each partition, and in which of its times there.
+pub type Received = BTreeMap<PartitionNumber, (ConsumerEpoch, DeliveryNumber)>;
+
+/// What a consumer that comes back has of its earlier streams.
+#[derive(Clone, Debug, Default)]
+pub struct Luggage {
+    /// The last that it received.
+    pub received: Received,
+    /// What it has not settled.
+    pub held: BTreeSet<Receipt>,
+}
+
+/// What a consumer is told.
+#[derive(Debug)]
+pub enum News {
+    /// Messages.
+    Deliveries(Vec<pb::Delivery>),
+    /// These leases are over.
+    Lost(Vec<Receipt>),
+    /// There is nothing more to come, for this reason.
+    Over(Fault),
+}
+
+/// See the module. Ends its streams when it is dropped; its leases stay until they run out, or it comes back.
+pub struct Consumer {
+    /// How it is known.
+    pub id: ConsumerId,
+    /// What it consumes.
+    pub queue: Arc<Queue>,
+    credit: Credit,
+    places: Vec<Place>,
+    events: mpsc::Receiver<(usize, LinkEvent)>,
+    /// Delivered, and not settled.
+    in_hand: BTreeSet<Receipt>,
+    arrivals: Arrivals,
+    /// The last delivery of a message whose lease has run out only once, and when it came.
+    first_suspect: Option<(Receipt, Instant)>,
+    /// Not every partition has answered yet, and they still have time.
+    is_gathering: bool,
+    /// No credit is lent before all that the partitions have said is heard.
+    is_behind: bool,
+    /// True if its client has consumed before, and may have messages of that time.
+    came_back: bool,
+    stop: DropGuard,
+}
+
+struct Place {
+    orders: mpsc::UnboundedSender<Order>,
+    /// Which connection to the partition is open, if any.
+    connection: Option<u64>,
+    /// In which of its times the partition knows the consumer; none if it never did.
+    epoch: Option<ConsumerEpoch>,
+}
+
+impl Consumer {
+    /// Begins to consume, `window` deliveries at a time.
+    #[must_use]
+    pub fn open(
+        router: &Arc<Router>,
+        queue: Arc<Queue>,
+        id: ConsumerId,
+        window: u32,
+        luggage: Luggage,
+    ) -> Self {
+        let Luggage { received, held } = luggage;
+        let stop = CancellationToken::new();
+        let (told, events) = mpsc::channel(EVENTS_AHEAD);
+        let mut credit = Credit::new(queue.partitions().count(), window);
+        credit.brought(u32::try_from(held.len()).unwrap_or(u32::MAX));
+        let places = queue.partitions().enumerate().map(|(place, partition)| {
+            let (orders, given) = mpsc::unbounded_channel();
+            let (epoch, last) = received.get(&partition).copied().unwrap_or_default();
+            let link = Link {
+                router: Arc::clone(router),
+                queue: Arc::clone(&queue),
+                partition,
+                place,
+                consumer: id,
+                epoch,
+                last,
+                standing: credit.standing(),
+                told: told.clone(),
+            };
+            tokio::spawn(stop.clone().run_until_cancelled_owned(link.run(given)));
+            Place {
+                orders,
+                connection: None,
+                epoch: None,
+            }
+        });
+        let places = places.collect();
+        tokio::spawn(async move {
+            sleep(GATHERING).await;
+            let _ = told.send((0, LinkEvent::Overdue)).await;
+        });
+        Self {
+            id,
+            places,
+            arrivals: Arrivals::start(router, &queue, &held),
+            first_suspect: None,
+            is_gathering: true,
+            is_behind: false,
+            credit,
+            events,
+            in_hand: held,
+            queue,
+            came_back: !received.is_empty(),
+            stop: stop.drop_guard(),
+        }
+    }
+
+    /// The same consumer of another queue, of which it has nothing yet.
+    #[must_use]
+    pub fn turn_to(&self, router: &Arc<Router>, queue: Arc<Queue>) -> Self {
+        let window = self.credit.window();
+        Self::open(router, queue, self.id, window, Luggage::default())
+    }
+
+    /// True if a partition has ever served it.
+    #[must_use]
+    pub fn was_served(&self) -> bool {
+        self.places.iter().any(|place| place.epoch.is_some())
+    }
+
+    /// Takes so many deliveries at a time from now on.
+    pub fn resize(&mut self, window: u32) {
+        // Without credit it may have been idle, and not know where the urgent messages are by now.
+        self.is_behind |= self.credit.window() == 0;
+        self.credit.resize(window);
+        if self.credit.is_exceeded() {
+            self.recall();
+        }
+        self.lend();
+    }
+
+    /// These deliveries are settled.
+    pub fn settled<'r>(&mut self, receipts: impl Iterator<Item = &'r Receipt>) {
+        let count = receipts
+            .filter(|receipt| self.in_hand.remove(receipt))
+            .count();
+        self.credit
+            .settled(u32::try_from(count).unwrap_or(u32::MAX));
+        self.lend();
+    }
+
+    /// What it has, and has not settled.
+    #[must_use]
+    pub const fn in_hand(&self) -> &BTreeSet<Receipt> {
+        &self.in_hand
+    }
+
+    /// Tells the partition of its oldest delivery that it is the oldest, if it already was at the last call.
+    ///
+    /// Also ends the first isolation of a suspect when its time is over: a long job must not leave the consumer's other
+    /// handlers idle.
+    pub fn check_oldest(&mut self) {
+        self.arrivals.check(&self.in_hand);
+        let limit = Duration::from_millis(FIRST_ISOLATION.0);
+        let over = self
+            .first_suspect
+            .take_if(|(_, since)| since.elapsed() >= limit);
+        if over.is_some_and(|(receipt, _)| self.in_hand.contains(&receipt)) {
+            self.credit.end_isolation();
+            self.lend();
+        }
+    }
+
+    /// The same, at once: its client keeps what it has, and this node hears no more of it.
+    pub fn report_oldest(&mut self) {
+        self.arrivals.report(&self.in_hand);
+    }
+
+    /// True if a partition may still deliver something.
+    #[must_use]
+    pub fn has_credit(&self) -> bool {
+        self.credit.is_lent()
+    }
+
+    /// True if its client may have messages that are not settled, of this stream or of an earlier one.
+    #[must_use]
+    pub fn may_have_messages(&self) -> bool {
+        self.came_back || !self.in_hand.is_empty()
+    }
+
+    /// Takes nothing more, and ends its connections to the partitions, which still know it.
+    pub fn hang_up(&self) {
+        self.stop.token().cancel();
+    }
+
+    /// Leaves for good: what it has not settled is ready again at once, and another consumer may take its place.
+    pub async fn leave(self, router: &Router) {
+        self.hang_up();
+        let places = self.places.iter().enumerate();
+        let leaving =
+            places.map(|(place, known)| self.detach(router, self.partition(place), known.epoch));
+        for fault in join_all(leaving).await.into_iter().filter_map(Result::err) {
+            tracing::debug!(fault.message, "a consumer's leases run out by themselves");
+        }
+    }
+
+    async fn detach(
+        &self,
+        router: &Router,
+        partition: PartitionId,
+        epoch: Option<ConsumerEpoch>,
+    ) -> Result<(), Fault> {
+        let tell = |command| propagate::command(router, &self.queue, partition.number, command);
+        let consumer = match epoch {
+            Some(epoch) => epoch,
+            // It leaves before the answer to its attach has come. Another attach tells the epoch.
+            None => {
+                let attach = QueueCommand::Attach {
+                    partition,
+                    consumer: self.id,
+                    received: None,
+                };
+                let reply = propagate::queue_reply(tell(attach).await?)?;
+                let QueueReply::Attached { consumer, .. } = reply else {
+                    return Ok(());
+                };
+                consumer
+            }
+        };
+        let detach = QueueCommand::Detach {
+            partition,
+            consumer,
+        };
+        tell(detach).await.map(drop)
+    }
+
+    /// The most leases that it has in any partition.
+    ///
+    /// # Errors
+    /// If a shard does not answer.
+    pub async fn most_leases(&self, router: &Router) -> Result<u32, Fault> {
+        let places = self.places.iter().enumerate();
+        let known = places.filter_map(|(place, known)| Some((self.partition(place), known.epoch?)));
+        let asking = known.map(|(partition, epoch)| {
+            let query = Query::Queue(QueueQuery::Consumers {
+                partition,
+                after: ConsumerEpoch(epoch.0.saturating_sub(1)),
+                limit: 1,
+            });
+            router.query(self.queue.shard_of(partition.number), query)
+        });
+        let asking: Vec<_> = asking.collect();
+        let mut most = 0;
+        for answer in join_all(asking).await {
+            if let Answer::Queue(QueueAnswer::Consumers(found)) = answer?
+                && let Some(view) = found.iter().find(|view| view.id == self.id)
+            {
+                most = most.max(view.in_flight);
+            }
+        }
+        Ok(most)
+    }
+
+    /// Waits for the next news. Nothing is lost if the wait is given up.
+    pub async fn next(&mut self) -> News {
+        if self.is_behind {
+            self.lend();
+        }
+        loop {
+            if let Some(news) = self.step().await {
+                return news;
+            }
+        }
+    }
+
+    /// Waits until a partition says something, which may be no news for the client: that credit is back, for example.
+    pub async fn step(&mut self) -> Option<News> {
+        let Some((place, event)) = self.events.recv().await else {
+            let words = "the consumer's connections to its partitions have ended";
+            return Some(News::Over(Fault::unavailable("SHUTTING_DOWN", words)));
+        };
+        self.hear(place, event)
+    }
+
+    fn hear(&mut self, place: usize, event: LinkEvent) -> Option<News> {
+        let news = match event {
+            LinkEvent::Attached {
+                connection,
+                epoch,
+                leased,
+            } => {
+                if let Some(place) = self.places.get_mut(place) {
+                    place.connection = Some(connection);
+                    place.epoch = Some(epoch);
+                }
+                self.is_gathering &= self.places.iter().any(|place| place.epoch.is_none());
+                self.forget_others(place, epoch, &leased)
+            }
+            LinkEvent::Detached => {
+                self.credit.lost(place);
+                if let Some(place) = self.places.get_mut(place) {
+                    place.connection = None;
+                }
+                None
+            }
+            LinkEvent::Overdue => {
+                self.is_gathering = false;
+                None
+            }
+            LinkEvent::Refused(fault) => Some(News::Over(fault)),
+            LinkEvent::Answer { epoch, response } => self.answer(place, epoch, response),
+        };
+        if matches!(news, Some(News::Lost(_))) {
+            // Its client may hang, and is then to get nothing more.
+            self.arrivals.forget();
+            self.is_behind = true;
+        } else {
+            self.lend();
+        }
+        news
+    }
+
+    fn answer(&mut self, place: usize, epoch: ConsumerEpoch, response: Response) -> Option<News> {
+        match response {
+            Response::Deliveries(all) => {
+                let count = u32::try_from(all.deliveries.len()).unwrap_or(u32::MAX);
+                self.credit.delivered(place, count);
+                let all = all.deliveries.into_iter();
+                let all = all.filter_map(|one| self.deliver(place, epoch, one));
+                let all: Vec<_> = all.collect();
+                // The others are not in hand a second time, or not at all: nobody will settle them.
+                let new = u32::try_from(all.len()).unwrap_or(u32::MAX);
+                self.credit.settled(count.saturating_sub(new));
+                (!all.is_empty()).then_some(News::Deliveries(all))
+            }
+            Response::Returned(credit) => {
+                self.credit.returned(place, credit);
+                None
+            }
+            Response::Ready(wire::MessagesReady {}) => {
+                self.credit.ready(place);
+                None
+            }
+            Response::Head(head) => {
+                let before = self.credit.head();
+                self.credit.set_head(place, head_from_wire(head));
+                if before != Head::Suspect && self.credit.head() == Head::Suspect {
+                    self.recall();
+                }
+                None
+            }
+            Response::Lapsed(number) => {
+                let receipt = Receipt {
+                    partition: self.partition(place),
+                    consumer: epoch,
+                    number: DeliveryNumber(number),
+                };
+                let was_there = self.in_hand.remove(&receipt);
+                self.credit.settled(u32::from(was_there));
+                was_there.then(|| News::Lost(vec![receipt]))
+            }
+            Response::Deleted(wire::QueueDeleted {}) => {
+                let words = "the queue was deleted, with all that it held";
+                Some(News::Over(Fault::new(
+                    tonic::Code::NotFound,
+                    "QUEUE_GONE",
+                    words,
+                )))
+            }
+            Response::Attached(_) => None,
+        }
+    }
+
+    /// A delivery for the client; none if it has it already, or could not read it. It comes twice where the connection
+    /// to its partition was lost while the partition made it.
+    fn deliver(
+        &mut self,
+        place: usize,
+        epoch: ConsumerEpoch,
+        delivery: wire::PartitionDelivery,
+    ) -> Option<pb::Delivery> {
+        let receipt = Receipt {
+            partition: self.partition(place),
+            consumer: epoch,
+            number: DeliveryNumber(delivery.number),
+        };
+        let origin = delivery
+            .origin
+            .map(|from| content::origin(from, delivery.body.clone()));
+        let message = match content::unpack(delivery.body) {
+            Ok(message) => message,
+            Err(unreadable) => {
+                tracing::error!(partition = %receipt.partition, sequence = delivery.sequence, %unreadable);
+                return None;
+            }
+        };
+        if !self.in_hand.insert(receipt) {
+            return None;
+        }
+        self.arrivals.push(receipt, &self.in_hand);
+        if delivery.is_first_suspect {
+            self.first_suspect = Some((receipt, Instant::now()));
+        }
+        Some(pb::Delivery {
+            receipt: receipt.encode(),
+            message: Some(pb::Message {
+                key: delivery.key,
+                priority: delivery.priority,
+                ..message
+            }),
+            partition: receipt.partition.number.0,
+            sequence: delivery.sequence,
+            attempts: delivery.attempts,
+            age_ms: delivery.age_ms,
+            lease_ms: delivery.lease_ms,
+            origin,
+        })
+    }
+
+    /// The partition says what the consumer has of it: other leases are over, of earlier times or because they ran out
+    /// while there was no connection. They would take the consumer's credit for ever.
+    fn forget_others(
+        &mut self,
+        place: usize,
+        epoch: ConsumerEpoch,
+        leased: &BTreeSet<DeliveryNumber>,
+    ) -> Option<News> {
+        let partition = self.partition(place);
+        let is_over = |receipt: &Receipt| {
+            let is_leased = receipt.consumer == epoch && leased.contains(&receipt.number);
+            receipt.partition == partition && !is_leased
+        };
+        let over: Vec<_> = self.in_hand.iter().copied().filter(is_over).collect();
+        self.in_hand.retain(|receipt| !is_over(receipt));
+        self.credit
+            .settled(u32::try_from(over.len()).unwrap_or(u32::MAX));
+        (!over.is_empty()).then_some(News::Lost(over))
+    }
+
+    fn recall(&self) {
+        for place in 0..self.places.len() {
+            self.order(place, Request::Recall(wire::RecallCredit {}));
+        }
+    }
+
+    fn lend(&mut self) {
+        self.is_behind = self.is_behind && !self.events.is_empty();
+        if self.is_gathering || self.is_behind {
+            return;
+        }
+        let head = self.credit.head();
+        let places = &self.places;
+        let is_attached = |place: usize| {
+            places
+                .get(place)
+                .is_some_and(|place| place.connection.is_some())
+        };
+        for Loan { partition, credit } in self.credit.lend(is_attached) {
+            let request = match head {
+                Head::Plain => Request::Credit(credit),
+                Head::Urgent(_) | Head::Suspect => Request::Reserved(wire::ReservedCredit {
+                    head: Some(head_to_wire(head)),
+                    credit,
+                }),
+            };
+            self.order(partition, request);
+        }
+    }
+
+    fn order(&self, place: usize, request: Request) {
+        if let Some(place) = self.places.get(place)
+            && let Some(connection) = place.connection
+        {
+            let _ = place.orders.send(Order {
+                connection,
+                request,
+            });
+        }
+    }
+
+    fn partition(&self, place: usize) -> PartitionId {
+        PartitionId {
+            queue: self.queue.record.queue,
+            // A queue has few.
+            number: PartitionNumber(u32::try_from(place).unwrap_or(u32::MAX)),
+        }
+    }
+}
+
+impl Drop for Consumer {
+    fn drop(&mut self) {
+        self.report_oldest();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_model::{
+        meta::QueueRecord,
+        queue::{
+            Definition,
+            id::{QueueId, QueueName},
+        },
+    };
+
+    use super::*;
+
+    fn consumer(window: u32) -> Consumer {
+        let record = QueueRecord {
+            queue: QueueId(1),
+            name: QueueName::new("q").unwrap(),
+            revision: 1,
+            manager: String::new(),
+            definition: Definition::default(),
+        };
+        let (_, events) = mpsc::channel(1);
+        Consumer {
+            id: ConsumerId(7),
+            queue: Arc::new(Queue::new(record, 1)),
+            credit: Credit::new(4, window),
+            places: Vec::new(),
+            events,
+            in_hand: BTreeSet::new(),
+            arrivals: Arrivals::default(),
+            first_suspect: None,
+            is_gathering: false,
+            is_behind: false,
+            came_back: false,
+            stop: CancellationToken::new().drop_guard(),
+        }
+    }
+
+    fn delivery(number: u64) -> LinkEvent {
+        let delivery = wire::PartitionDelivery {
+            number,
+            body: content::pack(&mut pb::Message::default()).1,
+            ..wire::PartitionDelivery::default()
+        };
+        LinkEvent::Answer {
+            epoch: ConsumerEpoch(1),
+            response: Response::Deliveries(wire::PartitionDeliveries {
+                deliveries: vec![delivery],
+            }),
+        }
+    }
+
+    fn attached(leased: &[u64]) -> LinkEvent {
+        LinkEvent::Attached {
+            connection: 1,
+            epoch: ConsumerEpoch(1),
+            leased: leased.iter().copied().map(DeliveryNumber).collect(),
+        }
+    }
+
+    /// Nobody says later that it is over, and the consumer would wait for ever for room.
+    #[test]
+    fn a_lease_that_ran_out_without_a_connection_takes_no_credit() {
+        let mut consumer = consumer(2);
+        consumer.hear(0, attached(&[]));
+        consumer.hear(0, delivery(1));
+        consumer.hear(0, delivery(2));
+        consumer.hear(0, LinkEvent::Detached);
+        let Some(News::Lost(lost)) = consumer.hear(0, attached(&[2])) else {
+            panic!("the first is over");
+        };
+        assert_eq!(lost.len(), 1);
+        assert_eq!(lost[0].number, DeliveryNumber(1));
+        consumer.credit.ready(0);
+        let (partition, credit) = (0, 1);
+        assert_eq!(consumer.credit.lend(|_| true), [Loan { partition, credit }]);
+    }
+
+    /// Else a consumer of one message at a time would never take another one.
+    #[test]
+    fn a_delivery_that_comes_twice_counts_once() {
+        let mut consumer = consumer(1);
+        assert!(consumer.hear(0, delivery(1)).is_some());
+        assert!(consumer.hear(0, delivery(1)).is_none());
+        let receipts = consumer.in_hand().clone();
+        consumer.settled(receipts.iter());
+        consumer.credit.ready(0);
+        let (partition, credit) = (0, 1);
+        let free = Loan { partition, credit };
+        assert_eq!(consumer.credit.lend(|_| true), [free]);
+    }
+}

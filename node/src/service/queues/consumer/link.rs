@@ -1,0 +1,249 @@
+//! A consumer's connection to one partition, which follows the lead of its shard.
+//!
+//! Invariant: an order that was given for one connection never reaches another: the credit in it went with the first.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use lockstep_model::{
+    ShardId,
+    queue::id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionNumber},
+};
+use lockstep_proto::raft::v1::{
+    self as wire, consume_partition_request::Request, consume_partition_response::Response,
+};
+use rand::Rng as _;
+use tokio::{sync::mpsc, time::sleep};
+use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
+
+use crate::{
+    cluster::router::Router,
+    error::fault::Fault,
+    service::queues::{definitions::Queue, partition, propagate},
+};
+
+/// Pause before the leader is looked for again; half of it at least.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Requests that wait for the connection: credit, which is rare.
+const REQUESTS_AHEAD: usize = 64;
+/// Answers that wait for the consumer.
+const ANSWERS_AHEAD: usize = 4;
+
+/// What a consumer tells a partition.
+pub(super) struct Order {
+    /// By which connection.
+    pub(super) connection: u64,
+    pub(super) request: Request,
+}
+
+/// What a consumer hears of a partition.
+pub(super) enum LinkEvent {
+    /// The partition serves it.
+    Attached {
+        connection: u64,
+        epoch: ConsumerEpoch,
+        /// The deliveries that the consumer has of it.
+        leased: BTreeSet<DeliveryNumber>,
+    },
+    /// The connection is lost; the next one is looked for.
+    Detached,
+    /// Partitions that have not answered yet are not waited for any more.
+    Overdue,
+    /// The partition will not serve it.
+    Refused(Fault),
+    /// The partition says so.
+    Answer {
+        epoch: ConsumerEpoch,
+        response: Response,
+    },
+}
+
+/// See the module.
+pub(super) struct Link {
+    pub(super) router: Arc<Router>,
+    pub(super) queue: Arc<Queue>,
+    pub(super) partition: PartitionNumber,
+    /// The partition's place among the queue's.
+    pub(super) place: usize,
+    pub(super) consumer: ConsumerId,
+    pub(super) epoch: ConsumerEpoch,
+    /// The last delivery that came.
+    pub(super) last: DeliveryNumber,
+    pub(super) standing: u32,
+    pub(super) told: mpsc::Sender<(usize, LinkEvent)>,
+}
+
+type Answers = ReceiverStream<Result<wire::ConsumePartitionResponse, Status>>;
+
+impl Link {
+    /// Until the consumer is gone.
+    pub(super) async fn run(mut self, mut orders: mpsc::UnboundedReceiver<Order>) {
+        let shard = self.queue.shard_of(self.partition);
+        for connection in 1.. {
+            let status = match self.connect(shard).await {
+                Ok((requests, answers)) => {
+                    self.pump(connection, requests, answers, &mut orders).await
+                }
+                Err(status) => status,
+            };
+            if !self.tell(LinkEvent::Detached).await {
+                return;
+            }
+            if let Some(fault) = self.refusal(shard, &status).await {
+                self.tell(LinkEvent::Refused(fault)).await;
+                return;
+            }
+            let jitter = rand::rng().random_range(0.5..1.0);
+            sleep(PAUSE.mul_f64(jitter)).await;
+        }
+    }
+
+    async fn tell(&self, event: LinkEvent) -> bool {
+        self.told.send((self.place, event)).await.is_ok()
+    }
+
+    /// Why it will never be served; none if it may be.
+    async fn refusal(&self, shard: ShardId, status: &Status) -> Option<Fault> {
+        let reason = status.get_details_error_info()?.reason;
+        match reason.as_str() {
+            // The shard has not heard of the queue.
+            "QUEUE_NOT_READY" => {
+                let told = propagate::tell_shard(&self.router, &self.queue.record, shard);
+                told.await
+                    .err()
+                    .filter(|fault| fault.reason == "QUEUE_GONE")
+            }
+            "QUEUE_GONE" => {
+                let words = status.message();
+                Some(Fault::new(Code::NotFound, "QUEUE_GONE", words))
+            }
+            "CONSUMER_REPLACED" => {
+                let words = status.message();
+                Some(Fault::unavailable("CONSUMER_REPLACED", words))
+            }
+            "TOO_MANY_CONSUMERS" => {
+                let words = status.message();
+                Some(Fault::new(
+                    Code::ResourceExhausted,
+                    "TOO_MANY_CONSUMERS",
+                    words,
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    async fn connect(
+        &self,
+        shard: ShardId,
+    ) -> Result<(mpsc::Sender<wire::ConsumePartitionRequest>, Answers), Status> {
+        let directory = self.router.directory();
+        let unknown = || Status::unavailable("nobody is known to lead the shard");
+        let leader = directory.leader(shard).ok_or_else(unknown)?;
+        let attach = wire::AttachConsumer {
+            to: Some(self.router.peers().addressee(leader, shard)),
+            queue_id: self.queue.record.queue.0,
+            partition: self.partition.0,
+            consumer_id: self.consumer.0,
+            epoch: self.epoch.0,
+            last_delivery: self.last.0,
+            standing_credit: self.standing,
+        };
+        let (requests, outgoing) = mpsc::channel(REQUESTS_AHEAD);
+        let outgoing = ReceiverStream::new(outgoing);
+        let (answers, incoming) = mpsc::channel(ANSWERS_AHEAD);
+        if leader == directory.me {
+            let replica = self.router.replica(shard).ok_or_else(unknown)?;
+            tokio::spawn(async move {
+                if let Err(status) = partition::serve(replica, attach, outgoing, &answers).await {
+                    let _ = answers.send(Err(status)).await;
+                }
+            });
+            return Ok((requests, ReceiverStream::new(incoming)));
+        }
+        let node = directory.node(leader).ok_or_else(unknown)?;
+        let peer = self.router.peers().get(leader, &node.peer_address);
+        let mut client = peer
+            .map_err(|error| Status::internal(error.to_string()))?
+            .client();
+        let first = wire::ConsumePartitionRequest {
+            request: Some(Request::Attach(attach)),
+        };
+        let outgoing = tokio_stream::once(first).chain(outgoing);
+        let mut stream = client.consume_partition(outgoing).await?.into_inner();
+        tokio::spawn(async move {
+            while let Some(answer) = stream.next().await {
+                if answers.send(answer).await.is_err() {
+                    return;
+                }
+            }
+        });
+        Ok((requests, ReceiverStream::new(incoming)))
+    }
+
+    /// Carries orders and answers until the connection ends, and says how. Answers are read while orders wait for
+    /// room: the shard's leader takes no orders while its answers are not read.
+    async fn pump(
+        &mut self,
+        connection: u64,
+        requests: mpsc::Sender<wire::ConsumePartitionRequest>,
+        mut answers: Answers,
+        orders: &mut mpsc::UnboundedReceiver<Order>,
+    ) -> Status {
+        let ended = || Status::unavailable("the connection has ended");
+        loop {
+            let next = async {
+                let room = requests.reserve().await.ok()?;
+                Some((orders.recv().await?, room))
+            };
+            tokio::select! {
+                answer = answers.next() => {
+                    let response = match answer {
+                        Some(Ok(answer)) => answer.response,
+                        Some(Err(status)) => return status,
+                        None => return ended(),
+                    };
+                    let event = match response {
+                        Some(Response::Attached(attached)) => {
+                            self.attached(&attached);
+                            let leased = attached.leased.into_iter().map(DeliveryNumber).collect();
+                            LinkEvent::Attached { connection, epoch: self.epoch, leased }
+                        }
+                        Some(response) => {
+                            self.note(&response);
+                            LinkEvent::Answer { epoch: self.epoch, response }
+                        }
+                        None => continue,
+                    };
+                    if !self.tell(event).await {
+                        return ended();
+                    }
+                }
+                next = next => match next {
+                    Some((order, room)) if order.connection == connection => {
+                        room.send(wire::ConsumePartitionRequest { request: Some(order.request) });
+                    }
+                    Some(_) => {}
+                    None => return ended(),
+                },
+            }
+        }
+    }
+
+    fn attached(&mut self, attached: &wire::ConsumerAttached) {
+        let epoch = ConsumerEpoch(attached.epoch);
+        if epoch != self.epoch {
+            self.epoch = epoch;
+            self.last = DeliveryNumber(0);
+        }
+    }
+
+    fn note(&mut self, response: &Response) {
+        if let Response::Deliveries(all) = response
+            && let Some(last) = all.deliveries.last()
+        {
+            self.last = self.last.max(DeliveryNumber(last.number));
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Queues by name.
+//!
+//! Invariant: what is remembered of a queue only says where to ask: a shard that knows better refuses, and the queue
+//! is looked up anew.
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use lockstep_model::{
+    Answer, MetaAnswer, MetaQuery, Query, QueueAnswer, QueueQuery, ShardId,
+    meta::QueueRecord,
+    queue::{
+        id::{PartitionNumber, QueueId, QueueName},
+        query::QueueView,
+        route::{PartitionRing, shard_of_partition},
+    },
+};
+use parking_lot::Mutex;
+
+use crate::{cluster::router::Router, error::fault::Fault};
+
+/// How long a queue is remembered before the meta shard is asked again.
+const LIFE: Duration = Duration::from_secs(10);
+/// Most queues that a node remembers; beyond, it forgets all and asks anew.
+const MAX_REMEMBERED: usize = 10_000;
+
+/// A queue, and what follows from its definition.
+#[derive(Debug)]
+pub struct Queue {
+    /// As the meta shard has it.
+    pub record: QueueRecord,
+    /// Where each key belongs.
+    pub ring: PartitionRing,
+    shards: u32,
+}
+
+impl Queue {
+    pub(super) fn new(record: QueueRecord, shards: u32) -> Self {
+        Self {
+            ring: PartitionRing::new(record.definition.partitions),
+            record,
+            shards,
+        }
+    }
+
+    /// The shard that has a partition.
+    #[must_use]
+    pub fn shard_of(&self, partition: PartitionNumber) -> ShardId {
+        shard_of_partition(self.record.queue, partition, self.shards)
+    }
+
+    /// Its partitions.
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionNumber> + use<> {
+        (0..self.record.definition.partitions).map(PartitionNumber)
+    }
+}
+
+/// The queues that a node has met lately.
+#[derive(Default)]
+pub struct Definitions {
+    known: Mutex<HashMap<QueueName, (Instant, Arc<Queue>)>>,
+}
+
+impl Definitions {
+    /// The queue of a name.
+    ///
+    /// # Errors
+    /// If there is none, or the meta shard does not answer.
+    pub async fn find(&self, router: &Router, name: &QueueName) -> Result<Arc<Queue>, Fault> {
+        if let Some((since, queue)) = self.known.lock().get(name)
+            && since.elapsed() < LIFE
+        {
+            return Ok(Arc::clone(queue));
+        }
+        let record = look_up(router, name).await?;
+        Ok(self.remember(router, record))
+    }
+
+    /// Remembers a queue that was just read.
+    pub fn remember(&self, router: &Router, record: QueueRecord) -> Arc<Queue> {
+        let name = record.name.clone();
+        let queue = Arc::new(Queue::new(record, router.directory().settings.shards));
+        let mut known = self.known.lock();
+        if known.len() >= MAX_REMEMBERED {
+            known.clear();
+        }
+        known.insert(name, (Instant::now(), Arc::clone(&queue)));
+        queue
+    }
+
+    /// A shard says that a queue is gone: the one that has its name now, if there is one.
+    ///
+    /// # Errors
+    /// If the meta shard does not answer.
+    pub async fn successor(
+        &self,
+        router: &Router,
+        gone: &Queue,
+    ) -> Result<Option<Arc<Queue>>, Fault> {
+        let name = &gone.record.name;
+        let is_it = |(_, known): &(Instant, Arc<Queue>)| known.record.queue == gone.record.queue;
+        if self.known.lock().get(name).is_some_and(is_it) {
+            self.forget(name);
+        }
+        match self.find(router, name).await {
+            Ok(found) => Ok(Some(found).filter(|found| found.record.queue != gone.record.queue)),
+            Err(fault) if fault.reason == "QUEUE_NOT_FOUND" => Ok(None),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    /// It is gone.
+    pub fn forget(&self, name: &QueueName) {
+        self.known.lock().remove(name);
+    }
+}
+
+/// True if it says that a queue was deleted. Another one may have its name: see [`Definitions::successor`].
+#[must_use]
+pub fn is_gone(fault: &Fault) -> bool {
+    fault.reason == "QUEUE_GONE"
+}
+
+/// Asks the meta shard.
+///
+/// # Errors
+/// If there is no such queue, or it does not answer.
+pub async fn look_up(router: &Router, name: &QueueName) -> Result<QueueRecord, Fault> {
+    of_name(router, name)
+        .await?
+        .ok_or_else(|| Fault::no_queue(name))
+}
+
+/// What the meta shard has of the queue of a name; none if there is none.
+///
+/// # Errors
+/// If the meta shard does not answer.
+pub async fn of_name(router: &Router, name: &QueueName) -> Result<Option<QueueRecord>, Fault> {
+    let query = Query::Meta(MetaQuery::Queue { name: name.clone() });
+    let answer = router.query(ShardId::META, query).await?;
+    let Answer::Meta(MetaAnswer::Queue(record)) = answer else {
+        return Ok(None);
+    };
+    Ok(record)
+}
+
+/// What the meta shard has of a queue; none if it is gone.
+///
+/// # Errors
+/// If the meta shard does not answer.
+pub async fn of_id(router: &Router, queue: QueueId) -> Result<Option<QueueRecord>, Fault> {
+    let query = Query::Meta(MetaQuery::QueueOfId { queue });
+    let answer = router.query(ShardId::META, query).await?;
+    let Answer::Meta(MetaAnswer::Queue(record)) = answer else {
+        return Ok(None);
+    };
+    Ok(record)
+}
+
+/// What a shard has of a queue; none if it has not heard of it, or the queue is gone.
+///
+/// # Errors
+/// If the shard does not answer.
+pub async fn view(
+    router: &Router,
+    queue: QueueId,
+    shard: ShardId,
+) -> Result<Option<QueueView>, Fault> {
+    let query = Query::Queue(QueueQuery::Describe { queue });
+    let Answer::Queue(QueueAnswer::Queue(view)) = router.query(shard, query).await? else {
+        return Ok(None);
+    };
+    Ok(view)
+}

@@ -1,0 +1,394 @@
+//! Brings messages from one queue to another: dead letters, and those that get another chance.
+//!
+//! Invariants: a message stays where it was until it is known to be stored in the other queue, which knows it again if
+//! it comes twice; a queue that takes no more holds up no message for another one, and is tried again less and less
+//! often, because each try writes the messages to its log.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use lockstep_model::{
+    Machine, QueueCommand, QueueRefusal, QueueReply, Refusal, Reply,
+    body::{Body, BodyRef},
+    meta::QueueRecord,
+    queue::{
+        MoveOrder, Published,
+        command::{MoveCause, MovedMessage},
+        id::{MoveNumber, PartitionId, PartitionNumber, QueueId},
+        route::{PartitionRing, partition_of_move, shard_of_partition},
+    },
+};
+
+use super::{content, definitions};
+use crate::{
+    cluster::router::Router, error::fault::Fault, replica::Replica, service::queues::propagate,
+};
+
+/// Messages that are looked at in one round. Those of queues that are not tried are only passed over.
+const MAX_LOOKED_AT: usize = 4_096;
+/// Messages that are brought to one queue in one round, and of one log entry at most.
+const MAX_MOVES: usize = 256;
+/// Bytes of these messages in one command, unless one alone is larger.
+const MAX_MOVE_BYTES: usize = 1 << 20;
+/// How long a queue is left alone after it has refused a message for the first time. Doubles each time.
+const FIRST_REST: Duration = Duration::from_secs(1);
+/// And at most: then there is room again soon enough for whoever made it.
+const LONGEST_REST: Duration = Duration::from_secs(30);
+
+/// What the leader of a shard has found out about moves. It is only about when to try: forgetting it is safe.
+#[derive(Debug, Default)]
+pub struct Moves {
+    /// The messages at the front whose queues are left alone, if they are many.
+    passed: Option<Passed>,
+    rests: Rests,
+}
+
+/// Messages that are not looked at again for a while.
+#[derive(Clone, Copy, Debug)]
+struct Passed {
+    since: Instant,
+    last: (PartitionId, MoveNumber),
+}
+
+/// Queues that refused messages.
+#[derive(Debug, Default)]
+struct Rests(HashMap<QueueId, Rest>);
+
+#[derive(Clone, Copy, Debug)]
+struct Rest {
+    until: Instant,
+    length: Duration,
+}
+
+/// Messages on their way to one partition.
+struct Load {
+    command: QueueCommand,
+    bodies: Vec<Bytes>,
+    moves: Vec<MoveNumber>,
+    /// True if some were left out because their bodies cannot be had here.
+    is_short: bool,
+}
+
+/// What became of messages for one queue.
+enum Outcome {
+    /// These are stored there. The others were refused, or had no room in the command.
+    Stored {
+        moves: Vec<MoveNumber>,
+        /// These exceed its limit of bytes, so no room would help.
+        too_large: Vec<MoveNumber>,
+        is_refusing: bool,
+    },
+    /// There is no such queue any more.
+    NoQueue,
+}
+
+impl Rests {
+    fn is_resting(&self, queue: QueueId, now: Instant) -> bool {
+        self.0.get(&queue).is_some_and(|rest| now < rest.until)
+    }
+
+    fn refused(&mut self, queue: QueueId, now: Instant) {
+        let before = self.0.get(&queue).map(|rest| rest.length * 2);
+        let length = before.map_or(FIRST_REST, |length| length.min(LONGEST_REST));
+        let until = now + length;
+        self.0.insert(queue, Rest { until, length });
+    }
+
+    fn took(&mut self, queue: QueueId) {
+        self.0.remove(&queue);
+    }
+}
+
+impl Moves {
+    /// Does one round.
+    pub async fn carry_out(&mut self, replica: &Replica, router: &Router) {
+        for ((source, to), orders) in self.next(replica, Instant::now()) {
+            let moves = orders.iter().map(|order| order.number).collect();
+            let partition = source;
+            let command = match deliver(replica, router, source, to, orders).await {
+                Ok(Outcome::Stored {
+                    moves,
+                    too_large,
+                    is_refusing,
+                }) => {
+                    if !too_large.is_empty() {
+                        tracing::warn!(partition = %source, %to, count = too_large.len(), "messages stay where they are: they exceed the other queue's max_bytes");
+                        let abandon = QueueCommand::AbandonMoves {
+                            partition,
+                            moves: too_large,
+                        };
+                        let _ = replica.proposer.propose(abandon.into()).await;
+                    }
+                    if is_refusing {
+                        self.rests.refused(to, Instant::now());
+                    } else {
+                        self.rests.took(to);
+                    }
+                    if moves.is_empty() {
+                        continue;
+                    }
+                    QueueCommand::ConfirmMoves { partition, moves }
+                }
+                Ok(Outcome::NoQueue) => QueueCommand::AbandonMoves { partition, moves },
+                Err(fault) => {
+                    self.rests.refused(to, Instant::now());
+                    tracing::debug!(shard = %replica.shard, %to, fault.message, "messages are yet to be moved");
+                    continue;
+                }
+            };
+            // If it is not done, the moves come again, and are known there.
+            let _ = replica.proposer.propose(command.into()).await;
+        }
+    }
+
+    /// The next messages that are to go somewhere, by where from and where to.
+    fn next(
+        &mut self,
+        replica: &Replica,
+        now: Instant,
+    ) -> BTreeMap<(PartitionId, QueueId), Vec<MoveOrder>> {
+        let mut groups: BTreeMap<_, Vec<MoveOrder>> = BTreeMap::new();
+        let machine = replica.machine.read();
+        let Machine::Data(shard) = &*machine else {
+            return groups;
+        };
+        self.passed = self
+            .passed
+            .filter(|passed| now.duration_since(passed.since) < LONGEST_REST);
+        let after = self.passed.map(|passed| passed.last);
+        let (mut count, mut last) = (0, None);
+        for order in shard.pending_moves(after).take(MAX_LOOKED_AT) {
+            count += 1;
+            last = Some((order.source, order.number));
+            if self.rests.is_resting(order.to, now) {
+                continue;
+            }
+            let group = groups.entry((order.source, order.to)).or_default();
+            if group.len() == MAX_MOVES {
+                break;
+            }
+            group.push(order);
+        }
+        // In order: what is moved now is gone in the next round, and the rest of it comes first again.
+        if groups.is_empty() {
+            let since = self.passed.map_or(now, |passed| passed.since);
+            let last = last.filter(|_| count == MAX_LOOKED_AT);
+            self.passed = last.map(|last| Passed { since, last });
+        }
+        groups
+    }
+}
+
+async fn deliver(
+    replica: &Replica,
+    router: &Router,
+    source: PartitionId,
+    to: QueueId,
+    mut orders: Vec<MoveOrder>,
+) -> Result<Outcome, Fault> {
+    let Some(record) = target(replica, router, to, &mut orders).await? else {
+        return Ok(Outcome::NoQueue);
+    };
+    let to = record.queue;
+    let from = definitions::of_id(router, source.queue).await?;
+    let from = from.as_ref().map_or("", |record| record.name.as_str());
+    let shards = router.directory().settings.shards;
+    let groups = by_partition(orders, source, record.definition.partitions);
+    let (mut stored, mut too_large, mut is_refusing) = (Vec::new(), Vec::new(), false);
+    for (number, orders) in groups {
+        let shard = shard_of_partition(to, number, shards);
+        let partition = PartitionId { queue: to, number };
+        let Load {
+            command,
+            bodies,
+            moves,
+            is_short,
+        } = load(replica, (source, from), partition, orders).await;
+        // Those that were left out are tried less and less often, as if they had been refused.
+        is_refusing |= is_short;
+        // A command without messages could not be read back from the log.
+        if moves.is_empty() {
+            continue;
+        }
+        let command = command.in_order(router.directory().version());
+        let mut reply = router
+            .store(shard, command.clone().into(), bodies.clone())
+            .await?;
+        if propagate::is_unknown(&reply) {
+            propagate::tell_shard(router, &record, shard).await?;
+            reply = router.store(shard, command.into(), bodies).await?;
+        }
+        if let Reply::Refused(refusal) = reply {
+            if let Refusal::Queue(QueueRefusal::QueueGone { .. }) = refusal {
+                return Ok(Outcome::NoQueue);
+            }
+            return Err(refusal.into());
+        }
+        let Reply::Queue(QueueReply::Published(all)) = reply else {
+            return Err(crate::cluster::router::unexpected(&reply).into());
+        };
+        for (number, one) in moves.into_iter().zip(all) {
+            match one {
+                Published::Stored(_) | Published::Duplicate => stored.push(number),
+                Published::Refused(QueueRefusal::TooLarge { .. }) => too_large.push(number),
+                Published::Refused(_) => is_refusing = true,
+            }
+        }
+    }
+    Ok(Outcome::Stored {
+        moves: stored,
+        too_large,
+        is_refusing,
+    })
+}
+
+/// Messages by the partition that they go to, of so many.
+fn by_partition(
+    orders: Vec<MoveOrder>,
+    source: PartitionId,
+    partitions: u32,
+) -> BTreeMap<PartitionNumber, Vec<MoveOrder>> {
+    let ring = PartitionRing::new(partitions);
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for order in orders {
+        let partition = match &order.key {
+            Some(key) => ring.partition_of_key(key),
+            None => partition_of_move(source, order.number, partitions),
+        };
+        groups.entry(partition).or_default().push(order);
+    }
+    groups
+}
+
+/// The queue that messages go to. If it was deleted, those that go back to it go to the one that has its name now; the
+/// others are left for the next round.
+async fn target(
+    replica: &Replica,
+    router: &Router,
+    to: QueueId,
+    orders: &mut Vec<MoveOrder>,
+) -> Result<Option<QueueRecord>, Fault> {
+    if let Some(record) = definitions::of_id(router, to).await? {
+        return Ok(Some(record));
+    }
+    orders.retain(|order| order.cause == MoveCause::Redrive);
+    for order in orders.iter() {
+        let body = read(replica, &order.body).await.ok().flatten();
+        if let Some(name) = body.and_then(content::source) {
+            return definitions::of_name(router, &name).await;
+        }
+    }
+    Ok(None)
+}
+
+/// The body that a message has in the other queue; `from` is the name of this one.
+fn repack(replica: &Replica, order: &MoveOrder, from: &str, bytes: Bytes) -> (Body, Bytes) {
+    let (from, error) = match (order.cause, &*replica.machine.read()) {
+        (MoveCause::Dead { .. }, Machine::Data(shard)) => (
+            from,
+            shard.last_error(order.source, order.sequence).cloned(),
+        ),
+        (MoveCause::Redrive, _) | (_, Machine::Meta(_)) => ("", None),
+    };
+    let error = error.as_ref().map_or("", |text| text.as_str());
+    content::repack(bytes.clone(), from, error).unwrap_or_else(|_unreadable| {
+        let body = Body {
+            length: order.body.length,
+            checksum: crc32fast::hash(&bytes),
+        };
+        (body, bytes)
+    })
+}
+
+/// The command that stores messages in another queue, as many as fit, with their bodies.
+async fn load(
+    replica: &Replica,
+    (source, from): (PartitionId, &str),
+    partition: PartitionId,
+    orders: Vec<MoveOrder>,
+) -> Load {
+    let confirmed_below = match &*replica.machine.read() {
+        Machine::Data(shard) => shard.moves_confirmed_below(source),
+        Machine::Meta(_) => MoveNumber(0),
+    };
+    let (mut messages, mut bodies, mut moves, mut size) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    let mut is_short = false;
+    for order in orders {
+        let body = match read(replica, &order.body).await {
+            Ok(Some(body)) => body,
+            // It was confirmed meanwhile.
+            Ok(None) => {
+                is_short = true;
+                continue;
+            }
+            Err(what) => {
+                tracing::error!(partition = %source, sequence = %order.sequence, what, "a message stays where it is, because its body cannot be read");
+                is_short = true;
+                continue;
+            }
+        };
+        let (described, body) = repack(replica, &order, from, body);
+        size += body.len();
+        messages.push(MovedMessage {
+            number: order.number,
+            sequence: order.sequence,
+            cause: order.cause,
+            body: described,
+            key: order.key,
+            priority: order.priority,
+        });
+        bodies.push(body);
+        moves.push(order.number);
+        if size >= MAX_MOVE_BYTES {
+            break;
+        }
+    }
+    let command = QueueCommand::ReceiveMoved {
+        partition,
+        source,
+        confirmed_below,
+        messages,
+    };
+    Load {
+        command,
+        bodies,
+        moves,
+        is_short,
+    }
+}
+
+/// The body of a message; none if it is gone, or in words why it is damaged.
+async fn read(replica: &Replica, place: &BodyRef) -> Result<Option<Bytes>, String> {
+    let content = replica.bodies.content(place).await;
+    let content = content.map_err(|error| error.to_string())?;
+    let body = content.map(|content| content.body(place.ordinal));
+    body.transpose().map_err(|bad| bad.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_that_refuses_is_tried_less_and_less_often_until_it_takes_something() {
+        let (full, other) = (QueueId(1), QueueId(2));
+        let mut rests = Rests::default();
+        let mut now = Instant::now();
+        let mut lengths = Vec::new();
+        for _ in 0..7 {
+            rests.refused(full, now);
+            assert!(rests.is_resting(full, now) && !rests.is_resting(other, now));
+            let rest = rests.0[&full];
+            lengths.push(rest.length.as_secs());
+            now = rest.until;
+            assert!(!rests.is_resting(full, now));
+        }
+        assert_eq!(lengths, [1, 2, 4, 8, 16, 30, 30]);
+        rests.took(full);
+        rests.refused(full, now);
+        assert_eq!(rests.0[&full].length, FIRST_REST);
+    }
+}

@@ -1,0 +1,439 @@
+//! Serves one consumer at one partition, on the node that leads its shard.
+//!
+//! Invariants: deliveries go out in the order of their numbers, each with its body; a consumer that comes back is
+//! sent what it has leased and not received, under the same numbers; the stream ends when the lead is lost, so that
+//! the consumer finds the next leader.
+
+use std::{collections::BTreeMap, pin::pin, sync::Arc};
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use lockstep_model::{
+    Answer, Machine, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply, Reply,
+    body::BodyRef,
+    queue::{
+        Delivery, Head, Origin,
+        command::{DeathReason, MoveCause, Received},
+        id::{
+            ConsumerEpoch, ConsumerId, DeliveryNumber, MessagePriority, PartitionId,
+            PartitionNumber, QueueId,
+        },
+    },
+};
+use lockstep_proto::raft::v1::{
+    self as pb, consume_partition_request::Request, consume_partition_response::Response,
+};
+use tokio::sync::mpsc;
+use tonic::Status;
+
+use crate::{
+    error::fault::Fault,
+    net::request::RequestError,
+    raft::batch_bytes::BatchBytes,
+    replica::{
+        Replica,
+        consumers::{ConsumerEvent, Registration},
+    },
+};
+
+/// Bytes of bodies in one message, unless one alone is larger: small enough not to hold up others on the connection.
+const MESSAGE_BYTES: usize = 256 << 10;
+
+/// Where answers go.
+pub type Answers = mpsc::Sender<Result<pb::ConsumePartitionResponse, Status>>;
+
+/// Serves a consumer until it leaves, or this replica does not lead any more.
+///
+/// # Errors
+/// With the reason why it cannot be served here.
+pub async fn serve(
+    replica: Arc<Replica>,
+    attach: pb::AttachConsumer,
+    requests: impl Stream<Item = pb::ConsumePartitionRequest> + Send,
+    answers: &Answers,
+) -> Result<(), Status> {
+    if !replica.leads() {
+        return Err(moved());
+    }
+    replica.consumers.lead(replica.term());
+    let partition = PartitionId {
+        queue: QueueId(attach.queue_id),
+        number: PartitionNumber(attach.partition),
+    };
+    let session = Session {
+        replica: &replica,
+        partition,
+        answers,
+    };
+    session.run(attach, requests).await
+}
+
+fn moved() -> Status {
+    Status::unavailable("this node does not lead the partition's shard")
+}
+
+struct Session<'a> {
+    replica: &'a Replica,
+    partition: PartitionId,
+    answers: &'a Answers,
+}
+
+impl Session<'_> {
+    async fn run(
+        &self,
+        attach: pb::AttachConsumer,
+        requests: impl Stream<Item = pb::ConsumePartitionRequest> + Send,
+    ) -> Result<(), Status> {
+        let consumers = &self.replica.consumers;
+        let standing = attach.standing_credit;
+        let mut epoch = ConsumerEpoch(attach.epoch);
+        // Registered first: what it has not received is sent while the command is applied.
+        let (mut place, mut events) = consumers.register(self.partition, epoch, standing);
+        let last = DeliveryNumber(attach.last_delivery);
+        let (mut found, mut is_new) = self.attach(attach.consumer_id, epoch, last).await?;
+        if found != epoch {
+            epoch = found;
+            (place, events) = consumers.register(self.partition, epoch, standing);
+            if !is_new {
+                // The partition knows it from an attach whose answer was lost.
+                let last = DeliveryNumber(0);
+                (found, is_new) = self.attach(attach.consumer_id, epoch, last).await?;
+                if found != epoch {
+                    return Err(moved());
+                }
+            }
+        }
+        // Before the consumer decides where its credit goes.
+        let head = head_of(self.replica, self.partition);
+        if head != Head::Plain {
+            consumers.announce(self.partition, head);
+            self.tell(epoch, &place, ConsumerEvent::Head).await?;
+        }
+        let attached = pb::ConsumerAttached {
+            epoch: epoch.0,
+            is_new,
+            leased: self.leased_to(epoch),
+        };
+        self.answer(Response::Attached(attached)).await?;
+        let (missed, others) = sort(&mut events);
+        self.deliver(epoch, missed).await?;
+        for event in others {
+            self.tell(epoch, &place, event).await?;
+        }
+        // A new leader does not know where messages wait.
+        consumers.available(self.partition);
+        let mut requests = pin!(requests);
+        loop {
+            tokio::select! {
+                event = events.recv() => match event {
+                    Some(event) => self.tell(epoch, &place, event).await?,
+                    None => return Err(moved()),
+                },
+                request = requests.next() => match request {
+                    Some(request) => carry_out(&place, request)?,
+                    None => return Ok(()),
+                },
+                () = self.answers.closed() => return Ok(()),
+            }
+        }
+    }
+
+    async fn attach(
+        &self,
+        consumer: u64,
+        epoch: ConsumerEpoch,
+        last: DeliveryNumber,
+    ) -> Result<(ConsumerEpoch, bool), Status> {
+        let command = QueueCommand::Attach {
+            partition: self.partition,
+            consumer: ConsumerId(consumer),
+            received: (epoch.0 != 0).then_some(Received {
+                consumer: epoch,
+                last,
+            }),
+        };
+        match self.replica.proposer.propose(command.into()).await {
+            Ok(Reply::Queue(QueueReply::Attached {
+                consumer, is_new, ..
+            })) => Ok((consumer, is_new)),
+            Ok(Reply::Refused(refusal)) => Err(Fault::from(refusal).into()),
+            Ok(other) => Err(Status::internal(format!(
+                "an attach was answered {other:?}"
+            ))),
+            Err(RequestError::Busy) => Err(Status::unavailable("the shard's queue is full")),
+            Err(_) => Err(moved()),
+        }
+    }
+
+    /// Of leases that ran out while the consumer had no stream here it has heard nothing.
+    fn leased_to(&self, consumer: ConsumerEpoch) -> Vec<u64> {
+        match &*self.replica.machine.read() {
+            Machine::Data(shard) => {
+                let leased = shard.leased_to(self.partition, consumer);
+                leased.map(|number| number.0).collect()
+            }
+            Machine::Meta(_) => Vec::new(),
+        }
+    }
+
+    async fn tell(
+        &self,
+        epoch: ConsumerEpoch,
+        place: &Registration<'_>,
+        event: ConsumerEvent,
+    ) -> Result<(), Status> {
+        match event {
+            ConsumerEvent::Deliver(deliveries) => self.deliver(epoch, deliveries).await,
+            ConsumerEvent::Returned(credit) => self.answer(Response::Returned(credit)).await,
+            ConsumerEvent::Ready => self.answer(Response::Ready(pb::MessagesReady {})).await,
+            ConsumerEvent::Head => {
+                self.answer(Response::Head(head_to_wire(place.head())))
+                    .await
+            }
+            ConsumerEvent::Lapsed(number) => self.answer(Response::Lapsed(number.0)).await,
+            ConsumerEvent::Gone => Err(Status::unavailable("the consumer has to attach again")),
+            ConsumerEvent::Replaced => {
+                let words = "another stream of this consumer has taken its place";
+                Err(Fault::unavailable("CONSUMER_REPLACED", words).into())
+            }
+            ConsumerEvent::Deleted => self.answer(Response::Deleted(pb::QueueDeleted {})).await,
+        }
+    }
+
+    /// Sends messages with their bodies. One whose body cannot be had holds up no other: its lease runs out, and another
+    /// leader may have the body.
+    async fn deliver(&self, epoch: ConsumerEpoch, all: Vec<Delivery>) -> Result<(), Status> {
+        let mut entry = None;
+        let (mut ready, mut bytes, mut left_out) = (Vec::new(), 0, 0);
+        for delivery in all {
+            let Some(body) = self.body(epoch, &delivery, &mut entry).await else {
+                left_out += 1;
+                continue;
+            };
+            bytes += body.len();
+            ready.push(self.delivery(delivery, body));
+            if bytes >= MESSAGE_BYTES {
+                self.send(std::mem::take(&mut ready)).await?;
+                bytes = 0;
+            }
+        }
+        self.send(ready).await?;
+        if left_out > 0 {
+            self.answer(Response::Returned(left_out)).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, deliveries: Vec<pb::PartitionDelivery>) -> Result<(), Status> {
+        if deliveries.is_empty() {
+            return Ok(());
+        }
+        let deliveries = pb::PartitionDeliveries { deliveries };
+        self.answer(Response::Deliveries(deliveries)).await
+    }
+
+    /// The body of a message, if it can be had. That it cannot is damage only if the message is still leased: else it was
+    /// settled meanwhile, by an earlier connection of the consumer.
+    async fn body(
+        &self,
+        consumer: ConsumerEpoch,
+        delivery: &Delivery,
+        entry: &mut Option<(u64, BatchBytes)>,
+    ) -> Option<Bytes> {
+        let what = match self.read(&delivery.body, entry).await {
+            Ok(Some(body)) => return Some(body),
+            Ok(None) => format!("log entry {} is missing", delivery.body.index),
+            Err(what) => what,
+        };
+        let holds = Query::Queue(QueueQuery::Holds {
+            partition: self.partition,
+            consumer,
+            number: delivery.number,
+        });
+        let answer = self.replica.machine.read().query(&holds);
+        if answer == Answer::Queue(QueueAnswer::Holds(true)) {
+            tracing::error!(shard = %self.replica.shard, partition = %self.partition, sequence = %delivery.sequence, what, "the body of a message cannot be read");
+        }
+        None
+    }
+
+    /// Reads a body; `entry` is the log entry that was read last. None if it is gone, or in words why it is damaged.
+    async fn read(
+        &self,
+        place: &BodyRef,
+        entry: &mut Option<(u64, BatchBytes)>,
+    ) -> Result<Option<Bytes>, String> {
+        if entry
+            .as_ref()
+            .is_none_or(|(index, _)| *index != place.index.0)
+        {
+            let content = self.replica.bodies.content(place).await;
+            let content = content.map_err(|error| error.to_string())?;
+            *entry = content.map(|content| (place.index.0, content));
+        }
+        let body = entry
+            .as_ref()
+            .map(|(_, content)| content.body(place.ordinal));
+        body.transpose().map_err(|bad| bad.to_string())
+    }
+
+    fn delivery(&self, delivery: Delivery, body: Bytes) -> pb::PartitionDelivery {
+        let now = self.replica.time.now();
+        pb::PartitionDelivery {
+            number: delivery.number.0,
+            sequence: delivery.sequence.0,
+            body,
+            key: delivery
+                .key
+                .map(|key| key.as_str().to_owned())
+                .unwrap_or_default(),
+            priority: delivery.priority.get().into(),
+            attempts: delivery.attempts,
+            age_ms: now.since(delivery.since).0,
+            lease_ms: delivery.deadline.since(now).0,
+            origin: delivery.origin.map(|origin| moved_from(&origin)),
+            is_first_suspect: delivery.is_first_suspect,
+        }
+    }
+
+    async fn answer(&self, response: Response) -> Result<(), Status> {
+        let response = pb::ConsumePartitionResponse {
+            response: Some(response),
+        };
+        // If nobody reads, the loop notices.
+        let _ = self.answers.send(Ok(response)).await;
+        Ok(())
+    }
+}
+
+/// What has happened by the time a consumer is attached: all deliveries that it has not received, and the rest.
+///
+/// A delivery that was made meanwhile came before those that are sent again, and comes again with them. Sent like that it
+/// would count as the last that was received, and if the connection were lost then, the others would not come before
+/// their leases had run out.
+fn sort(
+    events: &mut mpsc::UnboundedReceiver<ConsumerEvent>,
+) -> (Vec<Delivery>, Vec<ConsumerEvent>) {
+    let (mut missed, mut others) = (BTreeMap::new(), Vec::new());
+    while let Ok(event) = events.try_recv() {
+        match event {
+            ConsumerEvent::Deliver(all) => {
+                missed.extend(all.into_iter().map(|delivery| (delivery.number, delivery)));
+            }
+            event @ (ConsumerEvent::Returned(_)
+            | ConsumerEvent::Ready
+            | ConsumerEvent::Head
+            | ConsumerEvent::Lapsed(_)
+            | ConsumerEvent::Gone
+            | ConsumerEvent::Deleted
+            | ConsumerEvent::Replaced) => others.push(event),
+        }
+    }
+    (missed.into_values().collect(), others)
+}
+
+fn carry_out(place: &Registration<'_>, request: pb::ConsumePartitionRequest) -> Result<(), Status> {
+    match request.request {
+        Some(Request::Credit(credit)) => place.add_credit(credit),
+        Some(Request::Reserved(reserved)) => {
+            place.reserve(
+                head_from_wire(reserved.head.unwrap_or_default()),
+                reserved.credit,
+            );
+        }
+        Some(Request::Recall(pb::RecallCredit {})) => place.recall(),
+        Some(Request::Attach(_)) | None => {
+            return Err(Status::invalid_argument("a consumer attaches once"));
+        }
+    }
+    Ok(())
+}
+
+/// What the next message of a partition is now.
+pub(super) fn head_of(replica: &Replica, partition: PartitionId) -> Head {
+    let now = replica.time.now();
+    match &*replica.machine.read() {
+        Machine::Data(shard) => shard.head_of(partition, now),
+        Machine::Meta(_) => Head::Plain,
+    }
+}
+
+pub(super) fn head_to_wire(head: Head) -> pb::PartitionHead {
+    pb::PartitionHead {
+        is_suspect: head == Head::Suspect,
+        priority: match head {
+            Head::Urgent(priority) => priority.get().into(),
+            Head::Plain | Head::Suspect => 0,
+        },
+    }
+}
+
+pub(super) fn head_from_wire(head: pb::PartitionHead) -> Head {
+    match u8::try_from(head.priority).map(MessagePriority::new) {
+        _ if head.is_suspect => Head::Suspect,
+        Ok(Ok(priority)) if priority.get() > 0 => Head::Urgent(priority),
+        Ok(_) | Err(_) => Head::Plain,
+    }
+}
+
+/// Where a message was given up, as clients are told it.
+#[must_use]
+pub fn moved_from(origin: &Origin) -> pb::MovedFrom {
+    let (reason, attempts) = match origin.cause {
+        MoveCause::Dead { reason, attempts } => {
+            let reason = match reason {
+                DeathReason::MaxDeliveries => "MAX_DELIVERIES",
+                DeathReason::Rejected => "REJECTED",
+            };
+            (reason, attempts)
+        }
+        MoveCause::Redrive => ("REDRIVEN", 0),
+    };
+    pb::MovedFrom {
+        queue_id: origin.source.queue.0,
+        partition: origin.source.number.0,
+        sequence: origin.sequence.0,
+        reason: reason.to_owned(),
+        attempts,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_model::{LogIndex, ShardTime, queue::id::Sequence};
+
+    use super::*;
+
+    fn delivery(number: u64) -> Delivery {
+        Delivery {
+            number: DeliveryNumber(number),
+            sequence: Sequence(number),
+            body: BodyRef {
+                index: LogIndex(1),
+                ordinal: 0,
+                length: 1,
+            },
+            key: None,
+            priority: MessagePriority::default(),
+            attempts: 0,
+            since: ShardTime(1),
+            deadline: ShardTime(2),
+            origin: None,
+            is_first_suspect: false,
+        }
+    }
+
+    #[test]
+    fn what_a_consumer_has_missed_comes_once_and_in_its_order() {
+        let (told, mut events) = mpsc::unbounded_channel();
+        // Made while the consumer attached; then it is sent what it has not received.
+        for numbers in [&[7][..], &[5, 6, 7]] {
+            let all = numbers.iter().copied().map(delivery).collect();
+            told.send(ConsumerEvent::Deliver(all)).unwrap();
+            told.send(ConsumerEvent::Ready).unwrap();
+        }
+        let (missed, others) = sort(&mut events);
+        assert_eq!(missed, [5, 6, 7].map(delivery));
+        assert_eq!(others, [ConsumerEvent::Ready, ConsumerEvent::Ready]);
+    }
+}

@@ -1,0 +1,487 @@
+//! Storing messages: which goes to which partition, and what became of each.
+//!
+//! Invariants: a message that may be sent again goes where it went first, so that it is known there; the answer for
+//! a message comes when a majority has it on disk.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::atomic::{AtomicU32, Ordering},
+};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use lockstep_model::{
+    QueueCommand, QueueRefusal, QueueReply, Refusal, Reply,
+    queue::{
+        Published,
+        command::{MAX_MESSAGES, NewMessage, Numbering},
+        id::{PartitionId, PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence, QueueId},
+        route::{partition_of_id, partition_of_producer},
+    },
+};
+use lockstep_proto::queue::v1 as pb;
+use opentelemetry::{
+    KeyValue,
+    trace::{SpanBuilder, SpanKind},
+};
+use parking_lot::Mutex;
+
+use super::{
+    content, convert,
+    definitions::{Definitions, Queue, is_gone, look_up},
+};
+use crate::{
+    cluster::router::Router,
+    error::fault::Fault,
+    service::queues::propagate::{self, is_unknown, queue_reply},
+    telemetry::{
+        metrics,
+        traces::{Span, TRACEPARENT},
+    },
+};
+
+/// Most bytes of data in one request: a log entry holds all that goes to one partition.
+pub const MAX_PUBLISH_BYTES: usize = 1 << 20;
+/// Most producers whose numbering a node remembers; beyond, it forgets all and asks anew.
+const MAX_PRODUCERS: usize = 65_536;
+/// How often a shard is asked that does not know the queue, or the producer, and is told.
+const MAX_TRIES: usize = 3;
+
+/// Publishes for the clients of a node.
+#[derive(Default)]
+pub struct Publisher {
+    /// The numbering of a producer in each partition.
+    producers: Mutex<HashMap<(PartitionId, ProducerId), ProducerEpoch>>,
+    /// Where the next messages go that may go anywhere.
+    turn: AtomicU32,
+}
+
+/// A message that is to be stored.
+struct Incoming {
+    /// Its place in the request.
+    place: usize,
+    message: NewMessage,
+    body: Bytes,
+    /// Bytes of its data, without the envelope.
+    length: u32,
+}
+
+impl Incoming {
+    /// The shard cannot tell data from headers, and allows for both; so the data's own limit is checked here.
+    fn too_large(&self, queue: &Queue) -> Option<QueueRefusal> {
+        let (length, limit) = (
+            self.length,
+            convert::max_data_bytes(&queue.record.definition),
+        );
+        (length > limit).then_some(QueueRefusal::TooLarge { length, limit })
+    }
+
+    /// Refuses a message that would expire before it is due. That fails only it, not those that share its request.
+    fn undeliverable(&self) -> Option<Fault> {
+        let delay = self.message.delay;
+        self.message.ttl.filter(|ttl| *ttl <= delay)?;
+        let words = format!(
+            "must be longer than the delay of {} ms: both count from the publish",
+            delay.0
+        );
+        Some(Fault::invalid(
+            format!("messages[{}].ttl_ms", self.place),
+            words,
+        ))
+    }
+}
+
+/// Who numbers messages.
+#[derive(Clone, Copy)]
+struct Producer {
+    id: ProducerId,
+    answered_below: ProducerSequence,
+}
+
+impl Publisher {
+    /// Stores messages, and says of each what became of it.
+    ///
+    /// # Errors
+    /// If the request is malformed, or none of its messages could be stored.
+    pub async fn publish(
+        &self,
+        router: &Router,
+        queues: &Definitions,
+        request: pb::PublishRequest,
+    ) -> Result<pb::PublishResponse, Fault> {
+        let name = convert::name("queue", &request.queue)?;
+        let producer = (request.producer_id != 0).then_some(Producer {
+            id: ProducerId(request.producer_id),
+            answered_below: ProducerSequence(request.answered_below),
+        });
+        check(&request)?;
+        let mut results = Results::new(request.messages.len());
+        let span = span_of(&request);
+        let all = read(request.messages, producer)?;
+        let mut queue = queues.find(router, &name).await?;
+        if all.iter().any(|one| one.too_large(&queue).is_some()) {
+            // The limit may have been raised since this node last looked.
+            queue = queues.remember(router, look_up(router, &name).await?);
+        }
+        let turned_away = self.store_all(router, &queue, producer, all, &mut results);
+        let Some((turned_away, gone)) = span.around(turned_away).await else {
+            return results.into_response();
+        };
+        // This node may have known only an old queue of the name. None of these messages is stored.
+        match queues.successor(router, &queue).await {
+            Ok(Some(next)) => {
+                let left = self.store_all(router, &next, producer, turned_away, &mut results);
+                if let Some((left, gone)) = left.await {
+                    results.refuse(next.record.queue, &left, &gone);
+                }
+            }
+            Ok(None) => results.refuse(queue.record.queue, &turned_away, &gone),
+            Err(fault) => results.refuse(queue.record.queue, &turned_away, &fault),
+        }
+        results.into_response()
+    }
+
+    /// Has the partitions of a queue forget a producer.
+    ///
+    /// # Errors
+    /// If a shard does not answer, or the cluster's version is too low.
+    pub async fn close(&self, router: &Router, queue: &Queue, producer: u64) -> Result<(), Fault> {
+        if producer == 0 {
+            return Err(Fault::invalid("producer_id", "must not be 0"));
+        }
+        let (id, producer) = (queue.record.queue, ProducerId(producer));
+        let mut shards = BTreeSet::new();
+        for number in queue.partitions() {
+            let partition = PartitionId { queue: id, number };
+            self.producers.lock().remove(&(partition, producer));
+            shards.insert(queue.shard_of(number));
+        }
+        let closing = shards.into_iter().map(|shard| {
+            let queue = id;
+            let command = QueueCommand::CloseProducer { queue, producer };
+            router.command(shard, command.into())
+        });
+        for closed in join_all(closing).await {
+            propagate::answered(closed?)?;
+        }
+        Ok(())
+    }
+
+    /// Stores messages, each in its partition. Gives back those that were refused because the queue is gone, with the
+    /// refusal.
+    async fn store_all(
+        &self,
+        router: &Router,
+        queue: &Queue,
+        producer: Option<Producer>,
+        mut messages: Vec<Incoming>,
+        results: &mut Results,
+    ) -> Option<(Vec<Incoming>, Fault)> {
+        messages.retain(|one| {
+            if let Some(fault) = one.undeliverable() {
+                metrics::get()
+                    .queues
+                    .refused(queue.record.queue, fault.reason);
+                results.tell(one, pb::publish_result::Result::Failure(failure(fault)));
+                return false;
+            }
+            let Some(refusal) = one.too_large(queue) else {
+                return true;
+            };
+            results.tell(one, refused(queue.record.queue, refusal));
+            false
+        });
+        let groups = self.groups(router, queue, producer, messages).into_iter();
+        let storing = groups.map(|(partition, group)| async move {
+            let stored = self.store(router, queue, partition, producer, &group).await;
+            (partition, group, stored)
+        });
+        let mut turned_away: Option<(Vec<Incoming>, Fault)> = None;
+        for (partition, group, stored) in join_all(storing).await {
+            match stored {
+                Ok(published) => {
+                    for (one, published) in group.iter().zip(published) {
+                        results.tell(one, told(queue.record.queue, partition, published));
+                    }
+                }
+                Err(fault) if is_gone(&fault) => {
+                    let (all, _) = turned_away.get_or_insert_with(|| (Vec::new(), fault));
+                    all.extend(group);
+                }
+                Err(fault) => results.refuse(queue.record.queue, &group, &fault),
+            }
+        }
+        turned_away
+    }
+
+    /// Sorts messages by partition.
+    fn groups(
+        &self,
+        router: &Router,
+        queue: &Queue,
+        producer: Option<Producer>,
+        messages: Vec<Incoming>,
+    ) -> BTreeMap<PartitionNumber, Vec<Incoming>> {
+        let partitions = queue.record.definition.partitions;
+        let anywhere = self.anywhere(router, queue);
+        let mut groups: BTreeMap<_, Vec<Incoming>> = BTreeMap::new();
+        for incoming in messages {
+            let NewMessage {
+                key, id, number, ..
+            } = &incoming.message;
+            let partition = match (key, id, number.and(producer)) {
+                (Some(key), ..) => queue.ring.partition_of_key(key),
+                (None, Some(id), _) => partition_of_id(id, partitions),
+                (None, None, Some(producer)) => partition_of_producer(producer.id, partitions),
+                (None, None, None) => anywhere,
+            };
+            groups.entry(partition).or_default().push(incoming);
+        }
+        groups
+    }
+
+    /// A partition for messages that may go anywhere: all of a request go together, to one that is led here if
+    /// there is such a one.
+    fn anywhere(&self, router: &Router, queue: &Queue) -> PartitionNumber {
+        let me = Some(router.directory().me);
+        let here = |partition: &PartitionNumber| {
+            router.directory().leader(queue.shard_of(*partition)) == me
+        };
+        let mut near: Vec<_> = queue.partitions().filter(here).collect();
+        if near.is_empty() {
+            near = queue.partitions().collect();
+        }
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed) as usize;
+        let chosen = near.get(turn % near.len().max(1));
+        chosen.copied().unwrap_or_default()
+    }
+
+    async fn store(
+        &self,
+        router: &Router,
+        queue: &Queue,
+        partition: PartitionNumber,
+        producer: Option<Producer>,
+        group: &[Incoming],
+    ) -> Result<Vec<Published>, Fault> {
+        let id = PartitionId {
+            queue: queue.record.queue,
+            number: partition,
+        };
+        let numbered = group.iter().any(|one| one.message.number.is_some());
+        let producer = producer.filter(|_| numbered);
+        let shard = queue.shard_of(partition);
+        for _ in 0..MAX_TRIES {
+            let numbering = match producer {
+                Some(producer) => Some(self.numbering(router, queue, id, producer).await?),
+                None => None,
+            };
+            let command = QueueCommand::Publish {
+                partition: id,
+                producer: numbering,
+                messages: group.iter().map(|one| one.message.clone()).collect(),
+            };
+            let command = command.in_order(router.directory().version());
+            let bodies = group.iter().map(|one| one.body.clone()).collect();
+            let stored = router.store(shard, command.into(), bodies);
+            let reply = stored.await?;
+            if is_unknown(&reply) {
+                propagate::tell_shard(router, &queue.record, shard).await?;
+                continue;
+            }
+            if let Reply::Queue(QueueReply::Published(all)) = reply {
+                return Ok(all);
+            }
+            let Reply::Refused(refusal) = reply else {
+                return Err(crate::cluster::router::unexpected(&reply).into());
+            };
+            if let Refusal::Queue(QueueRefusal::NoProducer { .. }) = refusal
+                && let Some(producer) = producer
+            {
+                self.producers.lock().remove(&(id, producer.id));
+                continue;
+            }
+            return Err(refusal.into());
+        }
+        let words = "the shard keeps forgetting the queue or the producer: try again";
+        Err(Fault::unavailable("QUEUE_NOT_READY", words))
+    }
+
+    /// The numbering of a producer in a partition, which begins with its first message there.
+    async fn numbering(
+        &self,
+        router: &Router,
+        queue: &Queue,
+        partition: PartitionId,
+        producer: Producer,
+    ) -> Result<Numbering, Fault> {
+        let key = (partition, producer.id);
+        let known = self.producers.lock().get(&key).copied();
+        let epoch = match known {
+            Some(epoch) => epoch,
+            None => {
+                let open = QueueCommand::OpenProducer {
+                    partition,
+                    producer: producer.id,
+                };
+                let reply = propagate::command(router, queue, partition.number, open).await?;
+                let QueueReply::Producer { producer } = queue_reply(reply)? else {
+                    return Err(Fault::unavailable("QUEUE_NOT_READY", "try again"));
+                };
+                let mut producers = self.producers.lock();
+                if producers.len() >= MAX_PRODUCERS {
+                    producers.clear();
+                }
+                producers.insert(key, producer);
+                producer
+            }
+        };
+        Ok(Numbering {
+            producer: epoch,
+            answered_below: producer.answered_below,
+        })
+    }
+}
+
+/// What became of each message of a request.
+struct Results {
+    of_each: Vec<pb::PublishResult>,
+    /// How many have failed with their partitions, and why the last did.
+    failed: usize,
+    fault: Option<Fault>,
+}
+
+impl Results {
+    fn new(count: usize) -> Self {
+        Self {
+            of_each: vec![pb::PublishResult::default(); count],
+            failed: 0,
+            fault: None,
+        }
+    }
+
+    fn tell(&mut self, of: &Incoming, result: pb::publish_result::Result) {
+        if let Some(told) = self.of_each.get_mut(of.place) {
+            told.result = Some(result);
+        }
+    }
+
+    /// These messages were refused together.
+    fn refuse(&mut self, queue: QueueId, all: &[Incoming], fault: &Fault) {
+        self.failed += all.len();
+        self.fault = Some(fault.clone());
+        let failure = pb::publish_result::Result::Failure(failure(fault.clone()));
+        for one in all {
+            metrics::get().queues.refused(queue, fault.reason);
+            self.tell(one, failure.clone());
+        }
+    }
+
+    /// A fault, if no partition has taken anything.
+    fn into_response(self) -> Result<pb::PublishResponse, Fault> {
+        match self.fault {
+            Some(fault) if self.failed == self.of_each.len() => Err(fault),
+            Some(_) | None => Ok(pb::PublishResponse {
+                results: self.of_each,
+            }),
+        }
+    }
+}
+
+/// What the machine is told of each message, and its body.
+fn read(messages: Vec<pb::Message>, producer: Option<Producer>) -> Result<Vec<Incoming>, Fault> {
+    let messages = messages.into_iter().enumerate();
+    let messages = messages.map(|(place, mut message)| {
+        let length = u32::try_from(message.data.len()).unwrap_or(u32::MAX);
+        let (body, bytes) = content::pack(&mut message);
+        let message = convert::message(place, &message, body)?;
+        if message.number.is_some() && producer.is_none() {
+            let field = format!("messages[{place}].number");
+            return Err(Fault::invalid(field, "needs producer_id"));
+        }
+        Ok(Incoming {
+            place,
+            message,
+            body: bytes,
+            length,
+        })
+    });
+    messages.collect()
+}
+
+fn check(request: &pb::PublishRequest) -> Result<(), Fault> {
+    let count = request.messages.len();
+    if !(1..=MAX_MESSAGES).contains(&count) {
+        let words = format!("must be 1 to {MAX_MESSAGES}, not {count}");
+        return Err(Fault::invalid("messages", words));
+    }
+    let bytes: usize = request.messages.iter().map(|one| one.data.len()).sum();
+    if count > 1 && bytes > MAX_PUBLISH_BYTES {
+        let words = format!("must have at most {MAX_PUBLISH_BYTES} bytes of data together");
+        return Err(Fault::invalid("messages", words));
+    }
+    for (at, message) in request.messages.iter().enumerate() {
+        let found = crc32fast::hash(&message.data);
+        if message.checksum.is_some_and(|checksum| checksum != found) {
+            let words = "is not that of the data: it was damaged on its way; send it again";
+            return Err(Fault::invalid(format!("messages[{at}].checksum"), words));
+        }
+    }
+    Ok(())
+}
+
+fn told(
+    queue: QueueId,
+    partition: PartitionNumber,
+    published: Published,
+) -> pb::publish_result::Result {
+    use pb::publish_result::Result as Told;
+    match published {
+        Published::Stored(sequence) => Told::Stored(pb::Stored {
+            partition: partition.0,
+            sequence: sequence.0,
+        }),
+        Published::Duplicate => Told::Duplicate(pb::Duplicate {}),
+        Published::Refused(refusal) => refused(queue, refusal),
+    }
+}
+
+fn refused(queue: QueueId, refusal: QueueRefusal) -> pb::publish_result::Result {
+    let fault = Fault::from(refusal);
+    metrics::get().queues.refused(queue, fault.reason);
+    pb::publish_result::Result::Failure(failure(fault))
+}
+
+/// A fault inside an answer about several things.
+#[must_use]
+pub fn failure(fault: Fault) -> pb::Failure {
+    let error = fault.into_operation_error();
+    pb::Failure {
+        code: error.code,
+        reason: error.reason,
+        message: error.message,
+        metadata: error.metadata,
+        retry_after_ms: error.retry_after_ms,
+    }
+}
+
+/// Belongs to the call, and to the trace of each message.
+fn span_of(request: &pb::PublishRequest) -> Span {
+    let parents = request
+        .messages
+        .iter()
+        .filter_map(|message| message.headers.get(TRACEPARENT));
+    let askers = std::iter::once(Span::current()).chain(parents.map(|parent| Span::remote(parent)));
+    Span::for_all(askers, || {
+        SpanBuilder::from_name(format!("store {}", request.queue))
+            .with_kind(SpanKind::Server)
+            .with_attributes([
+                KeyValue::new("messaging.system", "lockstep"),
+                KeyValue::new("messaging.destination.name", request.queue.clone()),
+                KeyValue::new(
+                    "messaging.batch.message_count",
+                    request.messages.len() as i64,
+                ),
+            ])
+    })
+}

@@ -1,0 +1,85 @@
+//! What names a delivery when it is settled.
+//!
+//! Invariant: a receipt names one lease of one message, for ever: when the lease is over it names nothing.
+
+use bytes::Bytes;
+use lockstep_model::{
+    codec::{Decode as _, Encode as _, Reader},
+    queue::id::{ConsumerEpoch, DeliveryNumber, PartitionId, QueueId},
+};
+
+use crate::error::fault::Fault;
+
+/// See the module. Opaque to clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Receipt {
+    /// Where the message is.
+    pub partition: PartitionId,
+    /// Whose lease it is.
+    pub consumer: ConsumerEpoch,
+    /// Which of its deliveries.
+    pub number: DeliveryNumber,
+}
+
+impl Receipt {
+    /// As clients have it.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut out = Vec::new();
+        self.partition.encode_into(&mut out);
+        self.consumer.encode_into(&mut out);
+        self.number.encode_into(&mut out);
+        out.into()
+    }
+
+    /// Reads what a client gives back.
+    ///
+    /// # Errors
+    /// If it is no receipt.
+    pub fn decode(field: &str, bytes: &[u8]) -> Result<Self, Fault> {
+        let mut input = Reader::new(bytes);
+        let read = |input: &mut Reader<'_>| {
+            let receipt = Self {
+                partition: PartitionId::decode_from(input)?,
+                consumer: ConsumerEpoch::decode_from(input)?,
+                number: DeliveryNumber::decode_from(input)?,
+            };
+            Ok::<_, lockstep_model::DecodeError>(receipt)
+        };
+        let receipt = read(&mut input).ok().filter(|_| input.remaining() == 0);
+        receipt.ok_or_else(|| Fault::invalid(field, "must be the receipt of a delivery, unchanged"))
+    }
+}
+
+/// True if one of these receipts is of a later queue: then `queue` is gone, if they have the same name.
+#[must_use]
+pub fn is_any_later<'r>(receipts: impl IntoIterator<Item = &'r Bytes>, queue: QueueId) -> bool {
+    let receipts = receipts.into_iter();
+    let mut receipts = receipts.filter_map(|receipt| Receipt::decode("receipt", receipt).ok());
+    receipts.any(|receipt| receipt.partition.queue > queue)
+}
+
+#[cfg(test)]
+mod tests {
+    use lockstep_model::queue::id::{PartitionNumber, QueueId};
+
+    use super::*;
+
+    #[test]
+    fn a_receipt_comes_back_as_it_was_or_is_refused() {
+        let receipt = Receipt {
+            partition: PartitionId {
+                queue: QueueId(700),
+                number: PartitionNumber(3),
+            },
+            consumer: ConsumerEpoch(u64::MAX),
+            number: DeliveryNumber(1),
+        };
+        let bytes = receipt.encode();
+        assert_eq!(Receipt::decode("receipt", &bytes).unwrap(), receipt);
+        for end in 0..bytes.len() {
+            assert!(Receipt::decode("receipt", &bytes[..end]).is_err());
+        }
+        assert!(Receipt::decode("receipt", &[&bytes[..], &[0]].concat()).is_err());
+    }
+}

@@ -1,0 +1,558 @@
+//! `lockstep.queue.v1.QueueService`.
+//!
+//! Invariant: a request is checked as a whole before any part of it takes effect.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use lockstep_model::{
+    Answer, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Millis, Query, QueueCommand, QueueReply,
+    Reply, ShardId, ShardTime,
+    meta::{MAX_MANAGER_BYTES, QueueRecord},
+    queue::{
+        command::MAX_MESSAGES,
+        id::{PartitionId, QueueId, Sequence},
+        query::PartitionView,
+    },
+};
+use lockstep_proto::queue::v1::{self as pb, queue_service_server::QueueService};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{
+    convert,
+    dead_letters::{self, Action, Tally},
+    definitions::{self, Definitions, Queue, is_gone, view},
+    deletion,
+    peek::Peek,
+    publish::{Publisher, failure},
+    receipt::is_any_later,
+    receive::{MAX_WAIT, Receivers},
+    settle::settle,
+    stream,
+};
+use crate::{
+    auth::{Access, Verb},
+    cluster::{
+        entry::EntryPoint,
+        router::{Router, unexpected},
+    },
+    error::fault::Fault,
+    process::config::QueueDefaults,
+    service::queues::propagate::{self, queue_reply},
+};
+
+/// Answers of a publish stream that wait for the connection.
+const ANSWERS_AHEAD: usize = 64;
+/// Requests of a publish stream that are under way; beyond, the client's next ones wait.
+const MAX_PUBLISHING: usize = 256;
+
+/// Serves clients' queues.
+#[derive(Clone)]
+pub struct QueueServer {
+    entry: EntryPoint,
+    defaults: QueueDefaults,
+    stop: CancellationToken,
+    queues: Arc<Definitions>,
+    publisher: Arc<Publisher>,
+    receivers: Arc<Receivers>,
+}
+
+impl QueueServer {
+    /// A server at this way in; `stop` is cancelled when the node stops.
+    #[must_use]
+    pub fn new(entry: EntryPoint, defaults: QueueDefaults, stop: CancellationToken) -> Self {
+        Self {
+            entry,
+            defaults,
+            stop,
+            queues: Arc::default(),
+            publisher: Arc::default(),
+            receivers: Arc::default(),
+        }
+    }
+
+    async fn find(&self, name: &str) -> Result<(Arc<Router>, Arc<Queue>), Fault> {
+        let name = convert::name("queue", name)?;
+        let router = self.entry.router()?;
+        let queue = self.queues.find(&router, &name).await?;
+        Ok((router, queue))
+    }
+
+    /// The queue that has a name now: what is asked seldom does not go by what is remembered.
+    async fn look_up(&self, name: &str) -> Result<(Arc<Router>, Arc<Queue>), Fault> {
+        let name = convert::name("queue", name)?;
+        let router = self.entry.router()?;
+        let record = definitions::look_up(&router, &name).await?;
+        let queue = self.queues.remember(&router, record);
+        Ok((router, queue))
+    }
+
+    /// Makes or changes a queue, and tells the shards of it.
+    async fn define(
+        &self,
+        name: &str,
+        manager: String,
+        settings: Option<pb::QueueSettings>,
+        expected: Option<u64>,
+    ) -> Result<pb::Queue, Fault> {
+        let name = convert::name("name", name)?;
+        if manager.len() > MAX_MANAGER_BYTES {
+            let words = format!("must have at most {MAX_MANAGER_BYTES} bytes");
+            return Err(Fault::invalid("manager", words));
+        }
+        let router = self.entry.router()?;
+        let mut settings = settings.unwrap_or_default();
+        let dead_letter = match settings.dead_letter_queue.as_str() {
+            "" => None,
+            other => {
+                let other = convert::name("settings.dead_letter_queue", other)?;
+                Some(definitions::look_up(&router, &other).await?)
+            }
+        };
+        let dead_letter_id = dead_letter.as_ref().map(|record| record.queue);
+        let mut defaults = self.defaults;
+        if expected.is_some() {
+            let present = definitions::look_up(&router, &name).await?.definition;
+            defaults = convert::defaults_of_update(defaults, &present, &settings);
+        } else if manager.is_empty()
+            && let Ok(present) = definitions::look_up(&router, &name).await
+        {
+            // Programs declare their queues at every start, also after the cluster's defaults have changed.
+            defaults = convert::defaults_of_repetition(&present.definition, &settings);
+            // And while somebody has paused them.
+            settings.paused = present.definition.paused;
+        }
+        let definition = convert::definition(&settings, defaults, dead_letter_id)?;
+        if definition.require_encryption {
+            self.entry.demand_encryption().await?;
+        }
+        let command = MetaCommand::DefineQueue {
+            name: name.clone(),
+            manager: manager.clone(),
+            definition: definition.clone(),
+            expected,
+        };
+        let (queue, revision) = changed(router.command(ShardId::META, command.into()).await?)?;
+        let record = QueueRecord {
+            queue,
+            name,
+            revision,
+            manager,
+            definition,
+        };
+        if let Err(fault) = propagate::tell_definition(&router, &record).await {
+            // The queue is there; who uses it before all shards know of it has them told.
+            tracing::debug!(%queue, fault.message, "not every shard knows of a queue yet");
+        }
+        let wire = convert::queue(&record, dead_letter.map(|record| record.name));
+        self.queues.remember(&router, record);
+        Ok(wire)
+    }
+}
+
+/// The queue and the revision in the meta shard's answer to a change.
+fn changed(reply: Reply) -> Result<(QueueId, u64), Fault> {
+    if let Reply::Refused(refusal) = reply {
+        return Err(refusal.into());
+    }
+    let Reply::Meta(MetaReply::Queue { queue, revision }) = reply else {
+        return Err(unexpected(&reply).into());
+    };
+    Ok((queue, revision))
+}
+
+/// A queue with the name of its dead-letter queue.
+async fn described(router: &Router, record: &QueueRecord) -> Result<pb::Queue, Fault> {
+    let dead_letter = match record.definition.dead_letter {
+        Some(queue) => definitions::of_id(router, queue).await?,
+        None => None,
+    };
+    Ok(convert::queue(record, dead_letter.map(|other| other.name)))
+}
+
+/// Does something to each partition until nothing is left of it, and adds up how much it was. What comes meanwhile is
+/// left alone.
+async fn to_all(
+    router: &Router,
+    queue: &Queue,
+    command: impl Fn(PartitionId, Sequence) -> QueueCommand + Sync,
+) -> Result<u64, Fault> {
+    let parts = queue.partitions().map(|number| {
+        let command = &command;
+        async move {
+            let id = PartitionId {
+                queue: queue.record.queue,
+                number,
+            };
+            let Some(view) = view(router, id.queue, queue.shard_of(number)).await? else {
+                return Ok::<_, Fault>(0);
+            };
+            let part = view.partitions.iter().find(|part| part.partition == id);
+            let Some(below) = part.map(|part| part.last_sequence.next()) else {
+                return Ok(0);
+            };
+            let mut sum = 0;
+            loop {
+                let step = propagate::command(router, queue, number, command(id, below)).await?;
+                let QueueReply::Handled { count, more } = queue_reply(step)? else {
+                    return Ok(sum);
+                };
+                sum += u64::from(count);
+                if !more {
+                    return Ok(sum);
+                }
+            }
+        }
+    });
+    let mut sum = 0;
+    for part in join_all(parts).await {
+        sum += part?;
+    }
+    Ok(sum)
+}
+
+#[tonic::async_trait]
+impl QueueService for QueueServer {
+    type PublishStreamStream = ReceiverStream<Result<pb::PublishStreamResponse, Status>>;
+    type ConsumeStream = stream::Answers;
+
+    async fn create_queue(
+        &self,
+        request: Request<pb::CreateQueueRequest>,
+    ) -> Result<Response<pb::CreateQueueResponse>, Status> {
+        let request = request.into_inner();
+        let settings = request.settings;
+        let queue = self.define(&request.name, request.manager, settings, None);
+        let queue = Some(queue.await?);
+        Ok(Response::new(pb::CreateQueueResponse { queue }))
+    }
+
+    async fn update_queue(
+        &self,
+        request: Request<pb::UpdateQueueRequest>,
+    ) -> Result<Response<pb::UpdateQueueResponse>, Status> {
+        let request = request.into_inner();
+        let expected = Some(request.expected_revision);
+        let queue = self.define(&request.name, request.manager, request.settings, expected);
+        let queue = Some(queue.await?);
+        Ok(Response::new(pb::UpdateQueueResponse { queue }))
+    }
+
+    async fn delete_queue(
+        &self,
+        request: Request<pb::DeleteQueueRequest>,
+    ) -> Result<Response<pb::DeleteQueueResponse>, Status> {
+        let request = request.into_inner();
+        let name = convert::name("name", &request.name)?;
+        let router = self.entry.router()?;
+        let deleted = deletion::delete(&router, &name, request.manager, request.if_empty);
+        deleted.await.map_err(Fault::of_deletion)?;
+        self.queues.forget(&name);
+        Ok(Response::new(pb::DeleteQueueResponse {}))
+    }
+
+    async fn get_queue(
+        &self,
+        request: Request<pb::GetQueueRequest>,
+    ) -> Result<Response<pb::GetQueueResponse>, Status> {
+        let name = convert::name("name", &request.into_inner().name)?;
+        let router = self.entry.router()?;
+        let record = definitions::look_up(&router, &name).await?;
+        let wire = described(&router, &record).await?;
+        let queue = self.queues.remember(&router, record);
+        let mut shards: Vec<_> = queue.partitions().map(|one| queue.shard_of(one)).collect();
+        shards.sort_unstable();
+        shards.dedup();
+        let id = queue.record.queue;
+        let views = shards.into_iter().map(|shard| {
+            let router = &router;
+            async move { Ok::<_, Fault>((shard, view(router, id, shard).await?)) }
+        });
+        let mut partitions = Vec::new();
+        for seen in join_all(views).await {
+            let (shard, view) = seen?;
+            let Some(view) = view else { continue };
+            let now = view.now;
+            let of_shard = view.partitions.iter();
+            partitions
+                .extend(of_shard.map(|part| convert::partition(part, shard.0, age(part, now))));
+        }
+        partitions.sort_by_key(|part| part.partition);
+        Ok(Response::new(pb::GetQueueResponse {
+            queue: Some(wire),
+            partitions,
+        }))
+    }
+
+    async fn list_queues(
+        &self,
+        request: Request<pb::ListQueuesRequest>,
+    ) -> Result<Response<pb::ListQueuesResponse>, Status> {
+        let request = request.into_inner();
+        let limit = convert::limit("page_size", request.page_size, 100)?;
+        let after = match request.page_token.as_str() {
+            "" => None,
+            token => Some(convert::name("page_token", token)?),
+        };
+        let router = self.entry.router()?;
+        let query = Query::Meta(MetaQuery::Queues { after, limit });
+        let answer = router.query(ShardId::META, query).await;
+        let Answer::Meta(MetaAnswer::Queues(page)) = answer.map_err(Fault::from)? else {
+            return Ok(Response::new(pb::ListQueuesResponse::default()));
+        };
+        let name_of = |id: QueueId| page.rows.iter().find(|row| row.queue == id);
+        let mut queues = Vec::with_capacity(page.rows.len());
+        for record in &page.rows {
+            let dead_letter = record.definition.dead_letter.and_then(name_of);
+            queues.push(match dead_letter {
+                Some(other) => convert::queue(record, Some(other.name.clone())),
+                None => described(&router, record).await?,
+            });
+        }
+        let last = page.rows.last().filter(|_| page.more);
+        let next = last.map(|record| record.name.as_str().to_owned());
+        Ok(Response::new(pb::ListQueuesResponse {
+            queues,
+            next_page_token: next.unwrap_or_default(),
+        }))
+    }
+
+    async fn publish(
+        &self,
+        request: Request<pb::PublishRequest>,
+    ) -> Result<Response<pb::PublishResponse>, Status> {
+        let router = self.entry.router()?;
+        let published = self
+            .publisher
+            .publish(&router, &self.queues, request.into_inner());
+        Ok(Response::new(published.await?))
+    }
+
+    async fn publish_stream(
+        &self,
+        request: Request<Streaming<pb::PublishStreamRequest>>,
+    ) -> Result<Response<Self::PublishStreamStream>, Status> {
+        let access = Access::of(&request)?;
+        let router = self.entry.router()?;
+        let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
+        tokio::spawn(publish_all(
+            self.clone(),
+            router,
+            access,
+            request.into_inner(),
+            answers,
+        ));
+        Ok(Response::new(ReceiverStream::new(outgoing)))
+    }
+
+    async fn close_producer(
+        &self,
+        request: Request<pb::CloseProducerRequest>,
+    ) -> Result<Response<pb::CloseProducerResponse>, Status> {
+        let request = request.into_inner();
+        let (router, queue) = self.find(&request.queue).await?;
+        let closed = self.publisher.close(&router, &queue, request.producer_id);
+        closed.await?;
+        Ok(Response::new(pb::CloseProducerResponse {}))
+    }
+
+    async fn consume(
+        &self,
+        request: Request<Streaming<pb::ConsumeRequest>>,
+    ) -> Result<Response<Self::ConsumeStream>, Status> {
+        let access = Access::of(&request)?;
+        let router = self.entry.router()?;
+        let (queues, stop) = (Arc::clone(&self.queues), self.stop.child_token());
+        let answers = stream::serve(router, access, queues, request.into_inner(), stop);
+        Ok(Response::new(answers))
+    }
+
+    async fn receive(
+        &self,
+        request: Request<pb::ReceiveRequest>,
+    ) -> Result<Response<pb::ReceiveResponse>, Status> {
+        let request = request.into_inner();
+        let most = convert::limit("max_messages", request.max_messages, 1)?;
+        if request.wait_ms > MAX_WAIT.0 {
+            let words = format!("must be at most {}", MAX_WAIT.0);
+            return Err(Fault::invalid("wait_ms", words).into());
+        }
+        let (router, queue) = self.find(&request.queue).await?;
+        let wait = Millis(request.wait_ms);
+        let receive = |queue| self.receivers.receive(&router, queue, most, wait);
+        let mut received = receive(Arc::clone(&queue)).await;
+        if received.as_ref().is_err_and(is_gone)
+            && let Some(next) = self.queues.successor(&router, &queue).await?
+        {
+            received = receive(next).await;
+        }
+        let deliveries = received?;
+        Ok(Response::new(pb::ReceiveResponse { deliveries }))
+    }
+
+    async fn settle(
+        &self,
+        request: Request<pb::SettleRequest>,
+    ) -> Result<Response<pb::SettleResponse>, Status> {
+        let request = request.into_inner();
+        let count = request.settlements.len();
+        if !(1..=MAX_MESSAGES).contains(&count) {
+            let words = format!("must be 1 to {MAX_MESSAGES}, not {count}");
+            return Err(Fault::invalid("settlements", words).into());
+        }
+        let (router, mut queue) = self.find(&request.queue).await?;
+        let receipts = request.settlements.iter().map(|one| &one.receipt);
+        if is_any_later(receipts, queue.record.queue)
+            && let Some(later) = self.queues.successor(&router, &queue).await?
+        {
+            queue = later;
+        }
+        let visibility = queue.record.definition.visibility;
+        let all = stream::settlements(request.settlements, visibility)?;
+        let results = stream::results(settle(&router, &queue, &all).await);
+        Ok(Response::new(pb::SettleResponse { results }))
+    }
+
+    async fn peek(
+        &self,
+        request: Request<pb::PeekRequest>,
+    ) -> Result<Response<pb::PeekResponse>, Status> {
+        let request = request.into_inner();
+        let limit = convert::limit("limit", request.limit, 10)?;
+        let (router, queue) = self.look_up(&request.queue).await?;
+        let number = convert::partition_number(request.partition, &queue.record.definition)?;
+        let peeked = Peek {
+            router: &router,
+            queue: &queue,
+            number,
+            with_data: !request.headers_only,
+            dead_only: request.dead_only,
+        };
+        let messages = peeked.messages(Sequence(request.after_sequence), limit);
+        let messages = messages.await?;
+        Ok(Response::new(pb::PeekResponse { messages }))
+    }
+
+    async fn purge(
+        &self,
+        request: Request<pb::PurgeRequest>,
+    ) -> Result<Response<pb::PurgeResponse>, Status> {
+        let (router, queue) = self.look_up(&request.into_inner().queue).await?;
+        let purge = |partition, below| QueueCommand::Purge { partition, below };
+        let messages = to_all(&router, &queue, purge).await?;
+        Ok(Response::new(pb::PurgeResponse { messages }))
+    }
+
+    async fn redrive(
+        &self,
+        request: Request<pb::RedriveRequest>,
+    ) -> Result<Response<pb::RedriveResponse>, Status> {
+        let (router, queue) = self.look_up(&request.into_inner().queue).await?;
+        let tally = if dead_letters::check_version(&router).is_ok() {
+            dead_letters::all(&router, &queue, Action::Redrive).await?
+        } else {
+            let redrive = |partition, below| QueueCommand::Redrive { partition, below };
+            Tally {
+                done: to_all(&router, &queue, redrive).await?,
+                ..Tally::default()
+            }
+        };
+        Ok(Response::new(tally.into()))
+    }
+
+    async fn redrive_dead_letter(
+        &self,
+        request: Request<pb::RedriveDeadLetterRequest>,
+    ) -> Result<Response<pb::RedriveDeadLetterResponse>, Status> {
+        let request = request.into_inner();
+        let (router, queue) = self.look_up(&request.queue).await?;
+        let at = (request.partition, request.sequence);
+        let moving = dead_letters::one(&router, &queue, at, Action::Redrive)
+            .await?
+            .moving
+            > 0;
+        Ok(Response::new(pb::RedriveDeadLetterResponse { moving }))
+    }
+
+    async fn delete_dead_letter(
+        &self,
+        request: Request<pb::DeleteDeadLetterRequest>,
+    ) -> Result<Response<pb::DeleteDeadLetterResponse>, Status> {
+        let request = request.into_inner();
+        let (router, queue) = self.look_up(&request.queue).await?;
+        let at = (request.partition, request.sequence);
+        dead_letters::one(&router, &queue, at, Action::Drop).await?;
+        Ok(Response::new(pb::DeleteDeadLetterResponse {}))
+    }
+
+    async fn purge_dead_letters(
+        &self,
+        request: Request<pb::PurgeDeadLettersRequest>,
+    ) -> Result<Response<pb::PurgeDeadLettersResponse>, Status> {
+        let (router, queue) = self.look_up(&request.into_inner().queue).await?;
+        let messages = dead_letters::all(&router, &queue, Action::Drop).await?.done;
+        Ok(Response::new(pb::PurgeDeadLettersResponse { messages }))
+    }
+}
+
+fn age(part: &PartitionView, now: ShardTime) -> Millis {
+    part.oldest.map_or(Millis(0), |since| now.since(since))
+}
+
+/// Serves a publish stream to its end: requests are carried out side by side, and answered as they are done.
+async fn publish_all(
+    server: QueueServer,
+    router: Arc<Router>,
+    access: Access,
+    mut requests: Streaming<pb::PublishStreamRequest>,
+    answers: mpsc::Sender<Result<pb::PublishStreamResponse, Status>>,
+) {
+    use futures::{StreamExt as _, stream::FuturesUnordered};
+    use pb::publish_stream_response::Outcome;
+    let mut under_way = FuturesUnordered::new();
+    let (mut open, mut unreadable) = (true, None);
+    while open || !under_way.is_empty() {
+        tokio::select! {
+            request = requests.message(), if open && under_way.len() < MAX_PUBLISHING => {
+                let Ok(Some(request)) = request else {
+                    unreadable = request.err().and_then(|status| Fault::undecodable(status.message()));
+                    open = false;
+                    continue;
+                };
+                let (server, router) = (&server, &router);
+                let publish = request.publish.unwrap_or_default();
+                let allowed = access.may(Verb::Use, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
+                under_way.push(async move {
+                    let published = match allowed {
+                        Ok(_charge) => server.publisher.publish(router, &server.queues, publish).await,
+                        Err(fault) => Err(fault),
+                    };
+                    let outcome = match published {
+                        Ok(published) => Outcome::Published(published),
+                        Err(fault) => Outcome::Failure(failure(fault)),
+                    };
+                    pb::PublishStreamResponse {
+                        request_id: request.request_id,
+                        outcome: Some(outcome),
+                    }
+                });
+            }
+            Some(answer) = under_way.next() => {
+                if answers.send(Ok(answer)).await.is_err() {
+                    return;
+                }
+            }
+            () = server.stop.cancelled() => {
+                let fault = Fault::unavailable("SHUTTING_DOWN", "this node is stopping: go on at another");
+                let _ = answers.send(Err(fault.into())).await;
+                return;
+            }
+        }
+    }
+    if let Some(fault) = unreadable {
+        let _ = answers.send(Err(fault.into())).await;
+    }
+}

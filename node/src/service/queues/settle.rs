@@ -1,0 +1,130 @@
+//! Saying what becomes of deliveries, at the partitions that they came from.
+//!
+//! Invariant: each settlement has an answer of its own, in the order in which they were given.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use lockstep_model::{
+    ClusterVersion, QueueCommand, QueueReply,
+    queue::{
+        ErrorText,
+        command::{DeliveryError, MAX_VERDICTS, Settlement, Verdict},
+        id::{ConsumerEpoch, PartitionId},
+    },
+};
+
+use super::{definitions::Queue, receipt::Receipt};
+use crate::{
+    cluster::router::Router,
+    error::fault::Fault,
+    service::queues::propagate::{self, queue_reply},
+};
+
+/// One for each settlement.
+pub type Settled = Vec<Result<(), Fault>>;
+
+/// Settlements of one consumer in one partition, with their places among all.
+type Part<'a> = Vec<(usize, &'a Said)>;
+
+/// What a consumer says of a delivery.
+#[derive(Clone, Debug)]
+pub struct Said {
+    /// The delivery.
+    pub receipt: Receipt,
+    /// What becomes of it.
+    pub settlement: Settlement,
+    /// Why it failed.
+    pub error: Option<ErrorText>,
+}
+
+impl Said {
+    /// The consumer has not begun with it.
+    #[must_use]
+    pub const fn give_back(receipt: Receipt) -> Self {
+        Self {
+            receipt,
+            settlement: Settlement::GiveBack,
+            error: None,
+        }
+    }
+}
+
+/// Settles deliveries of a queue.
+pub async fn settle(router: &Router, queue: &Queue, all: &[Said]) -> Settled {
+    let mut parts: BTreeMap<(PartitionId, ConsumerEpoch), Part<'_>> = BTreeMap::new();
+    for (place, said) in all.iter().enumerate() {
+        let part = parts
+            .entry((said.receipt.partition, said.receipt.consumer))
+            .or_default();
+        part.push((place, said));
+    }
+    let pieces = parts.values().flat_map(|part| part.chunks(MAX_VERDICTS));
+    let settling =
+        pieces.map(|piece| async move { (piece, settle_part(router, queue, piece).await) });
+    let mut results = vec![Ok(()); all.len()];
+    for (piece, settled) in join_all(settling).await {
+        for (nth, (place, ..)) in piece.iter().enumerate() {
+            let result = match &settled {
+                Ok(counts) if counts.get(nth).is_some_and(|count| *count > 0) => Ok(()),
+                Ok(_) => Err(lost()),
+                Err(fault) => Err(fault.clone()),
+            };
+            if let Some(slot) = results.get_mut(*place) {
+                *slot = result;
+            }
+        }
+    }
+    results
+}
+
+async fn settle_part(
+    router: &Router,
+    queue: &Queue,
+    part: &[(usize, &Said)],
+) -> Result<Vec<u32>, Fault> {
+    let Some(first) = part.first().map(|(_, said)| said.receipt) else {
+        return Ok(Vec::new());
+    };
+    if first.partition.queue != queue.record.queue {
+        let words = "the receipt is of another queue, or of one of this name that was deleted";
+        return Err(Fault::invalid("receipt", words));
+    }
+    let verdicts = part.iter().map(|(_, said)| Verdict {
+        from: said.receipt.number,
+        to: said.receipt.number,
+        settlement: said.settlement,
+    });
+    let errors = part.iter().filter_map(|(_, said)| {
+        let (number, text) = (said.receipt.number, said.error.clone()?);
+        Some(DeliveryError { number, text })
+    });
+    let (verdicts, errors): (Vec<_>, Vec<_>) = (verdicts.collect(), errors.collect());
+    let (partition, consumer) = (first.partition, first.consumer);
+    // During an upgrade the try still has to fail, though without its text.
+    let command = if errors.is_empty() || router.directory().version() < ClusterVersion::V3 {
+        QueueCommand::Settle {
+            partition,
+            consumer,
+            verdicts,
+        }
+    } else {
+        QueueCommand::SettleWithErrors {
+            partition,
+            consumer,
+            verdicts,
+            errors,
+        }
+    };
+    let reply = propagate::command(router, queue, first.partition.number, command).await?;
+    let QueueReply::Settled(counts) = queue_reply(reply)? else {
+        return Ok(Vec::new());
+    };
+    Ok(counts)
+}
+
+fn lost() -> Fault {
+    let words =
+        "the lease is over, or the delivery was settled before: the message may be delivered again";
+    Fault::new(tonic::Code::FailedPrecondition, "LEASE_LOST", words)
+}

@@ -1,0 +1,363 @@
+//! A client's stream of deliveries.
+//!
+//! Invariants: the first request opens the stream; a client that closes it in order gives back what it has not
+//! settled, and one that is cut off keeps its leases, so that it may come back by another node; one that hangs is cut
+//! off, or it would get one message after another, and let all their leases run out.
+
+use std::{pin::Pin, sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use lockstep_model::queue::{command::Settlement, id::ConsumerId};
+use lockstep_proto::queue::v1::{self as pb, consume_request::Request, consume_response::Response};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, MissedTickBehavior, interval, timeout},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Status, Streaming};
+
+use super::{
+    consumer::{Consumer, Luggage, News},
+    convert,
+    definitions::{Definitions, Queue, is_gone},
+    publish::failure,
+    receipt::{Receipt, is_any_later},
+    settle::{Said, Settled, settle},
+};
+use crate::{
+    auth::{Access, Verb},
+    cluster::router::Router,
+    error::fault::Fault,
+};
+
+/// Answers that wait for the connection.
+const ANSWERS_AHEAD: usize = 16;
+/// Settlements of a stream that are under way; beyond, its next requests wait.
+const MAX_SETTLING: usize = 256;
+/// How long after the end of a client's requests it may show that it was cut off: both ends of a stream that is
+/// cancelled come together.
+const PARTING: Duration = Duration::from_millis(500);
+/// How often in a lease the oldest delivery is checked: it is reported at the second time, well before the lease ends.
+const CHECKS_PER_LEASE: u32 = 4;
+/// And at least so often, because the check also ends isolations.
+const LONGEST_CHECK: Duration = Duration::from_secs(10);
+/// Most deliveries that a client may take at a time.
+pub const MAX_CREDIT: u32 = 65_536;
+
+/// What a client hears.
+pub type Answers = ReceiverStream<Result<pb::ConsumeResponse, Status>>;
+
+type Answer = mpsc::Sender<Result<pb::ConsumeResponse, Status>>;
+type Settling = Pin<Box<dyn Future<Output = Done> + Send>>;
+
+/// Settlements that were carried out.
+struct Done {
+    request: u64,
+    all: Vec<Said>,
+    results: Settled,
+}
+
+/// Serves a stream until the client leaves or the node stops.
+#[must_use]
+pub fn serve(
+    router: Arc<Router>,
+    access: Access,
+    queues: Arc<Definitions>,
+    mut requests: Streaming<pb::ConsumeRequest>,
+    stop: CancellationToken,
+) -> Answers {
+    let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
+    tokio::spawn(async move {
+        let served = async {
+            let (consumer, can_return) = open(&router, &access, &queues, &mut requests).await?;
+            let session = Session {
+                router: &router,
+                queues: &queues,
+                access: &access,
+                answers: &answers,
+                can_return,
+                heard: Instant::now(),
+                lease: Duration::from_millis(consumer.queue.record.definition.visibility.0),
+                consumer,
+                settling: FuturesUnordered::new(),
+            };
+            session.run(requests, stop).await
+        };
+        if let Err(fault) = served.await {
+            let _ = answers.send(Err(fault.into())).await;
+        }
+    });
+    ReceiverStream::new(outgoing)
+}
+
+/// The consumer, and whether its client has named it, so as to come back on another stream.
+async fn open(
+    router: &Arc<Router>,
+    access: &Access,
+    queues: &Definitions,
+    requests: &mut Streaming<pb::ConsumeRequest>,
+) -> Result<(Consumer, bool), Fault> {
+    let first = requests.message().await.ok().flatten();
+    let Some(Request::Open(open)) = first.and_then(|first| first.request) else {
+        return Err(Fault::invalid(
+            "request",
+            "must be `open` in the first message of a stream",
+        ));
+    };
+    access.may(Verb::Use, [open.queue.as_str()])?;
+    let name = convert::name("open.queue", &open.queue)?;
+    let credit = credit("open.credit", open.credit)?;
+    if open.held.len() > MAX_CREDIT as usize {
+        let words = format!("must be at most {MAX_CREDIT}");
+        return Err(Fault::invalid("open.held", words));
+    }
+    let mut queue = queues.find(router, &name).await?;
+    if is_any_later(open.received.iter().chain(&open.held), queue.record.queue)
+        && let Some(later) = queues.successor(router, &queue).await?
+    {
+        queue = later;
+    }
+    let luggage = luggage(&open, &queue)?;
+    let id = match open.consumer_id {
+        0 => rand::random::<u64>().max(1),
+        id => id,
+    };
+    let consumer = Consumer::open(router, queue, ConsumerId(id), credit, luggage);
+    Ok((consumer, open.consumer_id != 0))
+}
+
+/// What a consumer says it has of a queue.
+fn luggage(open: &pb::OpenConsumer, queue: &Queue) -> Result<Luggage, Fault> {
+    let partitions = queue.record.definition.partitions;
+    let is_there = |receipt: &Receipt| {
+        let partition = receipt.partition;
+        partition.queue == queue.record.queue && partition.number.0 < partitions
+    };
+    let mut luggage = Luggage::default();
+    for receipt in &open.received {
+        let receipt = Receipt::decode("open.received", receipt)?;
+        if is_there(&receipt) {
+            let last = (receipt.consumer, receipt.number);
+            let known = luggage.received.entry(receipt.partition.number);
+            let known = known.or_insert(last);
+            *known = last.max(*known);
+        }
+    }
+    for receipt in &open.held {
+        let receipt = Receipt::decode("open.held", receipt)?;
+        if is_there(&receipt) {
+            luggage.held.insert(receipt);
+        }
+    }
+    Ok(luggage)
+}
+
+fn credit(field: &str, credit: u32) -> Result<u32, Fault> {
+    if credit <= MAX_CREDIT {
+        Ok(credit)
+    } else {
+        Err(Fault::invalid(
+            field,
+            format!("must be at most {MAX_CREDIT}"),
+        ))
+    }
+}
+
+struct Session<'a> {
+    router: &'a Arc<Router>,
+    queues: &'a Definitions,
+    access: &'a Access,
+    answers: &'a Answer,
+    consumer: Consumer,
+    can_return: bool,
+    /// When the client last said something.
+    heard: Instant,
+    /// How long its last delivery was leased for.
+    lease: Duration,
+    settling: FuturesUnordered<Settling>,
+}
+
+impl Session<'_> {
+    async fn run(
+        mut self,
+        mut requests: Streaming<pb::ConsumeRequest>,
+        stop: CancellationToken,
+    ) -> Result<(), Fault> {
+        answer(self.answers, self.opened()).await;
+        let mut open = true;
+        let mut checks = interval(LONGEST_CHECK.min(self.lease / CHECKS_PER_LEASE));
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                request = requests.message(), if open && self.settling.len() < MAX_SETTLING => match request {
+                    Ok(Some(request)) => self.carry_out(request)?,
+                    Ok(None) => {
+                        open = false;
+                        self.consumer.hang_up();
+                    }
+                    // Either way it keeps its leases, and may come back.
+                    Err(status) => return Fault::undecodable(status.message()).map_or(Ok(()), Err),
+                },
+                Some(done) = self.settling.next() => self.settled(done).await,
+                news = self.consumer.next(), if open => match news {
+                    News::Deliveries(deliveries) => {
+                        // Rules may have changed. What he does not get is delivered to others when its lease is over.
+                        self.access.may(Verb::Use, [self.consumer.queue.record.name.as_str()])?;
+                        if let Some(last) = deliveries.last() {
+                            self.lease = Duration::from_millis(last.lease_ms);
+                        }
+                        answer(self.answers, Response::Deliveries(pb::Deliveries { deliveries })).await;
+                    }
+                    News::Lost(lost) => {
+                        let receipts = lost.iter().map(Receipt::encode).collect();
+                        answer(self.answers, Response::Lost(pb::LeasesLost { receipts })).await;
+                        self.check_alive()?;
+                    }
+                    News::Over(fault) => self.turn(fault).await?,
+                },
+                _ = checks.tick(), if !self.consumer.in_hand().is_empty() => self.consumer.check_oldest(),
+                () = stop.cancelled() => {
+                    return Err(Fault::unavailable("SHUTTING_DOWN", "this node is stopping: go on at another"));
+                }
+                () = self.answers.closed() => return Ok(()),
+            }
+            if !open && self.settling.is_empty() {
+                // The requests of a stream that is cancelled end as if it was closed, but nobody reads its answers.
+                let is_cut_off = self.consumer.may_have_messages()
+                    && timeout(PARTING, self.answers.closed()).await.is_ok();
+                if !is_cut_off {
+                    self.consumer.leave(self.router).await;
+                }
+                return Ok(());
+            }
+        }
+    }
+
+    /// A client that runs extends its leases after a third of their time, or settles them.
+    fn check_alive(&self) -> Result<(), Fault> {
+        if self.can_return && self.heard.elapsed() > self.lease / 2 {
+            let words = "a lease ran out while the consumer said nothing: open another stream, and extend or settle deliveries in time";
+            return Err(Fault::unavailable("CONSUMER_SILENT", words));
+        }
+        Ok(())
+    }
+
+    /// What the client hears first.
+    fn opened(&self) -> Response {
+        Response::Opened(pb::ConsumerOpened {
+            consumer_id: self.consumer.id.0,
+            visibility_ms: self.consumer.queue.record.definition.visibility.0,
+        })
+    }
+
+    /// There is nothing more to come. But if the queue was gone before any partition served the consumer, this node knew
+    /// only an old one: the consumer turns to the one that has the name now.
+    async fn turn(&mut self, fault: Fault) -> Result<(), Fault> {
+        if !is_gone(&fault) || self.consumer.was_served() {
+            return Err(fault);
+        }
+        let queue = self.queues.successor(self.router, &self.consumer.queue);
+        let queue = queue.await?.ok_or(fault)?;
+        self.consumer = self.consumer.turn_to(self.router, queue);
+        answer(self.answers, self.opened()).await;
+        Ok(())
+    }
+
+    fn carry_out(&mut self, request: pb::ConsumeRequest) -> Result<(), Fault> {
+        self.heard = Instant::now();
+        match request.request {
+            Some(Request::Credit(to)) => self.consumer.resize(credit("credit", to.credit)?),
+            Some(Request::Settle(request)) => {
+                // A settlement may ask for no answer, and only answers make the stream check its right.
+                let name = self.consumer.queue.record.name.as_str();
+                self.access.may(Verb::Use, [name])?;
+                let visibility = self.consumer.queue.record.definition.visibility;
+                let all = settlements(request.settlements, visibility)?;
+                // The client has room from now on: the credit for it reaches the partition with the settlement,
+                // and brings the next messages by the same log entry.
+                let finished = all.iter().filter(|said| finishes(said.settlement));
+                self.consumer.settled(finished.map(|said| &said.receipt));
+                let (router, queue) = (Arc::clone(self.router), Arc::clone(&self.consumer.queue));
+                self.settling.push(Box::pin(async move {
+                    let results = settle(&router, &queue, &all).await;
+                    Done {
+                        request: request.request_id,
+                        all,
+                        results,
+                    }
+                }));
+            }
+            Some(Request::Open(_)) | None => {
+                return Err(Fault::invalid(
+                    "request",
+                    "must be `credit` or `settle` on an open stream",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    async fn settled(&mut self, done: Done) {
+        let lost = done.all.iter().zip(&done.results);
+        let lost = lost.filter(|(_, result)| {
+            let fault = result.as_ref().err();
+            fault.is_some_and(|fault| fault.reason == "LEASE_LOST")
+        });
+        self.consumer.settled(lost.map(|(said, _)| &said.receipt));
+        if done.request != 0 {
+            let settled = pb::DeliveriesSettled {
+                request_id: done.request,
+                results: results(done.results),
+            };
+            answer(self.answers, Response::Settled(settled)).await;
+        }
+    }
+}
+
+/// True if the consumer does not have the message any more.
+const fn finishes(settlement: Settlement) -> bool {
+    match settlement {
+        Settlement::Ack | Settlement::Nack { .. } | Settlement::Reject | Settlement::GiveBack => {
+            true
+        }
+        Settlement::Extend { .. } => false,
+    }
+}
+
+async fn answer(answers: &Answer, response: Response) {
+    let response = pb::ConsumeResponse {
+        response: Some(response),
+    };
+    // If nobody reads, the loop notices.
+    let _ = answers.send(Ok(response)).await;
+}
+
+/// Reads what becomes of deliveries.
+///
+/// # Errors
+/// If one is malformed.
+pub fn settlements(
+    all: Vec<pb::Settlement>,
+    visibility: lockstep_model::Millis,
+) -> Result<Vec<Said>, Fault> {
+    let all = all.into_iter().enumerate().map(|(at, one)| {
+        let receipt = Receipt::decode(&format!("settlements[{at}].receipt"), &one.receipt)?;
+        let (settlement, error) = convert::settlement(at, one.verdict, visibility)?;
+        Ok(Said {
+            receipt,
+            settlement,
+            error,
+        })
+    });
+    all.collect()
+}
+
+/// The answers to settlements.
+#[must_use]
+pub fn results(settled: Settled) -> Vec<pb::SettleResult> {
+    let results = settled.into_iter().map(|result| pb::SettleResult {
+        failure: result.err().map(failure),
+    });
+    results.collect()
+}

@@ -1,0 +1,9 @@
+//! What is done for each kind of custom resource.
+
+pub mod backup;
+pub mod cache;
+pub mod cluster;
+pub mod external;
+pub mod queue;
+pub mod schedule;
+pub mod user;

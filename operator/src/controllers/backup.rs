@@ -1,0 +1,286 @@
+//! Reconciles a `SyncBackup`: one Job saves it, and another may delete it.
+//!
+//! Invariants: a backup that has ended never runs again. Its file is named after its unique id, so it can neither
+//! overwrite nor delete another's.
+
+use std::time::Duration;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::{
+    Api, Resource as _, ResourceExt as _,
+    api::{Patch, PatchParams},
+    runtime::{controller::Action as Requeue, events::EventType},
+};
+use serde_json::json;
+
+use crate::{
+    context::Context,
+    controllers::cluster::{
+        apply::is_end_of_namespace,
+        build::{CLUSTER_ID_ANNOTATION, admin_secret, speaks_tls},
+    },
+    crd::v1alpha1::{
+        BackupPhase, BackupStatus, Condition, ConditionKind, Disposal, Source, SyncBackup,
+        SyncCluster,
+    },
+    events, finalizer,
+    job::{self, Order, Progress, Target, Task},
+    transfer::Receipt,
+};
+
+/// How often a running Job is looked at. Jobs are not watched: that would take the right to list them all.
+const WHILE_RUNNING: Duration = Duration::from_secs(5);
+/// How often an obstacle is looked at.
+const WHILE_BLOCKED: Duration = Duration::from_secs(30);
+/// How long a Job may take unless the spec says, in seconds.
+const TIMEOUT_SECONDS: u32 = 3_600;
+
+/// Takes a backup one step further.
+///
+/// # Errors
+/// If the API server refuses. It is tried again then.
+pub async fn reconcile(namespace: &str, name: &str, context: &Context) -> kube::Result<Requeue> {
+    let api: Api<SyncBackup> = Api::namespaced(context.client.clone(), namespace);
+    let Some(backup) = api.get_opt(name).await? else {
+        return Ok(Requeue::await_change());
+    };
+    let is_held = finalizer::is_held(&backup.metadata);
+    let is_deleted = backup.metadata.deletion_timestamp.is_some();
+    let takes_file = backup.spec.deletion_policy == Disposal::Delete;
+    let phase = backup.phase();
+    let run = Run {
+        context,
+        namespace,
+        api,
+        backup,
+    };
+    match phase {
+        _ if is_deleted && !is_held => Ok(Requeue::await_change()),
+        BackupPhase::Completed if is_deleted && takes_file => Box::pin(run.delete()).await,
+        _ if is_deleted => run.hold(false).await,
+        _ if is_held != takes_file => run.hold(takes_file).await,
+        BackupPhase::Pending | BackupPhase::Running => Box::pin(run.save()).await,
+        BackupPhase::Completed | BackupPhase::Failed => {
+            run.write(run.status(phase)).await?;
+            Ok(Requeue::await_change())
+        }
+    }
+}
+
+struct Run<'a> {
+    context: &'a Context,
+    namespace: &'a str,
+    api: Api<SyncBackup>,
+    backup: SyncBackup,
+}
+
+impl Run<'_> {
+    fn file(&self) -> String {
+        let (cluster, name) = (&self.backup.spec.cluster_ref.name, self.backup.name_any());
+        let uid = self.backup.uid().unwrap_or_default();
+        // File systems allow 255 bytes.
+        format!("{}/{cluster}/{name:.200}-{uid}.backup", self.namespace)
+    }
+
+    async fn save(&self) -> kube::Result<Requeue> {
+        let metadata = &self.backup.metadata;
+        match job::progress(&self.context.client, Task::Save, metadata).await? {
+            Progress::Absent => self.begin().await,
+            Progress::Running => {
+                let words = format!("the Job {} saves it", Task::Save.job(metadata));
+                self.report(self.status(BackupPhase::Running), "Running", &words)
+                    .await
+            }
+            Progress::Failed(why) => {
+                self.report(self.status(BackupPhase::Failed), "BackupFailed", &why)
+                    .await
+            }
+            Progress::Succeeded(words) => {
+                // Unknown if somebody has deleted the pod.
+                let receipt = serde_json::from_str::<Receipt>(&words).ok();
+                let (bytes, sha256) = receipt
+                    .map(|receipt| (receipt.bytes, receipt.sha256))
+                    .unzip();
+                let status = BackupStatus {
+                    file: Some(self.file()),
+                    bytes,
+                    sha256,
+                    ..self.status(BackupPhase::Completed)
+                };
+                self.report(status, "Completed", "it is in its store").await
+            }
+        }
+    }
+
+    async fn begin(&self) -> kube::Result<Requeue> {
+        let (store, cluster) = (&self.backup.spec.store, self.cluster().await?);
+        let is_encrypted = cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.spec.encryption.is_some());
+        let exposes = (is_encrypted && store.encryption.is_none())
+            .then_some("set encryption, because the cluster is encrypted");
+        if let Some(problem) = store.problem().or(exposes) {
+            let why = format!("spec.store: {problem}");
+            return self
+                .report(self.status(BackupPhase::Failed), "InvalidSpec", &why)
+                .await;
+        }
+        let pending = self.status(BackupPhase::Pending);
+        let status = cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
+        let Some(status) = status.filter(|status| status.is_available()) else {
+            let why = "the SyncCluster that spec.clusterRef names is missing or not available";
+            return self.report(pending, "ClusterUnavailable", why).await;
+        };
+        let cluster_id = cluster
+            .as_ref()
+            .and_then(|cluster| cluster.annotations().get(CLUSTER_ID_ANNOTATION))
+            .cloned();
+        if cluster_id.is_some() && pending.cluster_id != cluster_id {
+            self.write(BackupStatus {
+                cluster_id,
+                ..pending
+            })
+            .await?;
+            return Ok(Requeue::requeue(WHILE_RUNNING));
+        }
+        let name = &self.backup.spec.cluster_ref.name;
+        let sets: Api<StatefulSet> = Api::namespaced(self.context.client.clone(), self.namespace);
+        let pod = sets.get(name).await?.spec.and_then(|set| set.template.spec);
+        let target = Target {
+            endpoint: status.endpoint.clone(),
+            secret: pod.filter(speaks_tls).map(|_| admin_secret(name)),
+        };
+        match self.start(Task::Save, cluster.as_ref(), Some(target)).await {
+            Ok(()) => Ok(Requeue::requeue(Duration::ZERO)),
+            Err(error) => self.report(pending, "JobRefused", &error.to_string()).await,
+        }
+    }
+
+    async fn delete(&self) -> kube::Result<Requeue> {
+        let why =
+            match job::progress(&self.context.client, Task::Delete, &self.backup.metadata).await? {
+                Progress::Succeeded(_) => return self.hold(false).await,
+                Progress::Running => return Ok(Requeue::requeue(WHILE_RUNNING)),
+                Progress::Failed(why) => why,
+                Progress::Absent => match self
+                    .start(Task::Delete, self.cluster().await?.as_ref(), None)
+                    .await
+                {
+                    Ok(()) => return Ok(Requeue::requeue(WHILE_RUNNING)),
+                    // That is when backups are needed most.
+                    Err(error) if is_end_of_namespace(&error) => return self.hold(false).await,
+                    Err(error) => error.to_string(),
+                },
+            };
+        let why = format!(
+            "its file was not deleted; set spec.deletionPolicy to Retain to leave it: {why}"
+        );
+        self.report(self.status(BackupPhase::Completed), "NotDeleted", &why)
+            .await
+    }
+
+    async fn cluster(&self) -> kube::Result<Option<SyncCluster>> {
+        let clusters = Api::namespaced(self.context.client.clone(), self.namespace);
+        clusters.get_opt(&self.backup.spec.cluster_ref.name).await
+    }
+
+    async fn start(
+        &self,
+        task: Task,
+        cluster: Option<&SyncCluster>,
+        target: Option<Target>,
+    ) -> kube::Result<()> {
+        let spec = &self.backup.spec;
+        let order = Order {
+            task,
+            object: &self.backup.metadata,
+            // Kubernetes may delete at once whatever a deleted object owns.
+            owner: self.backup.owner_ref(&()).filter(|_| task != Task::Delete),
+            source: &Source {
+                store: spec.store.clone(),
+                file: self.file(),
+                sha256: None,
+            },
+            cluster: (&spec.cluster_ref.name, cluster.map(|cluster| &cluster.spec)),
+            target,
+            timeout_seconds: Some(spec.timeout_seconds.unwrap_or(TIMEOUT_SECONDS)),
+            images: &self.context.images,
+            assigns_users: self.context.served().assigns_users,
+        };
+        Box::pin(job::start(&self.context.client, &order)).await
+    }
+
+    async fn hold(&self, is_held: bool) -> kube::Result<Requeue> {
+        let patch =
+            Patch::Merge(json!({"metadata": finalizer::metadata(&self.backup.metadata, is_held)}));
+        self.api
+            .patch(&self.backup.name_any(), &PatchParams::default(), &patch)
+            .await?;
+        Ok(Requeue::await_change())
+    }
+
+    /// The status so far, in this phase and for this generation.
+    fn status(&self, phase: BackupPhase) -> BackupStatus {
+        let mut status = self.backup.status.clone().unwrap_or_default();
+        status.phase = phase;
+        status.observed_generation = self.backup.metadata.generation;
+        for condition in &mut status.conditions {
+            condition.observed_generation = status.observed_generation;
+        }
+        status
+    }
+
+    /// Writes the status, and publishes a new reason.
+    async fn report(
+        &self,
+        mut status: BackupStatus,
+        reason: &'static str,
+        message: &str,
+    ) -> kube::Result<Requeue> {
+        let (phase, before) = (status.phase, &status.conditions);
+        let is_new = before.iter().all(|was| was.reason != reason);
+        let is_stored = phase == BackupPhase::Completed;
+        status.conditions = vec![Condition::after(
+            before,
+            ConditionKind::Ready,
+            is_stored,
+            reason,
+            message,
+            status.observed_generation,
+        )];
+        self.write(status).await?;
+        if is_new {
+            let kind = if matches!(reason, "Running" | "Completed") {
+                EventType::Normal
+            } else {
+                self.context.metrics.refusal(reason);
+                EventType::Warning
+            };
+            events::publish(
+                &self.context.recorder,
+                &self.backup.object_ref(&()),
+                kind,
+                reason,
+                message,
+            )
+            .await;
+        }
+        Ok(Requeue::requeue(if phase == BackupPhase::Running {
+            WHILE_RUNNING
+        } else {
+            WHILE_BLOCKED
+        }))
+    }
+
+    async fn write(&self, status: BackupStatus) -> kube::Result<()> {
+        if self.backup.status.as_ref() != Some(&status) {
+            let version = self.backup.resource_version();
+            let patch =
+                Patch::Merge(json!({"metadata": {"resourceVersion": version}, "status": status}));
+            self.api
+                .patch_status(&self.backup.name_any(), &PatchParams::default(), &patch)
+                .await?;
+        }
+        Ok(())
+    }
+}

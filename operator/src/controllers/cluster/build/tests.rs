@@ -1,0 +1,474 @@
+//! The manifests are what Kubernetes and the nodes need.
+
+use std::time::SystemTime;
+
+use serde_json::{Value, json};
+
+use super::{BuildError, Objects, Served, build};
+use crate::{
+    controllers::cluster::{
+        certificates,
+        plan::{Plan, Release, Step, Waiting},
+        validate::{Valid, validate},
+    },
+    crd::v1alpha1::SyncCluster,
+};
+
+fn valid(spec: Value) -> Valid {
+    let cluster: SyncCluster = serde_json::from_value(json!({
+        "apiVersion": "lockstep.dev/v1alpha1", "kind": "SyncCluster",
+        "metadata": {"name": "demo", "namespace": "apps", "uid": "u-1"}, "spec": spec,
+    }))
+    .unwrap();
+    validate(&cluster, None, "lockstep-node:1").unwrap()
+}
+
+fn plan(replicas: u32) -> Plan {
+    Plan {
+        replicas,
+        storage_bytes: 10 << 30,
+        leaving: None,
+        release: Release {
+            image: Some("lockstep-node:1".to_owned()),
+            ..Release::default()
+        },
+        step: Step::Wait(Waiting::Creating),
+    }
+}
+
+fn objects(spec: Value) -> Result<Objects, BuildError> {
+    build(
+        &valid(spec),
+        &plan(3),
+        Served::default(),
+        1,
+        "default/lockstep-operator",
+        None,
+    )
+}
+
+fn pod(objects: &Objects) -> Value {
+    serde_json::to_value(&objects.stateful_set).unwrap()["spec"]["template"].take()
+}
+
+fn environment(objects: &Objects, name: &str) -> String {
+    let pod = pod(objects);
+    let env = pod["spec"]["containers"][0]["env"].as_array().unwrap();
+    let found = env
+        .iter()
+        .find(|variable| variable["name"] == name)
+        .unwrap();
+    found["value"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn founders_are_as_many_as_replicas_and_the_same_for_every_size() {
+    let three = objects(json!({})).unwrap();
+    let seven = objects(json!({"nodes": 7})).unwrap();
+    assert_eq!(
+        environment(&three, "LOCKSTEP_INITIAL_NODES"),
+        "demo-0.demo-peers.apps.svc:7401,demo-1.demo-peers.apps.svc:7401,demo-2.demo-peers.apps.svc:7401"
+    );
+    assert_eq!(pod(&three), pod(&seven), "scaling restarts nobody");
+}
+
+/// What the restricted Pod Security Standard asks for.
+#[test]
+fn pods_are_restricted() {
+    let pod = pod(&objects(json!({})).unwrap());
+    let spec = &pod["spec"];
+    assert_eq!(spec["securityContext"]["runAsNonRoot"], true);
+    assert_eq!(
+        spec["securityContext"]["seccompProfile"]["type"],
+        "RuntimeDefault"
+    );
+    assert_eq!(spec["automountServiceAccountToken"], false);
+    let container = &spec["containers"][0]["securityContext"];
+    assert_eq!(container["allowPrivilegeEscalation"], false);
+    assert_eq!(container["capabilities"]["drop"], json!(["ALL"]));
+    assert_eq!(container["readOnlyRootFilesystem"], true);
+}
+
+#[test]
+fn everything_is_owned_and_labelled() {
+    let valid = valid(json!({"monitoring": {"podMonitor": true}, "tls": {}}));
+    let tls = valid.tls.as_ref().unwrap();
+    let (none, now) = (certificates::Seen::default(), SystemTime::now());
+    let certificates = certificates::renew(&valid, tls, 3, &none, now).unwrap();
+    let Objects {
+        secrets,
+        news: _,
+        certificate: _,
+        service_account,
+        peers,
+        clients,
+        node_services: _,
+        budget,
+        network_policy,
+        pod_monitor,
+        stateful_set,
+        image_check: _,
+    } = build(
+        &valid,
+        &plan(3),
+        Served {
+            pod_monitor: true,
+            ..Served::default()
+        },
+        1,
+        "default/lockstep-operator",
+        Some(&certificates),
+    )
+    .unwrap();
+    let names = secrets.iter().map(|secret| secret.metadata.name.as_deref());
+    let names: Vec<&str> = names.flatten().collect();
+    let expected = ["ca", "nodes-tls", "admin-tls", "client-tls", "operator-tls"];
+    assert_eq!(names, expected.map(|name| format!("demo-{name}")));
+    let secrets = secrets.into_iter().map(serde_json::to_value);
+    let all = [
+        serde_json::to_value(service_account),
+        serde_json::to_value(peers),
+        serde_json::to_value(clients),
+        serde_json::to_value(budget),
+        serde_json::to_value(network_policy.unwrap()),
+        serde_json::to_value(pod_monitor.unwrap()),
+        serde_json::to_value(stateful_set),
+    ];
+    for object in all.into_iter().chain(secrets) {
+        let object = object.unwrap();
+        assert_eq!(
+            object["metadata"]["ownerReferences"][0]["uid"], "u-1",
+            "{object}"
+        );
+        assert_eq!(
+            object["metadata"]["labels"]["app.kubernetes.io/instance"], "demo",
+            "{object}"
+        );
+        assert_eq!(object["metadata"]["namespace"], "apps", "{object}");
+    }
+}
+
+/// Templates without TLS stay byte by byte what they were, or an upgrade of the operator would restart everybody.
+#[test]
+fn only_nodes_with_tls_are_told_of_certificates() {
+    let plain = pod(&objects(json!({"tls": {"mode": "Disabled"}})).unwrap());
+    assert!(!plain.to_string().contains("tls"), "{plain}");
+    assert!(!plain.to_string().contains("scheme"), "{plain}");
+    let made = objects(json!({})).unwrap();
+    for setting in ["LOCKSTEP_TLS_DIR", "LOCKSTEP_AUTH_DIR"] {
+        assert_eq!(environment(&made, setting), "/etc/lockstep-tls");
+    }
+    let spec = &pod(&made)["spec"];
+    let volume = &spec["volumes"][1]["secret"];
+    assert_eq!(*volume, json!({"secretName": "demo-nodes-tls"}));
+    for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
+        let scheme = &spec["containers"][0][probe]["httpGet"]["scheme"];
+        assert_eq!(scheme, "HTTPS", "{probe}");
+    }
+    assert!(super::speaks_tls(
+        &serde_json::from_value(spec.clone()).unwrap()
+    ));
+}
+
+#[test]
+fn an_overlay_merges_by_name() {
+    let spec = json!({"podTemplate": {
+        "metadata": {"annotations": {"team": "x"}},
+        "spec": {
+            "priorityClassName": "high",
+            "containers": [
+                {"name": "lockstep", "env": [{"name": "LOCKSTEP_LOG", "value": "debug"}, {"name": "EXTRA", "value": "1"}]},
+                {"name": "side", "image": "side:1"},
+            ],
+        },
+    }});
+    let made = objects(spec).unwrap();
+    assert_eq!(environment(&made, "LOCKSTEP_LOG"), "debug");
+    assert_eq!(environment(&made, "EXTRA"), "1");
+    assert_eq!(environment(&made, "LOCKSTEP_SHARDS"), "8");
+    let pod = pod(&made);
+    assert_eq!(pod["metadata"]["annotations"]["team"], "x");
+    assert_eq!(pod["spec"]["priorityClassName"], "high");
+    assert_eq!(pod["spec"]["containers"][1]["name"], "side");
+}
+
+#[test]
+fn an_overlay_may_not_hide_pods_from_the_operator() {
+    for patch in [
+        json!({"metadata": {"labels": {"app.kubernetes.io/instance": "other"}}}),
+        json!({"spec": {"containers": [{"name": "lockstep", "ports": [{"name": "client", "containerPort": 1}]}]}}),
+        json!({"spec": {"containers": [{"name": "lockstep", "env": [{"name": "LOCKSTEP_DATA_DIR", "value": "/tmp"}]}]}}),
+        json!({"spec": {"containers": [{"name": "lockstep", "env": [{"name": "LOCKSTEP_PEER_ADVERTISE", "value": "x:1"}]}]}}),
+        json!({"spec": {"containers": [{"name": "lockstep", "volumeMounts": [
+            {"name": "scratch", "mountPath": "/var/lib/lockstep"},
+        ]}]}}),
+        json!({"spec": {"containers": [{"name": "lockstep", "volumeMounts": null}]}}),
+        json!({"spec": {"volumes": [{"name": "data", "emptyDir": {}}]}}),
+    ] {
+        let refused = objects(json!({"podTemplate": patch}));
+        assert!(
+            matches!(refused, Err(BuildError::Essential(_))),
+            "{refused:?}"
+        );
+    }
+    let refused = objects(json!({"podTemplate": {"spec": {"containers": 3}}}));
+    assert!(
+        matches!(refused, Err(BuildError::Overlay(_))),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn an_overlay_may_mount_the_data_once_more_but_not_elsewhere() {
+    let spec = json!({"podTemplate": {"spec": {"containers": [
+        {"name": "lockstep", "volumeMounts": [{"name": "data", "mountPath": "/backup", "readOnly": true}]},
+    ]}}});
+    let made = objects(spec).unwrap();
+    let mounts = &pod(&made)["spec"]["containers"][0]["volumeMounts"];
+    let places: Vec<&str> = mounts
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|mount| mount["mountPath"].as_str().unwrap())
+        .collect();
+    assert_eq!(
+        places,
+        [
+            "/var/lib/lockstep",
+            "/etc/lockstep-zone",
+            "/etc/lockstep-tls",
+            "/backup"
+        ]
+    );
+}
+
+#[test]
+fn a_misspelt_field_of_an_overlay_is_named() {
+    for (patch, expected) in [
+        (
+            json!({"spec": {"priorityClass": "high"}}),
+            ".spec.priorityClass",
+        ),
+        (
+            json!({"spec": {"containers": [{"name": "lockstep", "envs": []}]}}),
+            ".spec.containers[0].envs",
+        ),
+        (json!({"labels": {"team": "x"}}), ".labels"),
+    ] {
+        let refused = objects(json!({"podTemplate": patch}));
+        let Err(BuildError::Unknown(path)) = refused else {
+            panic!("{expected}: {refused:?}");
+        };
+        assert_eq!(path, expected);
+    }
+}
+
+#[test]
+fn a_platform_that_assigns_users_is_left_to_it() {
+    let served = Served {
+        assigns_users: true,
+        ..Served::default()
+    };
+    let made = build(
+        &valid(json!({})),
+        &plan(3),
+        served,
+        1,
+        "default/lockstep-operator",
+        None,
+    )
+    .unwrap();
+    let context = &pod(&made)["spec"]["securityContext"];
+    for field in ["runAsUser", "runAsGroup", "fsGroup"] {
+        assert_eq!(context[field], Value::Null, "{field}");
+    }
+    assert_eq!(context["runAsNonRoot"], true);
+}
+
+#[test]
+fn nodes_listen_to_both_families_where_ipv6_comes_first() {
+    for (is_ipv6, any) in [(false, "0.0.0.0"), (true, "[::]")] {
+        let served = Served {
+            is_ipv6,
+            ..Served::default()
+        };
+        let objects = build(
+            &valid(json!({})),
+            &plan(3),
+            served,
+            1,
+            "default/lockstep-operator",
+            None,
+        )
+        .unwrap();
+        for (name, port) in [("CLIENT", 7400), ("PEER", 7401), ("HTTP", 7402)] {
+            let listen = environment(&objects, &format!("LOCKSTEP_{name}_LISTEN"));
+            assert_eq!(listen, format!("{any}:{port}"));
+            listen.parse::<std::net::SocketAddr>().unwrap();
+        }
+    }
+}
+
+#[test]
+fn an_overlay_may_not_cover_the_data() {
+    let mount = |path: &str| {
+        objects(json!({"podTemplate": {"spec": {
+            "containers": [{"name": "lockstep", "volumeMounts": [{"name": "scratch", "mountPath": path}]}],
+        }}}))
+    };
+    for path in [
+        "/var/lib/lockstep/",
+        "/var/lib/lockstep/data",
+        "var/lib//lockstep/data/journal",
+    ] {
+        assert!(
+            matches!(mount(path), Err(BuildError::Essential(_))),
+            "{path}"
+        );
+    }
+    assert!(mount("/var/lib/lockstep/dumps").is_ok());
+}
+
+#[test]
+fn nodes_are_told_only_the_defaults_that_are_set() {
+    let plain = pod(&objects(json!({"queue": {}, "cache": {}})).unwrap()).to_string();
+    let made = objects(json!({
+        "queue": {"partitions": 2, "visibilityTimeout": "1m", "maxDeliveries": 3, "maxMessageSize": "1Ki"},
+        "cache": {"capacity": "1.5Gi", "defaults": {"writePolicy": "WriteBackLocal"}},
+    }))
+    .unwrap();
+    for (name, expected) in [
+        ("LOCKSTEP_QUEUE_PARTITIONS", "2"),
+        ("LOCKSTEP_QUEUE_VISIBILITY_MS", "60000"),
+        ("LOCKSTEP_QUEUE_MAX_DELIVERIES", "3"),
+        ("LOCKSTEP_QUEUE_MAX_MESSAGE_BYTES", "1024"),
+        ("LOCKSTEP_CACHE_CAPACITY_MIB", "1536"),
+        ("LOCKSTEP_CACHE_WRITE_POLICY", "back-local"),
+    ] {
+        assert_eq!(environment(&made, name), expected);
+        assert!(!plain.contains(name), "{name}");
+    }
+}
+
+#[test]
+fn settings_of_the_platform_reach_their_objects() {
+    let spec = json!({
+        "priorityClassName": "high", "imagePullSecrets": [{"name": "registry"}],
+        "serviceAccount": {"annotations": {"role": "a"}},
+        "service": {
+            "type": "LoadBalancer", "loadBalancerClass": "b", "loadBalancerSourceRanges": ["10.0.0.0/8"],
+            "externalTrafficPolicy": "Local",
+        },
+    });
+    let made = objects(spec.clone()).unwrap();
+    for field in ["priorityClassName", "imagePullSecrets"] {
+        assert_eq!(pod(&made)["spec"][field], spec[field]);
+    }
+    for (field, value) in spec["service"].as_object().unwrap() {
+        assert_eq!(&json!(made.clients.spec)[field], value);
+    }
+    let annotations = json!(made.service_account.metadata.annotations);
+    assert_eq!(annotations, json!({"role": "a"}));
+}
+
+#[test]
+fn named_clients_do_not_shut_the_operator_out() {
+    let shop = json!({"podSelector": {"matchLabels": {"app": "shop"}}});
+    let made = objects(json!({"networkPolicy": {"clients": [shop]}})).unwrap();
+    let nodes = json!({"podSelector": {"matchLabels": super::selector("demo")}});
+    let operator = json!({
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}},
+        "podSelector": {"matchLabels": {"app.kubernetes.io/name": "lockstep-operator"}},
+    });
+    let ports = |port: u16| json!([{"port": port, "protocol": "TCP"}]);
+    let expected = json!([
+        {"ports": ports(7400), "from": [shop, {"podSelector": {"matchLabels": crate::job::selector("demo")}}, nodes, operator]},
+        {"ports": ports(7402), "from": [shop, nodes, operator]},
+        {"ports": ports(7401), "from": [nodes]},
+    ]);
+    assert_eq!(json!(made.network_policy)["spec"]["ingress"], expected);
+}
+
+#[test]
+fn nodes_get_a_token_and_keys_only_if_the_spec_needs_them() {
+    let open = pod(&objects(json!({"auth": {"enabled": false}})).unwrap());
+    assert_eq!(open["spec"]["automountServiceAccountToken"], false);
+    assert!(!open.to_string().contains("LOCKSTEP_AUTH_DIR"));
+    let spec = json!({"auth": {"serviceAccountTokens": {"audience": "demo"}}, "encryption": {"secretName": "keys"}});
+    let made = objects(spec).unwrap();
+    assert_eq!(pod(&made)["spec"]["automountServiceAccountToken"], true);
+    assert_eq!(
+        environment(&made, "LOCKSTEP_SERVICE_ACCOUNT_AUDIENCE"),
+        "demo"
+    );
+    assert_eq!(
+        environment(&made, "LOCKSTEP_ENCRYPTION_KEY_FILE"),
+        "/etc/lockstep-encryption/keys"
+    );
+}
+
+#[test]
+fn a_key_is_made_last_and_by_the_user_who_reads_it() {
+    let patch = json!({"spec": {"initContainers": [{"name": "chown"}],
+        "containers": [{"name": "lockstep", "securityContext": {"runAsUser": 7}}]}});
+    let pod = pod(&objects(json!({"podTemplate": patch})).unwrap());
+    let (keygen, node) = (
+        &pod["spec"]["initContainers"][1],
+        &pod["spec"]["containers"][0],
+    );
+    for field in ["image", "securityContext", "resources"] {
+        assert_eq!(keygen[field], node[field], "{field}");
+    }
+}
+
+#[test]
+fn nodes_ask_nobody_while_tls_is_optional() {
+    let spec = json!({"tls": {"mode": "Optional"}, "auth": {"serviceAccountTokens": {"audience": "demo"}}});
+    let made = objects(spec).unwrap();
+    assert_eq!(environment(&made, "LOCKSTEP_TLS_MODE"), "prefer");
+    let pod = pod(&made).to_string();
+    assert!(!pod.contains("AUTH_DIR") && !pod.contains("AUDIENCE"));
+}
+
+#[test]
+fn an_image_is_checked_where_a_node_could_run_but_without_its_data() {
+    let apart =
+        json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "host"}]});
+    let objects = objects(json!({
+        "image": "wanted", "imagePullSecrets": [{"name": "registry"}], "tolerations": [{"key": "db"}],
+        "affinity": {"podAntiAffinity": apart}, "podTemplate": {"spec": {"nodeSelector": {"pool": "db"}}},
+    }))
+    .unwrap();
+    let (node, check) = (pod(&objects), json!(objects.image_check));
+    for same in [
+        "/spec/imagePullSecrets",
+        "/spec/tolerations",
+        "/spec/nodeSelector",
+        "/spec/securityContext",
+        "/spec/serviceAccountName",
+        "/spec/containers/0/securityContext",
+        "/spec/containers/0/imagePullPolicy",
+    ] {
+        assert_eq!(
+            check.pointer(same),
+            Some(node.pointer(same).unwrap()),
+            "{same}"
+        );
+    }
+    for absent in [
+        "/spec/volumes",
+        "/spec/initContainers",
+        "/spec/affinity/podAntiAffinity",
+        "/metadata/labels/app.kubernetes.io~1instance",
+    ] {
+        assert!(
+            node.pointer(absent).is_some() && check.pointer(absent).is_none(),
+            "{absent}"
+        );
+    }
+    assert_eq!(check["spec"]["containers"][0]["image"], "wanted");
+    assert_eq!(
+        node["spec"]["initContainers"][0]["image"],
+        "lockstep-node:1"
+    );
+}

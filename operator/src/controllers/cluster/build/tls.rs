@@ -1,0 +1,234 @@
+//! Where certificates are: the Secrets, and how pods get theirs.
+//!
+//! Invariants: the authority's key is mounted nowhere, and clients' keys are in no node's pod. What Secrets hold is in no
+//! template, so new certificates restart nobody.
+
+use std::fmt::Write as _;
+
+use k8s_openapi::api::core::v1::{
+    EnvVar, PodSpec, Secret, SecretVolumeSource, Volume, VolumeMount,
+};
+use lockstep_authority::Pair;
+use serde_json::{Value, json};
+
+use super::{CONTAINER, Valid, defaults::variable, metadata};
+use crate::{
+    controllers::cluster::{
+        certificates::{ADMIN, CLIENTS, Held, Renewed, service_host},
+        stage::Stage,
+    },
+    hex::hex,
+};
+
+/// A certificate in a Secret, as Kubernetes and cert-manager name it.
+const CERTIFICATE: &str = "tls.crt";
+/// Its key.
+const KEY: &str = "tls.key";
+/// The authorities that are believed.
+pub(crate) const AUTHORITIES: &str = "ca.crt";
+/// Who may do what, beside the nodes' certificates.
+const RIGHTS: &str = "rights";
+/// The hashes of tokens, beside them too.
+const TOKENS: &str = "tokens";
+/// A client's token.
+pub(crate) const TOKEN: &str = "token";
+/// The type of Secrets with one certificate.
+const TYPE: &str = "kubernetes.io/tls";
+/// The volume with the nodes' certificates; its name is not one that a user would take.
+const TLS_VOLUME: &str = "lockstep-tls";
+/// Where that is.
+pub(super) const TLS_MOUNT: &str = "/etc/lockstep-tls";
+/// The key that encrypts the nodes' own keys, in that volume.
+pub(crate) const SEAL: &str = "seal";
+/// A node's own keys, in memory that the containers of a pod share. An emptyDir would make `kubectl drain` and the cluster
+/// autoscaler refuse the pod.
+pub(super) const KEY_FILE: &str = "/dev/shm/lockstep-tls-keys";
+/// Tells a node its stage.
+const MODE: &str = "LOCKSTEP_TLS_MODE";
+
+/// The Secret with the authority that the operator has made.
+#[must_use]
+pub fn authority_secret(cluster: &str) -> String {
+    format!("{cluster}-ca")
+}
+
+/// The Secret with the nodes' certificates. They share it, because all pods have one template.
+#[must_use]
+pub fn nodes_secret(cluster: &str) -> String {
+    format!("{cluster}-nodes-tls")
+}
+
+/// The Secret with a client's certificate.
+#[must_use]
+pub fn client_secret(cluster: &str, client: &str) -> String {
+    format!("{cluster}-{client}-tls")
+}
+
+/// The Secret with the certificate and the token that may do everything.
+#[must_use]
+pub fn admin_secret(cluster: &str) -> String {
+    client_secret(cluster, ADMIN)
+}
+
+/// Is a cluster with such a pod called with TLS?
+#[must_use]
+pub fn speaks_tls(pod: &PodSpec) -> bool {
+    stage_of(pod).is_called_with_tls()
+}
+
+/// What the node in such a pod speaks.
+pub(crate) fn stage_of(pod: &PodSpec) -> Stage {
+    let mut volumes = pod.volumes.iter().flatten();
+    if !volumes.any(|volume| volume.name == TLS_VOLUME) {
+        return Stage::Plain;
+    }
+    let node = pod
+        .containers
+        .iter()
+        .filter(|container| container.name == CONTAINER);
+    let mut variables = node.flat_map(|node| &node.env).flatten();
+    let found = variables.find(|variable| variable.name == MODE);
+    let found = found.and_then(|variable| variable.value.as_deref());
+    let mut lenient = [Stage::Accept, Stage::Prefer].into_iter();
+    lenient
+        .find(|stage| mode(*stage) == found)
+        .unwrap_or(Stage::Require)
+}
+
+/// The node's `tls_mode`.
+const fn mode(stage: Stage) -> Option<&'static str> {
+    match stage {
+        Stage::Plain => None,
+        Stage::Accept => Some("accept"),
+        Stage::Prefer => Some("prefer"),
+        Stage::Require => Some("require"),
+    }
+}
+
+/// The Secrets, the authority's first: what it has issued is worth nothing without it.
+pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
+    let Held {
+        believed,
+        nodes,
+        clients,
+        admin_token,
+        seal,
+    } = &made.held;
+    let authority = made.authority.iter().map(|pair| {
+        let name = authority_secret(&valid.name);
+        secret(valid, name, TYPE, files(pair))
+    });
+    let nodes = nodes.iter().flat_map(|(pod, node)| {
+        let key = node
+            .key
+            .iter()
+            .map(move |key| (format!("{pod}.key"), key.0.clone()));
+        key.chain([(format!("{pod}.crt"), node.certificate.clone())])
+    });
+    let seal = seal.iter().map(|key| (SEAL.to_owned(), key.0.clone()));
+    let hashes = admin_token
+        .iter()
+        .map(|token| format!("{ADMIN} {}\n", hex(&token.sha256())));
+    let shared = [
+        (TOKENS.to_owned(), hashes.collect()),
+        (AUTHORITIES.to_owned(), believed.clone()),
+        (RIGHTS.to_owned(), rights(valid)),
+    ];
+    let nodes = secret(
+        valid,
+        nodes_secret(&valid.name),
+        "Opaque",
+        nodes.chain(shared).chain(seal),
+    );
+    let clients = clients.iter().map(|(name, pair)| {
+        let believed = (AUTHORITIES.to_owned(), believed.clone());
+        let token = admin_token.as_ref().filter(|_| name == ADMIN);
+        let token = token.map(|token| (TOKEN.to_owned(), token.reveal().to_owned()));
+        let data = files(pair).into_iter().chain([believed]).chain(token);
+        secret(valid, client_secret(&valid.name, name), TYPE, data)
+    });
+    authority.chain([nodes]).chain(clients).collect()
+}
+
+fn files(pair: &Pair) -> [(String, String); 2] {
+    [
+        (CERTIFICATE.to_owned(), pair.certificate.clone()),
+        (KEY.to_owned(), pair.key.clone()),
+    ]
+}
+
+fn secret(
+    valid: &Valid,
+    name: String,
+    kind: &str,
+    data: impl IntoIterator<Item = (String, String)>,
+) -> Secret {
+    Secret {
+        metadata: metadata(valid, name),
+        type_: Some(kind.to_owned()),
+        data: Some(crate::secret::data(data)),
+        ..Secret::default()
+    }
+}
+
+/// What the clients may do, as nodes read it. Programs may do nothing until a restore has ended.
+fn rights(valid: &Valid) -> String {
+    CLIENTS
+        .iter()
+        .filter(|(_, verb)| *verb == "admin" || !valid.is_restoring)
+        .fold(String::new(), |mut rights, (name, verb)| {
+            // A text takes whatever is written to it.
+            let _ = writeln!(rights, "{name} * {verb} *");
+            rights
+        })
+}
+
+pub(super) fn volume(valid: &Valid) -> Option<Volume> {
+    valid.has_tls().then(|| Volume {
+        name: TLS_VOLUME.to_owned(),
+        secret: Some(SecretVolumeSource {
+            secret_name: Some(nodes_secret(&valid.name)),
+            ..SecretVolumeSource::default()
+        }),
+        ..Volume::default()
+    })
+}
+
+pub(super) fn mount(valid: &Valid) -> Option<VolumeMount> {
+    valid.has_tls().then(|| VolumeMount {
+        name: TLS_VOLUME.to_owned(),
+        mount_path: TLS_MOUNT.to_owned(),
+        read_only: Some(true),
+        ..VolumeMount::default()
+    })
+}
+
+/// Where the node finds its certificate and its key, and who may do what.
+pub(super) fn environment(valid: &Valid) -> impl Iterator<Item = EnvVar> {
+    let has_tls = valid.has_tls();
+    let variables = [
+        variable("LOCKSTEP_TLS_DIR", has_tls.then_some(TLS_MOUNT)),
+        variable("LOCKSTEP_TLS_KEY_FILE", has_tls.then_some(KEY_FILE)),
+        variable(MODE, mode(valid.stage)),
+        variable(
+            "LOCKSTEP_AUTH_DIR",
+            valid.authenticates().then_some(TLS_MOUNT),
+        ),
+    ];
+    variables.into_iter().flatten()
+}
+
+/// How Prometheus scrapes a node: as the client whose Secret is beside it.
+pub(super) fn scrape(valid: &Valid) -> Value {
+    if !valid.stage.is_called_with_tls() {
+        return json!({"port": "http", "path": "/metrics"});
+    }
+    let name = client_secret(&valid.name, "client");
+    let from = |key: &str| json!({"name": name, "key": key});
+    json!({"port": "http", "path": "/metrics", "scheme": "https", "tlsConfig": {
+        "serverName": service_host(&valid.name, &valid.namespace),
+        "ca": {"secret": from(AUTHORITIES)},
+        "cert": {"secret": from(CERTIFICATE)},
+        "keySecret": from(KEY),
+    }})
+}

@@ -1,0 +1,69 @@
+//! What the Secrets of a cluster's nodes and clients hold.
+//!
+//! Invariant: no key is in any debug output.
+
+use std::{collections::BTreeMap, fmt};
+
+use lockstep_authority::Pair;
+use ring::digest::{SHA256, digest};
+
+use super::OPERATOR;
+use crate::{hex::hex, token::Token};
+
+/// What the Secrets of nodes and clients hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Held {
+    /// Whom nodes and clients believe: certificates of authorities in PEM.
+    pub believed: String,
+    /// By pod.
+    pub nodes: BTreeMap<String, NodeCertificate>,
+    /// By name.
+    pub clients: BTreeMap<String, Pair>,
+    /// For the console: browsers have no client certificate.
+    pub admin_token: Option<Token>,
+    /// Encrypts the nodes' keys on their volumes, so that a stolen disk is no way into the cluster.
+    pub seal: Option<Key>,
+}
+
+/// A node's certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct NodeCertificate {
+    /// In PEM, followed by its intermediates.
+    pub certificate: String,
+    /// None if the node has made its own.
+    pub key: Option<Key>,
+}
+
+/// A key as text.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Key(pub String);
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Key").finish_non_exhaustive()
+    }
+}
+
+impl Held {
+    /// Changes when other authorities are trusted, or another one issues.
+    pub(in crate::controllers::cluster) fn trust_revision(&self) -> String {
+        self.revision(
+            self.clients
+                .get(OPERATOR)
+                .map_or("", |pair| &pair.certificate),
+        )
+    }
+
+    /// Changes when a pod gets another certificate or other authorities.
+    pub(super) fn pod_revision(&self, pod: &str) -> Option<String> {
+        Some(self.revision(&self.nodes.get(pod)?.certificate))
+    }
+
+    fn revision(&self, certificate: &str) -> String {
+        let sum = digest(
+            &SHA256,
+            format!("{}{certificate}", self.believed).as_bytes(),
+        );
+        format!("{:.16}", hex(sum.as_ref()))
+    }
+}

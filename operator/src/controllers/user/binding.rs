@@ -1,0 +1,180 @@
+//! A user's Secret, in the shape of the Service Binding specification.
+//!
+//! Invariants: a token is in the Secret before the cluster learns of it, so none is valid that nobody has. A Secret that
+//! was not written for this user is neither used nor changed.
+
+use std::time::SystemTime;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::{
+    Api, Resource as _, ResourceExt as _,
+    api::{ObjectMeta, Patch, PatchParams},
+};
+use lockstep_authority::Pair;
+use lockstep_model::subject::{Role, Subject};
+
+use super::definition::{Definition, name, secret_name};
+use crate::{
+    controllers::{
+        cluster::{
+            build::{
+                AUTHORITIES, MANAGED_BY_LABEL, MANAGER, TOKEN, authority_secret, client_secret,
+            },
+            certificates::{self, OPERATOR, service_host},
+            ports::CLIENT_PORT,
+        },
+        external::{Scene, SecretError, tenant::cluster_namespace},
+    },
+    crd::v1alpha1::{Disposal, Proof, SyncUser},
+    secret::{self, Files},
+    token::Token,
+};
+
+/// On a Secret: the name of its SyncUser. An owner reference would not do, because a retained Secret has none.
+const USER_ANNOTATION: &str = "lockstep.dev/user";
+
+fn unusable(why: impl ToString) -> SecretError {
+    SecretError::Unusable(why.to_string())
+}
+
+/// Whether the cluster would check this user's credential at all.
+pub(super) fn check(user: &SyncUser, scene: &Scene<'_, Definition>) -> Result<(), SecretError> {
+    let auth = scene.services.auth.clone().unwrap_or_default();
+    if !scene.has_tls || auth.enabled == Some(false) {
+        return Err(unusable(
+            "the cluster lets everybody do everything: see its spec.tls and spec.auth",
+        ));
+    }
+    if user.spec.authentication.kind == Proof::ServiceAccount
+        && auth.service_account_tokens.is_none()
+    {
+        return Err(unusable("the cluster lacks spec.auth.serviceAccountTokens"));
+    }
+    Ok(())
+}
+
+/// Brings the Secret up to date; gives the token in it.
+pub(super) async fn write(
+    user: &SyncUser,
+    scene: &Scene<'_, Definition>,
+) -> Result<Option<Token>, SecretError> {
+    let (namespace, name) = (user.namespace().unwrap_or_default(), secret_name(user));
+    let found = secret::get(scene.client, &namespace, name).await?;
+    if found.as_ref().is_some_and(|found| {
+        found.annotations().get(USER_ANNOTATION) != user.metadata.name.as_ref()
+    }) {
+        return Err(unusable(format!(
+            "the Secret {name} is not this user's: set spec.secretName to another"
+        )));
+    }
+    let found = found.unwrap_or_default();
+    let held = secret::files(found.clone());
+    let (files, token) = entries(user, scene, &held).await?;
+    let owner = user
+        .owner_ref(&())
+        .filter(|_| user.spec.deletion_policy == Disposal::Delete);
+    if files == held && found.owner_references() == owner.as_slice() {
+        return Ok(token);
+    }
+    let secret = Secret {
+        metadata: ObjectMeta {
+            name: Some(name.to_owned()),
+            resource_version: found.metadata.resource_version,
+            labels: Some([(MANAGED_BY_LABEL.to_owned(), MANAGER.to_owned())].into()),
+            annotations: Some([(USER_ANNOTATION.to_owned(), user.name_any())].into()),
+            owner_references: Some(owner.into_iter().collect()),
+            ..ObjectMeta::default()
+        },
+        type_: Some("servicebinding.io/lockstep".to_owned()),
+        data: Some(secret::data(files)),
+        ..Secret::default()
+    };
+    let secrets: Api<Secret> = Api::namespaced(scene.client.clone(), &namespace);
+    secrets
+        .patch(
+            name,
+            &PatchParams::apply(MANAGER).force(),
+            &Patch::Apply(&secret),
+        )
+        .await?;
+    Ok(token)
+}
+
+/// What the Secret is to hold, given what it has `held`.
+async fn entries(
+    user: &SyncUser,
+    scene: &Scene<'_, Definition>,
+    held: &Files,
+) -> Result<(Files, Option<Token>), SecretError> {
+    let (cluster, namespace) = (&user.spec.cluster_ref.name, cluster_namespace(user));
+    let operator = secret::read(scene.client, namespace, &client_secret(cluster, OPERATOR))
+        .await?
+        .unwrap_or_default();
+    let (Some(trusted), Some(operator)) =
+        (operator.get(AUTHORITIES), secret::pair(&operator, "tls"))
+    else {
+        return Err(unusable("the cluster has no certificates"));
+    };
+    let (host, name) = (service_host(cluster, namespace), name(user));
+    // A token is for one cluster: another one could use it there.
+    let kept = held.get(TOKEN).filter(|_| held.get("host") == Some(&host));
+    let mut files = vec![
+        ("type", "lockstep".to_owned()),
+        ("provider", MANAGER.to_owned()),
+        ("endpoint", format!("{host}:{CLIENT_PORT}")),
+        ("host", host),
+        ("port", CLIENT_PORT.to_string()),
+        ("username", name.clone()),
+        (AUTHORITIES, trusted.clone()),
+    ];
+    let token = match user.spec.authentication.kind {
+        Proof::Token => {
+            let kept = kept.and_then(|text| Token::parse(&name, text));
+            Some(
+                kept.map_or_else(|| Token::new(&name), Ok)
+                    .map_err(unusable)?,
+            )
+        }
+        Proof::Tls => {
+            let pair = certificate(user, scene, &operator, secret::pair(held, "tls")).await?;
+            files.extend([("tls.crt", pair.certificate), ("tls.key", pair.key)]);
+            None
+        }
+        Proof::ServiceAccount => None,
+    };
+    files.extend(token.iter().map(|token| (TOKEN, token.reveal().to_owned())));
+    let files = files
+        .into_iter()
+        .map(|(name, text)| (name.to_owned(), text));
+    Ok((files.collect(), token))
+}
+
+async fn certificate(
+    user: &SyncUser,
+    scene: &Scene<'_, Definition>,
+    operator: &Pair,
+    held: Option<Pair>,
+) -> Result<Pair, SecretError> {
+    let (cluster, namespace) = (&user.spec.cluster_ref.name, cluster_namespace(user));
+    let tls = scene.services.tls.as_ref();
+    if tls.is_some_and(|tls| tls.secret_prefix.is_some()) {
+        return Err(unusable(
+            "the operator issues no certificates for a cluster with spec.tls.secretPrefix: use a token",
+        ));
+    }
+    let given = tls.and_then(|tls| tls.given_authority(cluster));
+    let authority = given.unwrap_or_else(|| authority_secret(cluster));
+    let authority = secret::read(scene.client, namespace, &authority).await?;
+    let authority = authority.and_then(|files| secret::pair(&files, "tls"));
+    let authority = authority.ok_or_else(|| unusable("the cluster has no authority"))?;
+    let realm = certificates::realm(cluster, namespace).map_err(unusable)?;
+    let subject = Subject::new(realm, Role::Client, &name(user)).map_err(unusable)?;
+    certificates::renew_user(
+        &authority,
+        operator,
+        &subject,
+        held.as_ref(),
+        SystemTime::now(),
+    )
+    .map_err(unusable)
+}

@@ -1,0 +1,157 @@
+//! What a `SyncUser` asks for, in the cluster's own terms.
+//!
+//! Invariant: a user's name contains its namespace, so it is neither another namespace's nor a built-in client's.
+
+use std::collections::BTreeSet;
+
+use kube::ResourceExt as _;
+
+use crate::{
+    controllers::{
+        cluster::validate::Problem,
+        external::{plan, tenant},
+    },
+    crd::v1alpha1::{Permission, Proof, Service, SyncUser, Verb},
+    secret::is_name,
+    token::Token,
+};
+
+/// Longest name of a user, in bytes.
+const MAX_NAME_BYTES: usize = 253;
+/// Most rules of a user.
+const MAX_RULES: usize = 256;
+/// Longest prefix, in bytes.
+const MAX_PREFIX_BYTES: usize = 512;
+
+/// What a user is to be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Definition {
+    /// Service, verb and names of each rule.
+    pub(super) rules: BTreeSet<[String; 3]>,
+    /// The ids of its tokens.
+    pub(super) tokens: BTreeSet<String>,
+    /// The one of them that the cluster lacks.
+    pub(super) new_token: Option<Token>,
+}
+
+impl Definition {
+    /// Makes this the user's only token.
+    pub(super) fn keep_only(&mut self, token: Option<Token>) {
+        let ids = token.iter().map(Token::id).collect();
+        self.new_token = token.filter(|token| !self.tokens.contains(&token.id()));
+        self.tokens = ids;
+    }
+}
+
+impl plan::Definition for Definition {
+    const CONTENTS: &'static str = "tokens";
+
+    fn conflict(&self, _: &Self) -> Option<String> {
+        None
+    }
+}
+
+/// The user's name in its cluster.
+pub(super) fn name(user: &SyncUser) -> String {
+    let own = user.namespace().unwrap_or_default();
+    match &user.spec.authentication.service_account {
+        Some(account) => {
+            let namespace = account.namespace.as_ref().unwrap_or(&own);
+            format!("system:serviceaccount:{namespace}:{}", account.name)
+        }
+        None => format!("{own}.{}", user.name_any()),
+    }
+}
+
+pub(super) fn secret_name(user: &SyncUser) -> &str {
+    let named = user.spec.secret_name.as_deref();
+    named.or(user.metadata.name.as_deref()).unwrap_or_default()
+}
+
+/// Checks a spec. The tokens are those that were `found`, until the Secret has been read.
+pub(super) fn define(
+    user: &SyncUser,
+    found: Option<&Definition>,
+) -> Result<Definition, Vec<Problem>> {
+    let (authentication, permissions) = (&user.spec.authentication, &user.spec.permissions);
+    let account = authentication.service_account.as_ref();
+    let is_sound = |one: &Permission| {
+        !one.verbs.is_empty() && one.prefix.len() <= MAX_PREFIX_BYTES && !one.prefix.contains('*')
+    };
+    let checks = [
+        (
+            "metadata.name",
+            name(user).len() <= MAX_NAME_BYTES,
+            "is too long: with its namespace, a user's name has at most 253 bytes",
+        ),
+        (
+            "spec.secretName",
+            is_name(secret_name(user)),
+            "must be the name of a Secret",
+        ),
+        (
+            "spec.authentication.serviceAccount",
+            account.is_some() == (authentication.kind == Proof::ServiceAccount)
+                && account.is_none_or(|account| is_name(&account.name)),
+            "must name a ServiceAccount if the type is serviceAccount, and only then",
+        ),
+        (
+            "spec.permissions",
+            permissions.len() <= MAX_RULES && permissions.iter().all(is_sound),
+            "must be at most 256, each with a verb, and a prefix of up to 512 bytes without *",
+        ),
+    ];
+    let wrong = checks.into_iter().filter(|(_, is_good, _)| !is_good);
+    let problems: Vec<Problem> = wrong
+        .map(|(field, _, remedy)| Problem {
+            field,
+            remedy: remedy.to_owned(),
+        })
+        .collect();
+    if !problems.is_empty() {
+        return Err(problems);
+    }
+    Ok(Definition {
+        rules: permissions.iter().filter_map(rule).collect(),
+        tokens: found.map(|found| found.tokens.clone()).unwrap_or_default(),
+        new_token: None,
+    })
+}
+
+fn rule(permission: &Permission) -> Option<[String; 3]> {
+    let service = match permission.service {
+        Service::Lock => "lock",
+        Service::Queue => "queue",
+        Service::Cache => "cache",
+        Service::Cluster => "cluster",
+    };
+    let verb = match permission.verbs.iter().max()? {
+        Verb::Read => "read",
+        Verb::Use => "use",
+        Verb::Admin => "admin",
+    };
+    Some([
+        service.to_owned(),
+        verb.to_owned(),
+        format!("{}*", permission.prefix),
+    ])
+}
+
+pub(super) fn trespasses(user: &SyncUser, tenant: &str) -> Vec<Problem> {
+    let account = user.spec.authentication.service_account.as_ref();
+    let foreign = account
+        .and_then(|account| account.namespace.as_deref())
+        .filter(|named| *named != tenant);
+    let foreign =
+        foreign.map(|_| tenant::forbid("spec.authentication.serviceAccount", "another namespace"));
+    let excess = user.spec.permissions.iter().find_map(|permission| {
+        if permission.service == Service::Cluster || permission.verbs.contains(&Verb::Admin) {
+            return Some(tenant::forbid(
+                "spec.permissions",
+                "the service cluster or the verb admin",
+            ));
+        }
+        tenant::confine(tenant, "spec.permissions.prefix", &permission.prefix)
+    });
+    foreign.into_iter().chain(excess).collect()
+}
