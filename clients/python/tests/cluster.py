@@ -36,14 +36,21 @@ def until(what: str, condition: Callable[[], Any], limit: float = READY_LIMIT) -
 
 
 class Cluster:
-    """The nodes, numbered from 0. Ctrl-C does not reach `detached` ones."""
+    """The nodes, numbered from 0. Ctrl-C does not reach `detached` ones. `front_ends` opens SQS and Redis ports."""
 
     def __init__(
-        self, directory: Path, nodes: int = NODES, settings: Mapping[str, str] | None = None, *, detached: bool = False
+        self,
+        directory: Path,
+        nodes: int = NODES,
+        settings: Mapping[str, str] | None = None,
+        *,
+        detached: bool = False,
+        front_ends: bool = False,
     ) -> None:
         self._detached = detached
         self.directory = directory
-        self._ports = _free_ports(3 * nodes)
+        self._front_ends = front_ends
+        self._ports = _free_ports(5 * nodes)
         self._settings = settings or {}
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         self._size = nodes
@@ -61,10 +68,18 @@ class Cluster:
 
     @property
     def http_addresses(self) -> list[str]:
-        return [f"127.0.0.1:{port}" for port in self._ports[2 * self._size :]]
+        return [f"127.0.0.1:{port}" for port in self._ports[2 * self._size : 3 * self._size]]
+
+    @property
+    def sqs_addresses(self) -> list[str]:
+        return [f"127.0.0.1:{port}" for port in self._ports[3 * self._size : 4 * self._size]]
+
+    @property
+    def redis_addresses(self) -> list[str]:
+        return [f"127.0.0.1:{port}" for port in self._ports[4 * self._size :]]
 
     def start(self, at: int) -> None:
-        client, peer, http = (f"127.0.0.1:{port}" for port in self._ports[at :: self._size])
+        client, peer, http, sqs, redis = (f"127.0.0.1:{port}" for port in self._ports[at :: self._size])
         peers = [f"127.0.0.1:{port}" for port in self._ports[self._size : 2 * self._size]]
         settings = {
             "NAME": f"node-{at + 1}",
@@ -75,6 +90,8 @@ class Cluster:
             "INITIAL_NODES": ",".join(peers),
             "REPLICATION_FACTOR": str(self._size),
         }
+        if self._front_ends:
+            settings |= {"SQS_LISTEN": sqs, "REDIS_LISTEN": redis}
         environment = {f"LOCKSTEP_{key}": value for key, value in {**settings, **self._settings}.items()}
         with (self.directory / f"node-{at + 1}.log").open("ab") as log:
             self._processes[at] = subprocess.Popen(

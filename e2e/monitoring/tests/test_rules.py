@@ -134,7 +134,9 @@ def test_it_alone_fires_and_only_in_the_bad_cluster(
 def test_every_alert_has_a_case_and_a_runbook() -> None:
     names = [rule["alert"] for rule in ALERTS]
     assert {f"Lockstep{alert}" for alert, _ in CASES} == set(names)
-    assert re.findall(r"^### (.*)", (SHIPPED.parents[2] / "docs/operate/monitoring.md").read_text(), re.MULTILINE) == names
+    assert (
+        re.findall(r"^### (.*)", (SHIPPED.parents[2] / "docs/operate/monitoring.md").read_text(), re.MULTILINE) == names
+    )
     for rule in ALERTS:
         assert rule["annotations"]["runbook_url"].endswith(f"/docs/operate/monitoring.md#{rule['alert'].lower()}")
 

@@ -39,6 +39,8 @@ pub struct ClusterOptions {
     pub shards: u32,
     /// Whether a proxy lies on each peer link, so that it can be cut.
     pub links: bool,
+    /// Whether the nodes serve the protocols of SQS and Redis too.
+    pub front_ends: bool,
     /// Whether each node has a wall clock of its own, which can be set wrong.
     pub own_clocks: bool,
     /// Whether each node's data is on a small file system of its own; that takes the right to mount one.
@@ -70,6 +72,7 @@ impl ClusterOptions {
             founders: 3,
             shards: 8,
             links: false,
+            front_ends: false,
             own_clocks: false,
             volumes: None,
             dir: None,
@@ -86,6 +89,13 @@ impl ClusterOptions {
     #[must_use]
     pub fn with_links(mut self) -> Self {
         self.links = true;
+        self
+    }
+
+    /// With the ports for SQS and Redis clients open.
+    #[must_use]
+    pub const fn with_front_ends(mut self) -> Self {
+        self.front_ends = true;
         self
     }
 
@@ -153,6 +163,10 @@ pub(super) fn node_env(
     set("CLIENT_LISTEN", own.client.to_string());
     set("PEER_LISTEN", own.peer.to_string());
     set("HTTP_LISTEN", own.http.to_string());
+    if options.front_ends {
+        set("SQS_LISTEN", own.sqs.to_string());
+        set("REDIS_LISTEN", own.redis.to_string());
+    }
     set("INITIAL_NODES", founders.join(","));
     set("SHARDS", options.shards.to_string());
     set("REPLICATION_FACTOR", founders.len().min(3).to_string());

@@ -16,15 +16,17 @@ use super::options::Ports;
 
 /// Most nodes: as many as a block has ports for.
 pub(super) const MAX_NODES: usize = 10;
-/// Client, peer and HTTP ports of all nodes, and the guard.
-const BLOCK: u16 = MAX_NODES as u16 * 3 + 2;
+/// Ports of one node.
+const PORTS: u16 = 5;
+/// The ports of all nodes, and the guard.
+const BLOCK: u16 = MAX_NODES as u16 * PORTS + 2;
 /// Below are well-known ports.
 const LOWEST: u16 = 10_240;
 /// Where outgoing connections begin on Linux, unless the system says otherwise.
 const DEFAULT_HIGHEST: u16 = 32_768;
 /// Blocks that are tried before giving up: a machine on which so many are taken has another problem.
 const ATTEMPTS: usize = 200;
-/// The friendly ports: node n has 7400 + 10 n and the two after it, as the defaults of a real node.
+/// The friendly ports: node n has 7400 + 10 n and the four after it; the first three are the defaults of a real node.
 const FRIENDLY: u16 = 7_400;
 /// From one node's friendly ports to the next one's.
 const FRIENDLY_STEP: u16 = 10;
@@ -38,6 +40,16 @@ pub struct NodeAddresses {
     pub peer: SocketAddr,
     /// For health checks and metrics.
     pub http: SocketAddr,
+    /// For SQS clients, if the cluster has front ends.
+    pub sqs: SocketAddr,
+    /// For Redis clients, likewise.
+    pub redis: SocketAddr,
+}
+
+impl NodeAddresses {
+    const fn all(self) -> [SocketAddr; PORTS as usize] {
+        [self.client, self.peer, self.http, self.sqs, self.redis]
+    }
 }
 
 /// Ports that are this cluster's while it lives.
@@ -80,7 +92,7 @@ impl PortBlock {
             };
             let block = Self {
                 first: base + 1,
-                step: 3,
+                step: PORTS,
                 _guard: Some(guard),
             };
             if block.is_free(nodes) {
@@ -99,12 +111,14 @@ impl PortBlock {
             client: address(first),
             peer: address(first + 1),
             http: address(first + 2),
+            sqs: address(first + 3),
+            redis: address(first + 4),
         }
     }
 
     fn is_free(&self, nodes: usize) -> bool {
         (0..nodes).map(|at| self.node(at)).all(|node| {
-            [node.client, node.peer, node.http]
+            node.all()
                 .iter()
                 .all(|address| TcpListener::bind(address).is_ok())
         })
@@ -127,12 +141,12 @@ mod tests {
         let mut ports: Vec<u16> = blocks
             .iter()
             .flat_map(|block| (0..MAX_NODES).map(|at| block.node(at)))
-            .flat_map(|node| [node.client, node.peer, node.http])
+            .flat_map(NodeAddresses::all)
             .map(|address| address.port())
             .collect();
         ports.sort_unstable();
         ports.dedup();
-        assert_eq!(ports.len(), 8 * MAX_NODES * 3);
+        assert_eq!(ports.len(), 8 * MAX_NODES * 5);
         let outgoing = lowest_outgoing().unwrap_or(DEFAULT_HIGHEST);
         assert!(ports.iter().all(|port| *port < outgoing));
     }
