@@ -37,8 +37,8 @@ def configuration(source: Path) -> Iterator[str]:
     _, found, keys = refusal.partition("expected `one of")
     assert found, f"the node's refusal does not list its keys: {refusal}"
     yield from re.findall(r"`(\w+)`", keys.partition(" for key")[0])
-    (variables,) = re.findall(r"const KEYS: .*?\];", (source / "node/src/process/config/raw.rs").read_text(), re.DOTALL)
-    yield from (f"{key} env LOCKSTEP_{key.upper()}" for key in re.findall(r'"(\w+)"', variables))
+    declared = re.findall(r'^    (\w+)\["', (source / "node/src/process/config/raw.rs").read_text(), re.MULTILINE)
+    yield from (f"{key} env LOCKSTEP_{key.upper()}" for key in declared)
 
 
 def subcommands(*path: str) -> list[str]:

@@ -496,9 +496,9 @@ fn the_reasons_of_errors_are_documented() {
 #[test]
 fn the_keys_of_the_configuration_are_documented() {
     let code = read("node/src/process/config/raw.rs");
-    let (_, keys) = code.split_once("KEYS: &[&str] = &[").expect("the keys");
-    let (keys, _) = keys.split_once("];").expect("the end of the keys");
-    let real = lex(keys).texts.iter().map(ToString::to_string).collect();
+    let (_, keys) = code.split_once("\nkeys! {").expect("the keys");
+    let keys = keys.lines().filter_map(|line| line.split_once("[\""));
+    let real = keys.map(|(key, _)| key.trim().to_owned()).collect();
     let document = read("docs/reference/configuration.md");
     compare(
         "docs/reference/configuration.md, Keys",

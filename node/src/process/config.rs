@@ -14,7 +14,6 @@ use lockstep_model::{
 use lockstep_proto::cache::v1::WritePolicy;
 
 mod environment;
-mod flags;
 mod host;
 mod queue_defaults;
 mod raw;
@@ -22,11 +21,10 @@ mod security;
 mod sources;
 
 pub use environment::Environment;
-pub use flags::Flags;
-pub(crate) use flags::maybe_empty_path;
 pub use host::HostError;
 pub use queue_defaults::QueueDefaults;
-pub use raw::Raw;
+pub(crate) use raw::maybe_empty_path;
+pub use raw::{Flags, Raw};
 pub use security::{AuthConfig, CallerLimits, OidcConfig, TlsMode};
 
 /// Shortest election timeout: below it, a busy machine holds elections all day.
@@ -65,6 +63,10 @@ pub struct Config {
     pub peer_listen: SocketAddr,
     /// Listens here for health checks and metrics (HTTP).
     pub http_listen: SocketAddr,
+    /// Listens here for Amazon SQS clients; none: off.
+    pub sqs_listen: Option<SocketAddr>,
+    /// Listens here for Redis clients; none: off.
+    pub redis_listen: Option<SocketAddr>,
     /// Where clients reach it.
     pub client_advertise: String,
     /// Where peers reach it.
@@ -236,6 +238,8 @@ pub fn health_target(flags: &Flags) -> Result<HealthTarget, ConfigError> {
 #[derive(Default)]
 struct Checker {
     problems: Vec<Problem>,
+    /// The listen addresses so far, with their keys.
+    listeners: Vec<(&'static str, SocketAddr)>,
 }
 
 impl Checker {
@@ -247,20 +251,15 @@ impl Checker {
         let client_listen = self.listen("client_listen", &raw.client_listen);
         let peer_listen = self.listen("peer_listen", &raw.peer_listen);
         let http_listen = self.listen("http_listen", &raw.http_listen);
+        let sqs_listen = self.optional_listen("sqs_listen", raw.sqs_listen.as_deref());
+        let redis_listen = self.optional_listen("redis_listen", raw.redis_listen.as_deref());
         let client_advertise =
             self.advertise("client_advertise", raw.client_advertise, client_listen);
         let peer_advertise = self.advertise("peer_advertise", raw.peer_advertise, peer_listen);
         let initial_nodes =
             self.initial_nodes(raw.initial_nodes, &peer_advertise, raw.replication_factor);
         let dial = self.dial(&raw.dial);
-        let log_format = match raw.log_format.as_str() {
-            "json" => LogFormat::Json,
-            "text" => LogFormat::Text,
-            other => {
-                self.problem("log_format", format!("is {other:?}; must be text or json"));
-                LogFormat::Text
-            }
-        };
+        let log_format = self.log_format(&raw.log_format);
         if !self.problems.is_empty() {
             return Err(ConfigError::Invalid(self.problems));
         }
@@ -270,6 +269,8 @@ impl Checker {
             client_listen,
             peer_listen,
             http_listen,
+            sqs_listen,
+            redis_listen,
             client_advertise,
             peer_advertise,
             initial_nodes,
@@ -395,6 +396,17 @@ impl Checker {
         }
     }
 
+    fn log_format(&mut self, name: &str) -> LogFormat {
+        match name {
+            "json" => LogFormat::Json,
+            "text" => LogFormat::Text,
+            other => {
+                self.problem("log_format", format!("is {other:?}; must be text or json"));
+                LogFormat::Text
+            }
+        }
+    }
+
     fn problem(&mut self, key: &'static str, remedy: String) {
         self.problems.push(Problem { key, remedy });
     }
@@ -415,13 +427,30 @@ impl Checker {
     }
 
     fn listen(&mut self, key: &'static str, value: &str) -> SocketAddr {
-        value.parse().unwrap_or_else(|_| {
+        let address = value.parse().unwrap_or_else(|_| {
             self.problem(
                 key,
                 format!("is {value:?}; must be IP:PORT, such as 0.0.0.0:7400"),
             );
             SocketAddr::from(([127, 0, 0, 1], 0))
-        })
+        });
+        let clash = self.listeners.iter().find(|(_, other)| {
+            let is_any = address.ip().is_unspecified() || other.ip().is_unspecified();
+            let overlaps =
+                address.ip() == other.ip() || is_any && address.is_ipv4() == other.is_ipv4();
+            // Port 0 asks for any free port.
+            overlaps && address.port() == other.port() && address.port() != 0
+        });
+        if let Some((other, _)) = clash {
+            let remedy = format!("is {value:?}; {other} has that port, so choose another");
+            self.problem(key, remedy);
+        }
+        self.listeners.push((key, address));
+        address
+    }
+
+    fn optional_listen(&mut self, key: &'static str, value: Option<&str>) -> Option<SocketAddr> {
+        value.map(|value| self.listen(key, value))
     }
 
     fn advertise(

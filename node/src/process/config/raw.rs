@@ -1,7 +1,10 @@
-//! The configuration as written: every key, and its default.
+//! The configuration as written: every key, with its flag, help and default.
+//!
+//! Invariant: a key is declared once, so the file, the environment and the flags all have the same keys.
 
 use std::path::PathBuf;
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use lockstep_model::queue::definition::{
     DEFAULT_MAX_DELIVERIES, DEFAULT_MESSAGE_BYTES, DEFAULT_PARTITIONS, DEFAULT_VISIBILITY,
 };
@@ -9,205 +12,176 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::host::{HostError, stem};
 
-/// Every key that the environment may set, lower case, without the prefix.
-pub(super) const KEYS: &[&str] = &[
-    "name",
-    "data_dir",
-    "client_listen",
-    "peer_listen",
-    "http_listen",
-    "client_advertise",
-    "peer_advertise",
-    "initial_nodes",
-    "zone",
-    "zone_file",
-    "dial",
-    "shards",
-    "replication_factor",
-    "election_timeout_ms",
-    "heartbeat_ms",
-    "snapshot_entries",
-    "log_budget_mib",
-    "memory_mib",
-    "cache_capacity_mib",
-    "cache_write_policy",
-    "queue_partitions",
-    "queue_visibility_ms",
-    "queue_max_deliveries",
-    "queue_max_message_bytes",
-    "snapshot_mib_per_second",
-    "replace_lost_after_seconds",
-    "tls_dir",
-    "tls_key_file",
-    "auth_dir",
-    "tls_mode",
-    "service_account_audience",
-    "oidc_issuer",
-    "oidc_audience",
-    "oidc_jwks",
-    "audit_file",
-    "audit_prefixes",
-    "limit_requests_per_second",
-    "limit_streams",
-    "limit_sessions",
-    "limit_mib_in_flight",
-    "encryption_key_file",
-    "elections_as_locks",
-    "otlp_endpoint",
-    "log",
-    "log_format",
-];
+/// Declares keys as `key["VALUE NAME"]: Type = default;`. The doc comment is the flag's help.
+macro_rules! keys {
+    ($(
+        $(#[doc = $help:tt])+
+        $(#[serde $serde:tt])?
+        $key:ident[$value:tt]: $type:ty = $default:expr;
+    )+) => {
+        /// Every key that the environment may set, lower case, without the prefix.
+        pub(super) const KEYS: &[&str] = &[$(stringify!($key)),+];
 
-/// The configuration before it is checked.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Raw {
-    /// The node's name.
-    pub name: String,
-    /// Where its data is kept.
-    pub data_dir: PathBuf,
-    /// Listens here for clients.
-    pub client_listen: String,
-    /// Listens here for peers.
-    pub peer_listen: String,
-    /// Listens here for health checks and metrics.
-    pub http_listen: String,
-    /// Where clients reach it.
-    pub client_advertise: Option<String>,
-    /// Where peers reach it.
-    pub peer_advertise: Option<String>,
-    /// The founders' peer addresses.
-    #[serde(deserialize_with = "list")]
-    pub initial_nodes: Vec<String>,
-    /// The failure domain.
-    pub zone: String,
-    /// A file with the failure domain.
-    pub zone_file: Option<PathBuf>,
-    /// `ADVERTISED=ACTUAL` pairs.
-    #[serde(deserialize_with = "list")]
-    pub dial: Vec<String>,
-    /// Data shards of a new cluster.
-    pub shards: u32,
-    /// Replicas a shard of a new cluster.
-    pub replication_factor: u32,
-    /// See [`super::Timing`].
-    pub election_timeout_ms: u64,
-    /// See [`super::Timing`].
-    pub heartbeat_ms: u64,
-    /// Log entries between snapshots.
-    pub snapshot_entries: u64,
-    /// All shards' logs on disk; 0: what is usual for the volume.
-    pub log_budget_mib: u64,
-    /// 0: what the container or machine has.
-    pub memory_mib: u64,
-    /// For lines of the cache.
-    pub cache_capacity_mib: u64,
-    /// Write policy of a namespace that names none: back, back-local or through.
-    pub cache_write_policy: String,
-    /// Partitions of a queue that names no number.
-    pub queue_partitions: u32,
-    /// Lease of a delivery in a queue that names none.
-    pub queue_visibility_ms: u64,
-    /// Attempts for a message in a queue that names no number.
-    pub queue_max_deliveries: u32,
-    /// Largest message: the default of queues, and the most that one may ask for.
-    pub queue_max_message_bytes: u32,
-    /// Snapshots sent, to all peers together.
-    pub snapshot_mib_per_second: u64,
-    /// 0: never.
-    pub replace_lost_after_seconds: u64,
-    /// A directory with `tls.crt`, `tls.key` and `ca.crt`.
-    pub tls_dir: Option<PathBuf>,
-    /// The node's own keys.
-    pub tls_key_file: Option<PathBuf>,
-    /// A directory with `rights`, and `tokens`.
-    pub auth_dir: Option<PathBuf>,
-    /// For moving a running cluster to TLS: accept, prefer or require.
-    pub tls_mode: String,
-    /// Accept tokens of Kubernetes ServiceAccounts that have this audience.
-    pub service_account_audience: Option<String>,
-    /// Accept tokens of this OpenID Connect issuer.
-    pub oidc_issuer: Option<String>,
-    /// The audience that the issuer's tokens must have.
-    pub oidc_audience: Option<String>,
-    /// The issuer's public keys: a file, or an https URL.
-    pub oidc_jwks: Option<String>,
-    /// Where the audit log goes.
-    pub audit_file: Option<PathBuf>,
-    /// Also audit every use of names with these prefixes.
-    #[serde(deserialize_with = "list")]
-    pub audit_prefixes: Vec<String>,
-    /// Requests a second of one caller; 0: no limit.
-    pub limit_requests_per_second: u32,
-    /// Open streams of one caller.
-    pub limit_streams: u32,
-    /// Open sessions that one caller has opened through this node.
-    pub limit_sessions: u32,
-    /// Size of one caller's unanswered requests.
-    pub limit_mib_in_flight: u32,
-    /// Encrypt the data directory with the first key in this file.
-    pub encryption_key_file: Option<PathBuf>,
-    /// Show every election as an exclusive lock to clients that send no API version.
-    pub elections_as_locks: bool,
-    /// Send traces to this collector, by OTLP over gRPC: http://HOST:4317.
-    pub otlp_endpoint: Option<String>,
-    /// A tracing filter.
-    pub log: String,
-    /// `text` or `json`.
-    pub log_format: String,
+        /// The configuration before it is checked.
+        #[derive(Clone, Debug, Serialize, Deserialize)]
+        #[serde(deny_unknown_fields, default)]
+        pub struct Raw {
+            $($(#[doc = $help])+ $(#[serde $serde])? pub $key: $type,)+
+        }
+
+        impl Default for Raw {
+            fn default() -> Self {
+                Self { $($key: $default,)+ }
+            }
+        }
+
+        /// The keys as flags. What is not given is not set here.
+        #[derive(Clone, Debug, Default, Serialize, clap::Args)]
+        pub struct Flags {
+            /// A TOML file with the keys below (with underscores). Every key can also be set in the
+            /// environment as `LOCKSTEP_<KEY>`, and as a flag, which is the strongest.
+            #[arg(long, value_name = "FILE", env = "LOCKSTEP_CONFIG", value_parser = maybe_empty_path())]
+            #[serde(skip)]
+            pub config: Option<PathBuf>,
+            $(
+                $(#[doc = $help])+
+                #[arg(long, value_name = $value)]
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub $key: Option<<$type as Setting>::Flag>,
+            )+
+        }
+    };
 }
 
-impl Default for Raw {
-    fn default() -> Self {
-        Self {
-            name: "node-1".to_owned(),
-            data_dir: PathBuf::from("data"),
-            client_listen: "127.0.0.1:7400".to_owned(),
-            peer_listen: "127.0.0.1:7401".to_owned(),
-            http_listen: "127.0.0.1:7402".to_owned(),
-            client_advertise: None,
-            peer_advertise: None,
-            initial_nodes: Vec::new(),
-            zone: String::new(),
-            zone_file: None,
-            dial: Vec::new(),
-            shards: 8,
-            replication_factor: 3,
-            election_timeout_ms: 1_500,
-            heartbeat_ms: 250,
-            snapshot_entries: 20_000,
-            log_budget_mib: 0,
-            memory_mib: 0,
-            cache_capacity_mib: 256,
-            cache_write_policy: "back".to_owned(),
-            queue_partitions: DEFAULT_PARTITIONS,
-            queue_visibility_ms: DEFAULT_VISIBILITY.0,
-            queue_max_deliveries: DEFAULT_MAX_DELIVERIES,
-            queue_max_message_bytes: DEFAULT_MESSAGE_BYTES,
-            // Half of what a network of 1 Gbit/s carries.
-            snapshot_mib_per_second: 64,
-            replace_lost_after_seconds: 0,
-            tls_dir: None,
-            tls_key_file: None,
-            auth_dir: None,
-            tls_mode: "require".to_owned(),
-            service_account_audience: None,
-            oidc_issuer: None,
-            oidc_audience: None,
-            oidc_jwks: None,
-            audit_file: None,
-            audit_prefixes: Vec::new(),
-            limit_requests_per_second: 0,
-            limit_streams: 20_000,
-            limit_sessions: 20_000,
-            limit_mib_in_flight: 256,
-            encryption_key_file: None,
-            elections_as_locks: false,
-            otlp_endpoint: None,
-            log: "info,openraft=warn".to_owned(),
-            log_format: "text".to_owned(),
-        }
-    }
+keys! {
+    /// The node's name: unique in the cluster.
+    name["NAME"]: String = "node-1".to_owned();
+    /// Where its data is kept [default: data]
+    data_dir["DIR"]: PathBuf = PathBuf::from("data");
+    /// Where to listen for clients [default: 127.0.0.1:7400]
+    client_listen["IP:PORT"]: String = "127.0.0.1:7400".to_owned();
+    /// Where to listen for peers [default: 127.0.0.1:7401]
+    peer_listen["IP:PORT"]: String = "127.0.0.1:7401".to_owned();
+    /// Where to listen for health checks and metrics [default: 127.0.0.1:7402]
+    http_listen["IP:PORT"]: String = "127.0.0.1:7402".to_owned();
+    /// Where to listen for Amazon SQS clients [default: off]
+    sqs_listen["IP:PORT"]: Option<String> = None;
+    /// Where to listen for Redis clients [default: off]
+    redis_listen["IP:PORT"]: Option<String> = None;
+    /// Where clients reach this node [default: client-listen]
+    client_advertise["HOST:PORT"]: Option<String> = None;
+    /// Where peers reach this node [default: peer-listen]
+    peer_advertise["HOST:PORT"]: Option<String> = None;
+    /// The peer addresses of all founding nodes, comma-separated. The same on each: the cluster is
+    /// founded when all of them are reachable and empty. A node that is not among them, or is empty
+    /// when the others have a cluster, joins it through them [default: this node alone]
+    #[serde(deserialize_with = "list")]
+    initial_nodes["HOST:PORT,..."]: Vec<String> = Vec::new();
+    /// The failure domain of this node.
+    zone["ZONE"]: String = String::new();
+    /// A file to read the zone from if none is given. It may be written after the start.
+    zone_file["FILE"]: Option<PathBuf> = None;
+    /// Dial ACTUAL for a peer that advertises ADVERTISED, comma-separated: for address translation
+    /// and for putting links under test.
+    #[serde(deserialize_with = "list")]
+    dial["ADVERTISED=ACTUAL,..."]: Vec<String> = Vec::new();
+    /// Data shards of a cluster that this node founds; cannot change later [default: 8]
+    shards["SHARDS"]: u32 = 8;
+    /// Replicas of each shard of a cluster that this node founds: 1, 3 or 5 [default: 3]
+    replication_factor["REPLICATION_FACTOR"]: u32 = 3;
+    /// A follower that hears nothing for 0.7 to 1 times this stands for election [default: 1500]
+    election_timeout_ms["MS"]: u64 = 1_500;
+    /// How often an idle leader is heard [default: 250]
+    heartbeat_ms["MS"]: u64 = 250;
+    /// Log entries between two snapshots of a shard [default: 20000]
+    snapshot_entries["N"]: u64 = 20_000;
+    /// Most that the logs of all of this node's shards may have on disk, at most a quarter of the volume; 0:
+    /// a quarter, at most 1024 [default: 0]
+    log_budget_mib["MIB"]: u64 = 0;
+    /// Memory that this node may use; 0: what its container or machine has [default: 0]
+    memory_mib["MIB"]: u64 = 0;
+    /// Memory for the cache's lines on this node [default: 256]
+    cache_capacity_mib["MIB"]: u64 = 256;
+    /// Write policy of a namespace that names none: back, back-local or through [default: back]
+    cache_write_policy["POLICY"]: String = "back".to_owned();
+    /// Partitions of a queue that names no number [default: 4]
+    queue_partitions["N"]: u32 = DEFAULT_PARTITIONS;
+    /// Lease of a delivery in a queue that names none [default: 30000]
+    queue_visibility_ms["MS"]: u64 = DEFAULT_VISIBILITY.0;
+    /// Attempts for a message in a queue that names no number [default: 16]
+    queue_max_deliveries["N"]: u32 = DEFAULT_MAX_DELIVERIES;
+    /// Largest message: the default of queues, and the most that one may ask for [default: 1048576]
+    queue_max_message_bytes["BYTES"]: u32 = DEFAULT_MESSAGE_BYTES;
+    // Half of what a network of 1 Gbit/s carries.
+    /// Bandwidth for sending snapshots to all other nodes together [default: 64]
+    snapshot_mib_per_second["MIB"]: u64 = 64;
+    /// A node that has not answered for so long is declared lost and its replicas are replaced; 0: only
+    /// on an operator's word [default: 0]
+    replace_lost_after_seconds["SECONDS"]: u64 = 0;
+    /// Speak TLS on every port, with tls.crt, tls.key and ca.crt of this directory. New ones are taken without a
+    /// restart [default: plain text]
+    tls_dir["DIR"]: Option<PathBuf> = None;
+    /// The node's own keys, as `keygen` writes them. The node waits until one of them has a certificate.
+    tls_key_file["FILE"]: Option<PathBuf> = None;
+    /// Ask clients who they are, and let them do what the file `rights` of this directory allows. Who they are is told
+    /// by their certificates, or by tokens whose hashes are in the file `tokens` [default: everybody may do everything]
+    auth_dir["DIR"]: Option<PathBuf> = None;
+    /// For moving a running cluster to TLS: accept, prefer or require [default: require]
+    tls_mode["MODE"]: String = "require".to_owned();
+    /// Accept tokens of Kubernetes ServiceAccounts that have this audience.
+    service_account_audience["AUDIENCE"]: Option<String> = None;
+    /// Accept tokens of this OpenID Connect issuer.
+    oidc_issuer["ISSUER"]: Option<String> = None;
+    /// The audience that the issuer's tokens must have.
+    oidc_audience["AUDIENCE"]: Option<String> = None;
+    /// The issuer's public keys: a file, or an https URL.
+    oidc_jwks["FILE|URL"]: Option<String> = None;
+    /// Where the audit log goes [default: standard output]
+    audit_file["FILE"]: Option<PathBuf> = None;
+    /// Also audit every use of names with these prefixes.
+    #[serde(deserialize_with = "list")]
+    audit_prefixes["PREFIX,..."]: Vec<String> = Vec::new();
+    /// Requests a second of one caller; 0: no limit [default: 0]
+    limit_requests_per_second["N"]: u32 = 0;
+    /// Open streams of one caller [default: 20000]
+    limit_streams["N"]: u32 = 20_000;
+    /// Open sessions that one caller has opened through this node [default: 20000]
+    limit_sessions["N"]: u32 = 20_000;
+    /// Size of one caller's unanswered requests [default: 256]
+    limit_mib_in_flight["MIB"]: u32 = 256;
+    /// Encrypt the data directory with the first key in this file.
+    encryption_key_file["FILE"]: Option<PathBuf> = None;
+    /// Show every election as an exclusive lock to clients that send no API version, so that observers of the first
+    /// release see every leader [default: false]
+    elections_as_locks["BOOL"]: bool = false;
+    /// Send traces to this collector, by OTLP over gRPC: http://HOST:4317.
+    otlp_endpoint["URL"]: Option<String> = None;
+    /// What to log: a filter such as info,lockstep_node=debug [default: info,openraft=warn]
+    log["FILTER"]: String = "info,openraft=warn".to_owned();
+    /// How to log: text or json [default: text]
+    log_format["LOG_FORMAT"]: String = "text".to_owned();
+}
+
+/// The type of a key.
+pub trait Setting {
+    /// What its flag takes.
+    type Flag;
+}
+
+macro_rules! settings {
+    ($($type:ty => $flag:ty),+) => {
+        $(impl Setting for $type { type Flag = $flag; })+
+    };
+}
+
+settings! {
+    bool => bool, u32 => u32, u64 => u64, String => String, PathBuf => PathBuf,
+    Option<String> => String, Option<PathBuf> => PathBuf, Vec<String> => String
+}
+
+/// Parses a path that a variable may give. It may be empty, which is how deployments leave a variable out.
+pub(crate) fn maybe_empty_path() -> impl TypedValueParser<Value = PathBuf> {
+    OsStringValueParser::new().map(PathBuf::from)
 }
 
 /// Stands for this machine's name by DNS, in the values that name a node.

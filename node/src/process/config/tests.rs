@@ -96,6 +96,25 @@ fn every_problem_is_reported_with_its_key() {
 }
 
 #[test]
+fn front_ends_are_off_until_set_and_need_ports_of_their_own() {
+    let ports = |sqs: Option<&str>, redis: Option<&str>| {
+        let config = load(&Flags {
+            sqs_listen: sqs.map(str::to_owned),
+            redis_listen: redis.map(str::to_owned),
+            ..flags()
+        });
+        let config = config.map_err(|error| error.to_string())?;
+        Ok::<_, String>([config.sqs_listen, config.redis_listen].map(|at| Some(at?.port())))
+    };
+    assert_eq!(ports(None, None), Ok([None, None]));
+    let both = ports(Some("0.0.0.0:7403"), Some("127.0.0.2:7400"));
+    assert_eq!(both, Ok([Some(7403), Some(7400)]));
+    let error = ports(Some("0.0.0.0:7400"), Some("6379")).unwrap_err();
+    assert!(error.contains("client_listen has that port"), "{error}");
+    assert!(error.contains("redis_listen: is \"6379\""), "{error}");
+}
+
+#[test]
 fn addresses_are_told_what_is_wrong_with_them() {
     let told = |address: &str| {
         let flags = Flags {
