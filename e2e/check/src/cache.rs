@@ -197,6 +197,15 @@ impl Model for Coherence {
             Mark::Expired => Property::sometimes("a value expires", |_: &Self, world: &World| {
                 world.marks.contains(&Mark::Expired)
             }),
+            Mark::Transacted => {
+                Property::sometimes("a transaction is applied", |_: &Self, world: &World| {
+                    world.marks.contains(&Mark::Transacted)
+                })
+            }
+            Mark::Pipelined => Property::sometimes(
+                "a transaction sees one that is not committed",
+                |_: &Self, world: &World| world.marks.contains(&Mark::Pipelined),
+            ),
             Mark::Dismissed => {
                 Property::sometimes("an agent is dismissed", |_: &Self, world: &World| {
                     world.marks.contains(&Mark::Dismissed)

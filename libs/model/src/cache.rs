@@ -19,6 +19,9 @@
 //! waits for the confirmation. So a recall carries no data, no message needs to be in order, and none is
 //! sent twice.
 //!
+//! A transaction *reserves* its keys at the home, which recalls their lines as for a writer and grants none until the
+//! reservation ends. Meanwhile programs run on a [`view::View`] of the keys, and one command commits their writes.
+//!
 //! # What a server does
 //! It keeps the lines in any map, and evicts any that is not busy. An operation is answered by
 //! [`line::Line::hit`], or goes into [`line::Line::step`], with a time that was read after it came; the effects are
@@ -46,5 +49,6 @@ pub mod memory;
 pub mod message;
 pub mod operation;
 pub mod quota;
+pub mod view;
 
 pub use memory::{CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, CacheReply, Memory};

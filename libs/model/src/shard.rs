@@ -137,7 +137,7 @@ impl Shard {
                 let place = Place {
                     index,
                     // The queues count the entry's bodies, whatever they belong to.
-                    ordinal: queues.count_bodies(command.body().into_iter().count()),
+                    ordinal: queues.count_bodies(command.bodies().count()),
                     at,
                 };
                 let reply = cache.execute(place, command);

@@ -361,6 +361,16 @@ impl PeerService for PeerServer {
         Ok(Response::new(pb::ExecuteInCacheResponse { executed }))
     }
 
+    async fn run_cache_programs(
+        &self,
+        request: Request<pb::RunCacheProgramsRequest>,
+    ) -> Result<Response<pb::RunCacheProgramsResponse>, Status> {
+        let mut request = request.into_inner();
+        self.addressed(request.to.take())?;
+        let served = crate::service::cache::program::serve(&self.router()?, request).await?;
+        Ok(Response::new(served))
+    }
+
     async fn write_cache_back(
         &self,
         request: Request<pb::WriteCacheBackRequest>,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use lockstep_model::{
     ClusterId, ClusterVersion, LockName, NodeId, SessionId, ShardId,
-    cache::id::CacheKey,
+    cache::id::{CacheKey, NamespaceId},
     meta::{ClusterView, Lifecycle, NodeRecord, Settings},
     placement::preferred_leaders,
     ring::Ring,
@@ -104,11 +104,19 @@ impl Directory {
         self.ring.shard_of_lock(name)
     }
 
-    /// The shard of a key of the cache.
+    /// The shard of a key of the cache. `one_shard` is its namespace's setting.
     #[must_use]
-    pub fn shard_of_cache_key(&self, key: &CacheKey) -> ShardId {
-        let namespace = key.namespace().0;
-        self.ring.shard_of_cache_key(namespace, key.name())
+    pub fn shard_of_cache_key(&self, key: &CacheKey, one_shard: bool) -> ShardId {
+        match one_shard {
+            true => self.shard_of_namespace(key.namespace()),
+            false => self.ring.shard_of_cache_key(key.namespace().0, key.name()),
+        }
+    }
+
+    /// The shard of a namespace that keeps all its keys in one.
+    #[must_use]
+    pub fn shard_of_namespace(&self, namespace: NamespaceId) -> ShardId {
+        self.ring.shard_of_namespace(namespace.0)
     }
 
     /// The home of a session.

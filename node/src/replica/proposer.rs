@@ -186,6 +186,18 @@ impl Proposer {
         self.enter(command, Vec::new())
     }
 
+    /// As [`Proposer::enqueue`], of a command that its caller has made for these bodies.
+    ///
+    /// # Errors
+    /// As [`Proposer::enqueue`].
+    pub fn enqueue_with(
+        &self,
+        command: Command,
+        bodies: Vec<Bytes>,
+    ) -> Result<Enqueued, RequestError> {
+        self.enter(command, bodies)
+    }
+
     fn enter(&self, command: Command, bodies: Vec<Bytes>) -> Result<Enqueued, RequestError> {
         if command.uses_expiry_clock() && !self.time.is_synced() {
             return Err(RequestError::NotLeader { leader: None });

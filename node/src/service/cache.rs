@@ -2,7 +2,7 @@
 //!
 //! `service` is what gRPC calls. `execute` hands operations to this node's agent (`here`), or to the agent where the home
 //! is (`through`). An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
-//! caches `borrow` lines.
+//! caches `borrow` lines. A `program` changes several keys at once; `transact` is the native one.
 //!
 //! Invariant: it keeps no lines and decides about none.
 
@@ -13,11 +13,14 @@ pub mod definitions;
 pub mod execute;
 pub mod here;
 pub mod inspect;
+pub mod program;
 mod redis;
 pub mod renewal;
 mod reporting;
 pub mod scan;
 pub mod service;
 pub mod through;
+pub mod transact;
+mod transaction;
 pub mod uplink;
 pub mod watch;

@@ -510,6 +510,7 @@ impl From<&NamespaceSettings> for wire::NamespaceSettings {
             max_bytes: settings.max_bytes.unwrap_or_default(),
             eviction: wire::Eviction::Unspecified.into(),
             no_near_cache: !settings.near_cache,
+            one_shard: false,
             require_encryption: settings.require_encryption,
             redis: settings.redis.as_ref().map(|redis| wire::Redis {
                 url: redis.url.clone(),

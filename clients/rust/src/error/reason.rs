@@ -192,6 +192,12 @@ reasons! {
     ValueTooLarge = "VALUE_TOO_LARGE" => Final,
     /// The key's value is no number that can grow so much.
     NotANumber = "NOT_A_NUMBER" => Final,
+    /// A transaction has several keys, and its namespace was not created with one shard.
+    NotOneShard = "NOT_ONE_SHARD" => Final,
+    /// The namespace has a Redis behind it, or acknowledges writes before they are committed.
+    TransactionsUnsupported = "TRANSACTIONS_UNSUPPORTED" => Final,
+    /// A transaction has too many keys or bytes.
+    TransactionTooLarge = "TRANSACTION_TOO_LARGE" => Final,
     /// The node is not known to the cluster.
     NodeNotFound = "NODE_NOT_FOUND" => Final,
     /// The node does not answer.

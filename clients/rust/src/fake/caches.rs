@@ -150,6 +150,7 @@ impl FakeNamespace {
                 value,
                 version: held.shown(),
                 ttl_ms: held.ttl_ms,
+                is_hash: false,
             });
         };
         (entries, more)

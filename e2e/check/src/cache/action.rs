@@ -33,6 +33,10 @@ pub enum Action {
     Evict(usize, usize),
     /// The value of a key is due.
     Expire(usize),
+    /// The home's node begins a transaction that adds 1 to every key.
+    Reserve,
+    /// The oldest transaction that was proposed is applied. True if it is lost on its way to the log instead.
+    Commit(bool),
     /// Time passes.
     Pass,
 }
@@ -64,6 +68,9 @@ impl fmt::Debug for Action {
             Self::Flush(node) => write!(f, "agent {node} sends what it has acknowledged"),
             Self::Evict(node, key) => write!(f, "agent {node} evicts key {key}"),
             Self::Expire(key) => write!(f, "the value of key {key} is due"),
+            Self::Reserve => f.write_str("a transaction asks for its keys"),
+            Self::Commit(false) => f.write_str("the oldest transaction is applied"),
+            Self::Commit(true) => f.write_str("the oldest transaction is lost"),
             Self::Pass => f.write_str("time passes"),
         }
     }

@@ -28,7 +28,8 @@ impl World {
     #[must_use]
     pub fn comes_to_rest(&self, model: &Coherence) -> bool {
         let is_on_its_way = self.sent.iter().any(|message| !model.is_unheard(message))
-            || !(self.home.pending.is_empty() || self.home.is_down);
+            || !((self.home.pending.is_empty() && self.home.transactions.is_empty())
+                || self.home.is_down);
         if is_on_its_way || !self.is_busy() {
             return true;
         }
@@ -82,6 +83,9 @@ impl World {
             }
             while let Some(proposal) = self.home.pending.first().cloned() {
                 self.go(model, &Action::Apply(proposal, false));
+            }
+            for _ in 0..self.home.transactions.len() {
+                self.go(model, &Action::Commit(false));
             }
             let letters: Vec<_> = self.next_letters(model).cloned().collect();
             for message in letters {

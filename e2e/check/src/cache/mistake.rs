@@ -39,6 +39,10 @@ pub enum Mistake {
     DropsAnswers,
     /// Whatever a key holds expires, not the value that was due.
     ExpiresAny,
+    /// A transaction's keys are free again as soon as it is proposed.
+    UnreservesEarly,
+    /// A transaction is applied although the one whose writes it saw was lost.
+    IgnoresLoss,
 }
 
 impl Mistake {
@@ -62,6 +66,8 @@ impl Mistake {
             Self::DropsAnswers => property::ONCE,
             Self::RenewsForEver => property::ENDS,
             Self::ExpiresAny => property::DUE,
+            Self::UnreservesEarly => property::LATEST,
+            Self::IgnoresLoss => property::ONCE,
         }
     }
 }

@@ -82,6 +82,10 @@ pub struct Faults {
     pub repeats: u8,
     /// A value is due.
     pub expiries: u8,
+    /// A transaction begins.
+    pub transactions: u8,
+    /// One is lost on its way to the log, and its home goes on.
+    pub losses: u8,
 }
 
 /// How much time passes at once. Agents' clocks are 5 % slower than homes': the worst case, except for that of

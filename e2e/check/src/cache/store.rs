@@ -15,6 +15,7 @@ use lockstep_model::{
         home::Proposal,
         id::{AgentId, CacheKey, CacheValue, NamespaceId, Version},
         memory::{Definition, Place, command::RowWrite},
+        view::{Finished, Found, Value},
     },
     codec::Encode as _,
 };
@@ -106,6 +107,29 @@ impl Store {
             self.values.insert(key, value);
         }
         Ok(())
+    }
+
+    /// A transaction is committed.
+    ///
+    /// # Errors
+    /// A key does not hold what it expects.
+    pub fn transact(&mut self, finished: Finished) -> Result<(), CacheRefusal> {
+        self.execute(CacheCommand::Transact(finished.transaction))?;
+        for (key, found) in finished.written {
+            if let Some(Value::Loaded(value)) = found.value {
+                self.values.insert(key, value);
+            }
+        }
+        Ok(())
+    }
+
+    /// What a transaction finds in a key.
+    #[must_use]
+    pub fn found(&self, key: &CacheKey) -> Found {
+        Found {
+            value: self.content(key).value.map(Value::Loaded),
+            ..self.memory.peek(key).into()
+        }
     }
 
     /// What a home sends with a grant.

@@ -6,6 +6,7 @@
 mod agent;
 mod home;
 mod steps;
+mod transactions;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -101,6 +102,10 @@ pub enum Mark {
     Expired,
     /// An agent was dismissed.
     Dismissed,
+    /// A transaction was applied.
+    Transacted,
+    /// One saw the writes of another that was not committed yet.
+    Pipelined,
 }
 
 /// A state.
@@ -124,6 +129,8 @@ pub struct World {
     pub counted: [u32; KEYS],
     /// How many writes changed nothing, as their clients were told.
     pub refused: [u8; KEYS],
+    /// How many transactions were applied. Each has added 1 to every key.
+    pub transacted: u8,
     /// The latest that was shown to anybody; only where writes are acknowledged at once.
     pub shown: [Count; KEYS],
     /// What may still go wrong.
@@ -158,6 +165,7 @@ impl World {
             clients: Piece::new(vec![Client::default(); model.setting.clients.len()]),
             counted: [0; KEYS],
             refused: [0; KEYS],
+            transacted: 0,
             shown: [Count::default(); KEYS],
             left: model.setting.faults,
             wrongs: BTreeSet::new(),
@@ -368,7 +376,8 @@ impl World {
         });
     }
 
-    /// How often clients have begun to add to a key, and were not told that it did not grow.
+    /// How often clients have begun to add to a key, and were not told that it did not grow; and how often transactions
+    /// have added to it.
     #[must_use]
     pub fn begun(&self, model: &Coherence, key: usize) -> i64 {
         let begun = |(at, client): (usize, &Client)| {
@@ -379,7 +388,7 @@ impl World {
         };
         let sum: usize = self.clients.iter().enumerate().map(begun).sum();
         let refused = self.refused.get(key).copied().unwrap_or(0);
-        i64::try_from(sum).unwrap_or(i64::MAX) - i64::from(refused)
+        i64::try_from(sum).unwrap_or(i64::MAX) - i64::from(refused) + i64::from(self.transacted)
     }
 
     /// The home of a term, if it is there.
@@ -394,6 +403,8 @@ impl World {
     #[must_use]
     pub fn is_busy(&self) -> bool {
         let mut lines = self.agents.iter().flat_map(|agent| &agent.lines);
-        self.clients.iter().any(|client| client.wait.is_some()) || lines.any(Line::is_busy)
+        self.clients.iter().any(|client| client.wait.is_some())
+            || lines.any(Line::is_busy)
+            || self.home.reserving.is_some()
     }
 }

@@ -71,6 +71,12 @@ impl Services {
                 agent.node.0 %= 2;
                 agent.incarnation %= 2;
             }
+            CacheCommand::Transact(transaction) => {
+                if let Some((_, mut step)) = transaction.0.pop_first() {
+                    step.expected = step.expected.map(|_| present);
+                    transaction.0 = [(aim, step)].into();
+                }
+            }
             CacheCommand::Forget => {}
         }
         Some(command.into())

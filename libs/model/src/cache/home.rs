@@ -15,7 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     content::Write,
-    id::{AgentId, BootTime, CacheKey, GrantNumber, LeaseNumber, RequestNumber, Term, Version},
+    id::{
+        AgentId, BootTime, CacheKey, GrantNumber, LeaseNumber, RequestNumber, ReservationId, Term,
+        Version,
+    },
     lease::{Renewal, Timing},
     message::{LineToAgent, Mode, ToHome},
 };
@@ -32,6 +35,8 @@ pub struct Home {
     /// The holders of all other keys. Nearly all keys are here, at a fraction of an entry's memory.
     idle: BTreeMap<CacheKey, Vec<(AgentId, Holder)>>,
     last_grant: GrantNumber,
+    /// How many keys each reservation still waits for.
+    reserving: BTreeMap<ReservationId, usize>,
 }
 
 /// What happens to a home.
@@ -58,6 +63,11 @@ pub enum HomeEvent {
     Expire(CacheKey, Version),
     /// The Redis behind a key has this version too: it need not be kept in the memory while nobody uses it.
     Release(CacheKey, Version),
+    /// A transaction wants keys. It takes its place behind the requests of all of them at once, so no two wait for
+    /// each other. Reservations that follow one another share a key: their node orders their transactions.
+    Reserve(ReservationId, Vec<CacheKey>),
+    /// The transaction of these keys is applied, or never will be. Also ends a reservation that still waits.
+    Unreserve(ReservationId, Vec<CacheKey>),
     /// Time has passed: at least every [`super::lease::RENEWAL`].
     Tick,
 }
@@ -74,6 +84,9 @@ pub enum HomeEffect {
     Grant(CacheKey, Granted),
     /// Proposes a change of the replicated state, again and again until it is applied.
     Propose(Proposal),
+    /// No agent has any of the reservation's keys, and all that agents wrote of them is applied. Its writes get versions
+    /// of this term and grant.
+    Reserved(ReservationId, Version),
 }
 
 /// A line is somebody's.
@@ -130,6 +143,7 @@ impl Home {
             busy: BTreeMap::new(),
             idle: BTreeMap::new(),
             last_grant: GrantNumber(0),
+            reserving: BTreeMap::new(),
         }
     }
 
@@ -223,12 +237,66 @@ impl Home {
                     self.go_on(now, &key, &mut effects);
                 }
             }
+            HomeEvent::Reserve(id, keys) => self.reserve(now, id, &keys, &mut effects),
+            HomeEvent::Unreserve(id, keys) => self.unreserve(now, id, &keys, &mut effects),
             HomeEvent::Tick => {
                 self.agents.tick(now, &mut effects);
                 self.resume(now, &mut effects);
             }
         }
         effects
+    }
+
+    fn reserve(
+        &mut self,
+        now: BootTime,
+        id: ReservationId,
+        keys: &[CacheKey],
+        effects: &mut Vec<HomeEffect>,
+    ) {
+        // One more, so that it is not complete before its last key has been asked for.
+        self.reserving.insert(id, 1);
+        for key in keys {
+            if self.wake(key).reserve(id) {
+                *self.reserving.entry(id).or_default() += 1;
+            }
+            self.go_on(now, key, effects);
+        }
+        self.reserved_one(id, effects);
+    }
+
+    fn unreserve(
+        &mut self,
+        now: BootTime,
+        id: ReservationId,
+        keys: &[CacheKey],
+        effects: &mut Vec<HomeEffect>,
+    ) {
+        self.reserving.remove(&id);
+        for key in keys {
+            if let Some(entry) = self.busy.get_mut(key) {
+                entry.unreserve(id);
+            }
+            self.go_on(now, key, effects);
+        }
+    }
+
+    /// A reservation has one more of its keys.
+    fn reserved_one(&mut self, id: ReservationId, effects: &mut Vec<HomeEffect>) {
+        let Some(missing) = self.reserving.get_mut(&id) else {
+            return;
+        };
+        *missing -= 1;
+        if *missing == 0 {
+            self.reserving.remove(&id);
+            self.last_grant = self.last_grant.next();
+            let base = Version {
+                term: self.term(),
+                grant: self.last_grant,
+                sequence: 0,
+            };
+            effects.push(HomeEffect::Reserved(id, base));
+        }
     }
 
     fn renew(
@@ -282,15 +350,15 @@ impl Home {
 
     /// Takes a key's operations as far as they go.
     fn go_on(&mut self, now: BootTime, key: &CacheKey, effects: &mut Vec<HomeEffect>) {
-        let Some(entry) = self.busy.get_mut(key) else {
+        while !self.agents.is_waiting(now)
+            && let Some(entry) = self.busy.get_mut(key)
+            && let Some(id) = entry.go_on(now, key, &self.agents, &mut self.last_grant, effects)
+        {
+            self.reserved_one(id, effects);
+        }
+        let Some(entry) = self.busy.get(key).filter(|entry| !entry.is_busy()) else {
             return;
         };
-        if !self.agents.is_waiting(now) {
-            entry.go_on(now, key, &self.agents, &mut self.last_grant, effects);
-        }
-        if entry.is_busy() {
-            return;
-        }
         let mut holders = Vec::with_capacity(entry.holders().count());
         holders.extend(entry.holders().map(|(agent, holder)| (*agent, *holder)));
         self.busy.remove(key);

@@ -7,7 +7,9 @@ use std::{fmt, sync::Arc};
 pub use crate::types::name::Name as NamespaceName;
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, put_count},
+    codec::{
+        Decode, DecodeError, Encode, Reader, check_bounds, fields, put_count, put_varint, tagged,
+    },
     types::{
         id::{Millis, NodeId},
         number::number,
@@ -40,6 +42,10 @@ number! {
 number! {
     /// The number of a grant of a line: ascending within the home's term.
     GrantNumber(u64)
+}
+number! {
+    /// A reservation of keys at their home: its node's own handle, never sent.
+    ReservationId(u64)
 }
 number! {
     /// A change of a key that has a Redis behind it: ascending in its shard, from 1.
@@ -241,9 +247,27 @@ impl Decode for CacheKey {
     }
 }
 
-/// A value: up to [`MAX_VALUE_BYTES`]. Cheap to clone.
+/// What the bytes of a value are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    /// Whatever their writer likes.
+    #[default]
+    Bytes,
+    /// The fields of a Redis hash. Only a transaction writes one, so none exists before cluster version 3.
+    Hash,
+}
+
+tagged!(Kind, "kind of a value", {
+    1 => Bytes,
+    2 => Hash,
+});
+
+/// Added to the encoded length of a hash.
+const HASH_MARK: u64 = 1 << 32;
+
+/// A value: up to [`MAX_VALUE_BYTES`], and their kind. Cheap to clone.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct CacheValue(Arc<[u8]>);
+pub struct CacheValue(pub(super) Arc<[u8]>, pub(super) Kind);
 
 impl CacheValue {
     /// Checks the bound.
@@ -252,7 +276,7 @@ impl CacheValue {
     /// If there are more than [`MAX_VALUE_BYTES`].
     pub fn new(bytes: &[u8]) -> Result<Self, BadSize> {
         match bytes.len() {
-            0..=MAX_VALUE_BYTES => Ok(Self(bytes.into())),
+            0..=MAX_VALUE_BYTES => Ok(Self(bytes.into(), Kind::Bytes)),
             len => Err(BadSize::Value { len }),
         }
     }
@@ -260,13 +284,28 @@ impl CacheValue {
     /// A number, as clients count in it: its decimal digits, as Redis keeps them.
     #[must_use]
     pub fn of_number(number: i64) -> Self {
-        Self(number.to_string().as_bytes().into())
+        Self(number.to_string().as_bytes().into(), Kind::Bytes)
+    }
+
+    /// The same bytes, of another kind.
+    #[must_use]
+    pub fn with_kind(self, kind: Kind) -> Self {
+        Self(self.0, kind)
+    }
+
+    /// What the bytes are.
+    #[must_use]
+    pub const fn kind(&self) -> Kind {
+        self.1
     }
 
     /// The number that it is, if it is one.
     #[must_use]
     pub fn number(&self) -> Option<i64> {
-        str::from_utf8(&self.0).ok()?.parse().ok()
+        match self.1 {
+            Kind::Bytes => str::from_utf8(&self.0).ok()?.parse().ok(),
+            Kind::Hash => None,
+        }
     }
 
     /// The bytes.
@@ -284,16 +323,25 @@ impl AsRef<[u8]> for CacheValue {
 
 impl Encode for CacheValue {
     fn encode_into(&self, out: &mut Vec<u8>) {
-        put_count(out, self.0.len());
+        let mark = match self.1 {
+            Kind::Bytes => 0,
+            Kind::Hash => HASH_MARK,
+        };
+        put_varint(out, self.0.len() as u64 + mark);
         out.extend_from_slice(&self.0);
     }
 }
 
 impl Decode for CacheValue {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let len = input.count()?;
-        check_bounds("value's length", len as u64, 0, MAX_VALUE_BYTES as u64)?;
-        Ok(Self(input.take(len)?.into()))
+        let marked = input.varint()?;
+        let (len, kind) = match marked.checked_sub(HASH_MARK) {
+            Some(len) => (len, Kind::Hash),
+            None => (marked, Kind::Bytes),
+        };
+        check_bounds("value's length", len, 0, MAX_VALUE_BYTES as u64)?;
+        let len = usize::try_from(len).map_err(|_| DecodeError::BadInteger)?;
+        Ok(Self(input.take(len)?.into(), kind))
     }
 }
 

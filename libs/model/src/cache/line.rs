@@ -23,7 +23,7 @@ mod task;
 mod view;
 mod writes;
 
-pub use expiry::deadline;
+pub use expiry::{deadline, time_left};
 pub use packed::PackedLine;
 pub use task::REPEATED_AFTER;
 pub use view::Mesi;

@@ -21,6 +21,7 @@ pub mod reply;
 mod row;
 pub mod saving;
 mod snapshot;
+pub mod transact;
 mod view;
 mod write;
 
@@ -165,6 +166,7 @@ impl Memory {
             CacheCommand::Load { key, load } => self.load(place, key, &load),
             CacheCommand::Saved { namespace, to } => return Ok(self.saved(namespace, to)),
             CacheCommand::Release { key, version } => self.release(&key, version),
+            CacheCommand::Transact(transaction) => self.transact(place, transaction)?,
         }
         Ok(CacheReply::Done)
     }

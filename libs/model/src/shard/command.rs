@@ -144,16 +144,17 @@ impl Command {
 
     /// The bodies that come with it, in order.
     pub fn bodies(&self) -> impl Iterator<Item = Body> + '_ {
-        let (messages, value, restored): (_, _, &[Body]) = match self {
+        let (messages, values, restored): (_, _, &[Body]) = match self {
             Self::Queue(command) => (Some(command.bodies()), None, &[]),
-            Self::Cache(command) => (None, command.body(), &[]),
+            Self::Cache(command) => (None, Some(command.bodies()), &[]),
             Self::Restore(command) => (None, None, command.bodies()),
             Self::Session(_) | Self::Lock(_) | Self::Expire | Self::Meta(_) | Self::Clock(_) => {
                 (None, None, &[])
             }
         };
         let messages = messages.into_iter().flatten();
-        messages.chain(value).chain(restored.iter().copied())
+        let values = values.into_iter().flatten();
+        messages.chain(values).chain(restored.iter().copied())
     }
 }
 

@@ -123,6 +123,12 @@ impl Ring {
         self.shard_at(hash(Kind::CacheKey, &[&namespace.to_be_bytes(), key]))
     }
 
+    /// The shard of a namespace that keeps all its keys in one. No key is empty, so this is no key's position.
+    #[must_use]
+    pub fn shard_of_namespace(&self, namespace: u64) -> ShardId {
+        self.shard_of_cache_key(namespace, &[])
+    }
+
     fn shard_at(&self, hash: u64) -> ShardId {
         let next = self.points.partition_point(|(at, _)| *at < hash);
         let point = self.points.get(next).or_else(|| self.points.first());

@@ -23,4 +23,6 @@ mod repeats;
 #[path = "../suite/seed.rs"]
 mod seed;
 #[cfg(test)]
+mod transactions;
+#[cfg(test)]
 mod ttl;

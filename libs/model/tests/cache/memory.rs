@@ -6,11 +6,12 @@ use lockstep_model::{
     body::Body,
     cache::{
         content::{Answers, KeptAnswer, Told},
-        id::{AgentId, CacheKey, ClientId, GrantNumber, NamespaceId, Term, Version},
+        id::{AgentId, CacheKey, ClientId, GrantNumber, Kind, NamespaceId, Term, Version},
         memory::{
             CacheAnswer, CacheCommand, CacheQuery, CacheRefusal, CacheReply, Definition, Memory,
             Place, Usage, WritePolicy,
             command::{RowWrite, ValueWrite},
+            transact::{KeyStep, KeyWrite, Transaction},
         },
         operation::Ttl,
     },
@@ -44,6 +45,8 @@ enum Step {
         ttl: Ttl,
         answers: u64,
     },
+    /// A transaction: for each key, how outdated its expectation is, and its new value, kind and TTL in ms.
+    Transact(Vec<(CacheKey, u64, Option<Written>)>),
     /// The present value is too old, or an earlier one.
     Expire { key: CacheKey, age: u64 },
     /// The last command comes once more.
@@ -53,6 +56,8 @@ enum Step {
     /// It is set aside, and goes on.
     Point,
 }
+
+type Written = (ValueWrite, Kind, Option<u64>);
 
 fn namespace() -> impl Strategy<Value = NamespaceId> {
     // The first most of the time, so that its keys meet.
@@ -135,11 +140,14 @@ fn step() -> impl Strategy<Value = Step> {
                 answers,
             }
         });
+    let kind = select(&[Kind::Bytes, Kind::Hash][..]);
+    let written = option::weighted(0.8, (value(), kind, option::of(1..90_000_u64)));
     let passes = prop_oneof![3 => 0..2_000_u64, 1 => 0..70_000_u64];
     prop_oneof![
         4 => passes.prop_map(|passes| Step::Entry { passes }),
         3 => command().prop_map(Step::Command),
         8 => write,
+        5 => vec((key(), age(), written), 0..4).prop_map(Step::Transact),
         2 => (key(), age()).prop_map(|(key, age)| Step::Expire { key, age }),
         1 => Just(Step::Again),
         1 => Just(Step::Restore),
@@ -198,6 +206,10 @@ impl Run {
                 };
                 self.apply(CacheCommand::Write { key, write })?;
             }
+            Step::Transact(keys) => {
+                let transaction = self.transaction(keys);
+                self.apply(CacheCommand::Transact(transaction))?;
+            }
             Step::Expire { key, age } => {
                 let (version, then) = (self.version(&key, age), self.next_version());
                 self.apply(CacheCommand::Expire { key, version, then })?;
@@ -231,6 +243,27 @@ impl Run {
             grant: GrantNumber(present.grant.0.saturating_sub(age)),
             ..present
         }
+    }
+
+    fn transaction(&mut self, keys: Vec<(CacheKey, u64, Option<Written>)>) -> Transaction {
+        let version = self.next_version();
+        let steps = keys.into_iter().map(|(key, age, written)| {
+            let has_value = self
+                .naive
+                .rows
+                .get(&key)
+                .is_some_and(|it| it.body.is_some());
+            // The most outdated one is wrong about whether there is a value.
+            let expected = (has_value != (age == 2)).then(|| self.version(&key, age));
+            let write = written.map(|(value, kind, ttl)| KeyWrite {
+                version,
+                value,
+                kind,
+                expires: ttl.map(|ttl| self.naive.now.plus(Millis(ttl))),
+            });
+            (key, KeyStep { expected, write })
+        });
+        Transaction(steps.collect())
     }
 
     fn next_version(&mut self) -> Version {
@@ -270,7 +303,7 @@ impl Run {
             Err(refusal) => prop_assert_eq!(&decoded::<CacheRefusal>(&encoded(refusal)), refusal),
         }
         prop_assert_eq!(reply, self.naive.apply(&command), "{:?}", command);
-        self.naive.bodies += 1;
+        self.naive.bodies += command.bodies().count().max(1) as u32;
         self.last = Some(command);
         Ok(())
     }
@@ -305,6 +338,7 @@ impl Run {
                 prop_assert_eq!(view.answers.kept(), &row.answers[..]);
                 prop_assert_eq!(view.answers.is_incomplete(), row.is_incomplete);
                 if let Some(body) = row.body {
+                    prop_assert_eq!(view.kind, row.kind);
                     usage.keys += 1;
                     usage.bytes += key.name().len() as u64 + u64::from(body.length);
                     if key.name().starts_with(b"a") {

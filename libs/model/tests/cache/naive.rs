@@ -7,10 +7,11 @@ use lockstep_model::{
     body::BodyRef,
     cache::{
         content::{KeptAnswer, MAX_ANSWERS},
-        id::{AgentId, CacheKey, NamespaceId, Version},
+        id::{AgentId, CacheKey, Kind, NamespaceId, Version},
         memory::{
             CacheCommand, CacheRefusal, CacheReply, Definition, REPEAT_LIFE,
             command::{MAX_FORGOTTEN, RowWrite, ValueWrite},
+            transact::Transaction,
         },
         operation::Ttl,
     },
@@ -21,6 +22,8 @@ use lockstep_model::{
 pub(crate) struct Row {
     pub(crate) version: Version,
     pub(crate) body: Option<BodyRef>,
+    /// Of the last value that it had.
+    pub(crate) kind: Kind,
     pub(crate) expires: Option<ShardTime>,
     pub(crate) answers: Vec<KeptAnswer>,
     pub(crate) is_incomplete: bool,
@@ -65,6 +68,7 @@ impl Naive {
                 None
             }
             CacheCommand::Write { key, write } => self.write(key, write).err(),
+            CacheCommand::Transact(transaction) => self.transact(transaction).err(),
             CacheCommand::Expire { key, version, then } => {
                 let now = self.now;
                 if let Some(row) = self.rows.get_mut(key)
@@ -95,14 +99,57 @@ impl Naive {
         refusal.map_or(Ok(CacheReply::Done), Err)
     }
 
-    fn write(&mut self, key: &CacheKey, write: &RowWrite) -> Result<(), CacheRefusal> {
-        let namespace = key.namespace();
+    fn check(&self, namespace: NamespaceId) -> Result<(), CacheRefusal> {
         if self.gone.contains(&namespace) {
             return Err(CacheRefusal::NamespaceGone { namespace });
         }
         if !self.namespaces.contains_key(&namespace) {
             return Err(CacheRefusal::NoNamespace { namespace });
         }
+        Ok(())
+    }
+
+    /// Tries it on a copy of the rows, and keeps that only if every key was as expected.
+    fn transact(&mut self, transaction: &Transaction) -> Result<(), CacheRefusal> {
+        let (mut rows, mut ordinal) = (self.rows.clone(), self.bodies);
+        for (key, step) in &transaction.0 {
+            self.check(key.namespace())?;
+            let mut row = rows.get(key).cloned().unwrap_or_default();
+            let is_expected = match step.expected {
+                Some(version) => row.body.is_some() && row.version == version,
+                None => row.body.is_none(),
+            };
+            if !is_expected || step.write.is_some_and(|it| it.version <= row.version) {
+                let version = row.version;
+                return Err(CacheRefusal::Outdated { version });
+            }
+            let Some(write) = step.write else { continue };
+            match write.value {
+                ValueWrite::Keep => {}
+                ValueWrite::Put(body) => {
+                    row.kind = write.kind;
+                    row.body = Some(BodyRef {
+                        index: LogIndex(self.index),
+                        ordinal,
+                        length: body.length,
+                    });
+                    ordinal += 1;
+                }
+                ValueWrite::Remove => row.body = None,
+            }
+            (row.version, row.expires) = (write.version, write.expires);
+            if row.body.is_none() {
+                (row.expires, row.until) = (None, Some(self.now.plus(REPEAT_LIFE)));
+            }
+            rows.insert(key.clone(), row);
+        }
+        self.rows = rows;
+        Ok(())
+    }
+
+    fn write(&mut self, key: &CacheKey, write: &RowWrite) -> Result<(), CacheRefusal> {
+        let namespace = key.namespace();
+        self.check(namespace)?;
         let before = self.rows.get(key).cloned();
         let is_on_it = match &before {
             Some(row) if row.version == write.version => return Ok(()),
@@ -122,6 +169,7 @@ impl Naive {
         match write.value {
             ValueWrite::Keep => {}
             ValueWrite::Put(body) => {
+                row.kind = Kind::Bytes;
                 row.body = Some(BodyRef {
                     index: LogIndex(self.index),
                     ordinal: self.bodies,

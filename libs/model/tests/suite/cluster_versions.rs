@@ -19,6 +19,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V2, 5, 1..=14),
     (ClusterVersion::V2, 6, 1..=10),
     (ClusterVersion::V3, 6, 18..=18),
+    (ClusterVersion::V3, 6, 90..=90),
     (ClusterVersion::V3, META, 16..=17),
     (ClusterVersion::V3, 5, 18..=22),
     (ClusterVersion::V3, 7, 1..=2),
@@ -112,4 +113,23 @@ fn a_namespace_that_evicts_needs_version_3() {
         assert_eq!(command.min_cluster_version(), ClusterVersion::V3);
         assert_eq!(Command::decode(&command.encode()), Ok(command));
     }
+}
+
+#[test]
+fn a_namespace_in_one_shard_needs_version_3() {
+    use lockstep_model::{
+        CacheCommand,
+        cache::{id::NamespaceId, memory::Definition},
+    };
+
+    let set = Command::from(CacheCommand::Set {
+        namespace: NamespaceId(1),
+        revision: 1,
+        definition: Definition {
+            one_shard: true,
+            ..Definition::default()
+        },
+    });
+    assert_eq!(set.min_cluster_version(), ClusterVersion::V3);
+    assert_eq!(Command::decode(&set.encode()), Ok(set));
 }

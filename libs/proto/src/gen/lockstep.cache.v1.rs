@@ -30,6 +30,10 @@ pub struct NamespaceSettings {
     /// What happens at `max_bytes`.
     #[prost(enumeration = "Eviction", tag = "60")]
     pub eviction: i32,
+    /// Keep all keys in one shard, so that a transaction may have several. Fixed at creation: an update keeps it. Not
+    /// with `redis` or WRITE_POLICY_BACK_LOCAL. Needs cluster version 3.
+    #[prost(bool, tag = "90")]
+    pub one_shard: bool,
 }
 /// Redis is a server that the nodes reach.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -448,6 +452,39 @@ pub struct ExecuteResponse {
     pub results: ::prost::alloc::vec::Vec<OperationResult>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactRequest {
+    /// More than one key needs a namespace with `one_shard`.
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// Up to 4,096. The operations are carried out only if all hold. A `version` holds only for a key that has a value.
+    #[prost(message, repeated, tag = "2")]
+    pub conditions: ::prost::alloc::vec::Vec<KeyCondition>,
+    /// 1 to 4,096, carried out in order, without conditions or identities of their own. With the conditions they may name
+    /// 4,096 keys, write 16 MiB and return 16 MiB.
+    #[prost(message, repeated, tag = "3")]
+    pub operations: ::prost::alloc::vec::Vec<Operation>,
+}
+/// KeyCondition is a condition of a transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyCondition {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub condition: ::core::option::Option<Condition>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactResponse {
+    /// False: a condition did not hold, and nothing changed.
+    #[prost(bool, tag = "1")]
+    pub committed: bool,
+    /// The conditions that did not hold, counted from 0.
+    #[prost(uint32, repeated, tag = "2")]
+    pub failed_conditions: ::prost::alloc::vec::Vec<u32>,
+    /// If committed: one for each operation, in order. None is a failure.
+    #[prost(message, repeated, tag = "3")]
+    pub results: ::prost::alloc::vec::Vec<OperationResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecuteStreamRequest {
     /// Chosen by the client; its answer carries it.
     #[prost(uint64, tag = "1")]
@@ -583,6 +620,9 @@ pub struct KeyValue {
     /// The value's size in bytes, also where it is left out.
     #[prost(uint64, tag = "5")]
     pub value_bytes: u64,
+    /// The value is a hash, which only Redis clients can read: `value` is left out.
+    #[prost(bool, tag = "90")]
+    pub is_hash: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchRequest {

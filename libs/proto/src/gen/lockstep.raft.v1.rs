@@ -610,6 +610,57 @@ pub struct ExecuteInCacheResponse {
     #[prost(message, optional, tag = "1")]
     pub executed: ::core::option::Option<super::super::cache::v1::ExecuteResponse>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunCacheProgramsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    /// The namespace's record, in the model's encoding.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub namespace: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "3")]
+    pub programs: ::prost::alloc::vec::Vec<CacheProgram>,
+}
+/// CacheProgram reads and writes keys of one shard atomically.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheProgram {
+    #[prost(enumeration = "CacheLanguage", tag = "1")]
+    pub language: i32,
+    /// All that it may touch.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub code: ::prost::bytes::Bytes,
+    /// True if it may take milliseconds.
+    #[prost(bool, tag = "4")]
+    pub may_block: bool,
+    /// After so many milliseconds it is not begun any more.
+    #[prost(uint64, tag = "5")]
+    pub patience_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunCacheProgramsResponse {
+    /// One for each program, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<CacheProgramOutcome>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CacheProgramOutcome {
+    #[prost(oneof = "cache_program_outcome::Outcome", tags = "1, 2, 3")]
+    pub outcome: ::core::option::Option<cache_program_outcome::Outcome>,
+}
+/// Nested message and enum types in `CacheProgramOutcome`.
+pub mod cache_program_outcome {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Outcome {
+        #[prost(bytes, tag = "1")]
+        Reply(::prost::bytes::Bytes),
+        /// It has changed nothing, and may be sent again.
+        #[prost(bool, tag = "2")]
+        NotDone(bool),
+        #[prost(message, tag = "3")]
+        Failure(super::super::super::cache::v1::Failure),
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteCacheBackRequest {
     #[prost(message, optional, tag = "1")]
@@ -1072,6 +1123,46 @@ pub struct WatchShardResponse {
     /// Encoded `lockstep_model::watch::Change`s.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub changes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// CacheLanguage says who understands a program's code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CacheLanguage {
+    Unspecified = 0,
+    /// The Redis front end.
+    FrontEnd = 1,
+    /// The code is a `lockstep.cache.v1.TransactRequest`.
+    Transact = 2,
+    /// No code: it reads its keys.
+    Read = 3,
+    /// No code: it deletes its keys.
+    Delete = 4,
+}
+impl CacheLanguage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CACHE_LANGUAGE_UNSPECIFIED",
+            Self::FrontEnd => "CACHE_LANGUAGE_FRONT_END",
+            Self::Transact => "CACHE_LANGUAGE_TRANSACT",
+            Self::Read => "CACHE_LANGUAGE_READ",
+            Self::Delete => "CACHE_LANGUAGE_DELETE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CACHE_LANGUAGE_UNSPECIFIED" => Some(Self::Unspecified),
+            "CACHE_LANGUAGE_FRONT_END" => Some(Self::FrontEnd),
+            "CACHE_LANGUAGE_TRANSACT" => Some(Self::Transact),
+            "CACHE_LANGUAGE_READ" => Some(Self::Read),
+            "CACHE_LANGUAGE_DELETE" => Some(Self::Delete),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1563,6 +1654,33 @@ pub mod peer_service_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("lockstep.raft.v1.PeerService", "ExecuteInCache"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Runs programs at the home of their keys, which is on the callee. Needs cluster version 3.
+        pub async fn run_cache_programs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunCacheProgramsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunCacheProgramsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/RunCachePrograms",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "RunCachePrograms"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -2063,6 +2181,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::ExecuteInCacheRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ExecuteInCacheResponse>,
+            tonic::Status,
+        >;
+        /// Runs programs at the home of their keys, which is on the callee. Needs cluster version 3.
+        async fn run_cache_programs(
+            &self,
+            request: tonic::Request<super::RunCacheProgramsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunCacheProgramsResponse>,
             tonic::Status,
         >;
         /// Has the callee's cache agent commit all that it has acknowledged before.
@@ -2845,6 +2971,52 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExecuteInCacheSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/RunCachePrograms" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunCacheProgramsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::RunCacheProgramsRequest>
+                    for RunCacheProgramsSvc<T> {
+                        type Response = super::RunCacheProgramsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RunCacheProgramsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::run_cache_programs(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunCacheProgramsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

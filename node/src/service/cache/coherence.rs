@@ -17,6 +17,7 @@ pub mod lines;
 pub mod message;
 pub mod namespaces;
 pub mod outbox;
+pub mod programs;
 pub mod redis;
 pub mod reports;
 
@@ -27,7 +28,9 @@ use lockstep_model::{
     cache::{id::BootTime, lease::Timing, lender::CHILD_LEASE},
 };
 
-use self::{agent::Agent, downlink::Downlinks, home::Homes, namespaces::Namespaces};
+use self::{
+    agent::Agent, downlink::Downlinks, home::Homes, namespaces::Namespaces, programs::Programs,
+};
 
 /// How long an agent's lease is: a writer waits for so long for a reader that is gone.
 const AGENT_LEASE: Millis = Millis(2_000);
@@ -46,6 +49,8 @@ pub struct Cache {
     pub downlinks: Arc<Downlinks>,
     /// What is known of namespaces.
     pub namespaces: Namespaces,
+    /// Programs that wait.
+    pub programs: Programs,
 }
 
 impl Cache {
@@ -67,6 +72,7 @@ impl Cache {
             homes: Homes::new(timing),
             downlinks: Arc::default(),
             namespaces: Namespaces::default(),
+            programs: Programs::default(),
         }
     }
 }

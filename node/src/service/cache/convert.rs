@@ -6,7 +6,9 @@ use bytes::Bytes;
 use lockstep_model::{
     CacheRefusal, Millis, Serial, ShardTime,
     cache::{
-        id::{BadSize, CacheKey, CacheValue, ClientId, GrantNumber, NamespaceId, Term, Version},
+        id::{
+            BadSize, CacheKey, CacheValue, ClientId, GrantNumber, Kind, NamespaceId, Term, Version,
+        },
         line::Mesi,
         memory::{
             Definition, Eviction, WritePolicy,
@@ -128,6 +130,7 @@ pub fn definition(
         max_bytes: or(settings.max_bytes, MAX_BYTES),
         near_cache: !settings.no_near_cache,
         require_encryption: settings.require_encryption,
+        one_shard: settings.one_shard,
         ..Definition::default()
     })
 }
@@ -160,6 +163,39 @@ pub fn eviction(
     }
 }
 
+/// Whether a namespace keeps its keys in one shard. One that is changed had `present`.
+///
+/// # Errors
+/// If that would change, or does not go with the rest of its `definition`.
+pub fn one_shard(definition: &Definition, present: Option<&Definition>) -> Result<bool, Fault> {
+    let bad = |words: &str| Err(Fault::invalid("settings.one_shard", words));
+    // A client that does not know the setting must not turn it off.
+    let one_shard = present.map_or(definition.one_shard, |it| it.one_shard);
+    if definition.one_shard && !one_shard {
+        return bad("is fixed when a namespace is created: create another one");
+    }
+    let is_delayed = matches!(definition.write_policy, WritePolicy::BackLocal(_));
+    if one_shard && (is_delayed || definition.redis.is_some()) {
+        return bad(
+            "is for transactions, which work neither with a Redis nor with WRITE_POLICY_BACK_LOCAL: leave out one of the two",
+        );
+    }
+    Ok(one_shard)
+}
+
+/// True if only the Redis protocol can read a value.
+#[must_use]
+pub fn is_hash(value: Option<&CacheValue>) -> bool {
+    value.is_some_and(|value| value.kind() == Kind::Hash)
+}
+
+/// The refusal of a write that has no room.
+#[must_use]
+pub fn namespace_full() -> Fault {
+    let words = "the write would take the namespace above its limit in the key's shard: delete keys, raise its max_bytes, or let it evict";
+    Fault::new(Code::ResourceExhausted, "NAMESPACE_FULL", words)
+}
+
 /// A namespace as clients see it.
 #[must_use]
 pub fn namespace(record: &NamespaceRecord) -> pb::Namespace {
@@ -185,6 +221,7 @@ pub fn namespace(record: &NamespaceRecord) -> pb::Namespace {
         },
         no_near_cache: !definition.near_cache,
         require_encryption: definition.require_encryption,
+        one_shard: definition.one_shard,
         redis: definition.redis.as_ref().map(|redis| pb::Redis {
             url: redis.url.as_str().to_owned(),
             authorities: redis.authorities.as_str().to_owned(),
@@ -369,7 +406,7 @@ fn ttl(field: &str, wire: Option<&pb::Lifetime>, namespace: &Definition) -> Resu
 
 const MAX_TTL_MS: u64 = MAX_TTL.0;
 
-fn condition(field: &str, wire: Option<&pb::Condition>) -> Result<Condition, Fault> {
+pub(super) fn condition(field: &str, wire: Option<&pb::Condition>) -> Result<Condition, Fault> {
     use pb::condition::Condition as Wire;
     // Some mean the opposite by false, others no condition: either guess would write where it should not.
     let not_true = |name: &str, opposite: &str| {
@@ -422,6 +459,10 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
         }
     };
     Ok(match reply {
+        CallReply::Value { value, .. } if is_hash(value.as_ref()) => {
+            let words = "the key holds a hash: read it with a Redis client, or replace it with put";
+            return Err(Fault::failed("WRONG_TYPE", words.to_owned()));
+        }
         CallReply::Value {
             value: found,
             version: of,
@@ -451,10 +492,7 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
             let words = "the operation was sent before, and what became of it is not known any more: read the key, and decide anew";
             return Err(Fault::new(Code::Aborted, "OUTCOME_FORGOTTEN", words));
         }
-        CallReply::NoRoom => {
-            let words = "the write would take the namespace above its limit in the key's shard: delete keys, raise its max_bytes, or let it evict";
-            return Err(Fault::new(Code::ResourceExhausted, "NAMESPACE_FULL", words));
-        }
+        CallReply::NoRoom => return Err(namespace_full()),
         CallReply::NotDone => {
             let words =
                 "the key was busy, or without a home, for too long: nothing was done; try again";

@@ -2,8 +2,11 @@
 //!
 //! Invariant: operations on one key take effect in their order.
 
-use futures::future::join_all;
-use lockstep_model::cache::{id::BootTime, operation::CallReply};
+use futures::future::{join_all, try_join_all};
+use lockstep_model::cache::{
+    id::{BootTime, CacheKey},
+    operation::{CallReply, Operation},
+};
 use lockstep_proto::cache::v1::operation_result::Result as Outcome;
 use tokio::task::yield_now;
 
@@ -15,6 +18,7 @@ use crate::{
         agent::{self, CallError, Pending},
         lines::Policy,
         namespaces::Namespace,
+        now,
     },
 };
 
@@ -58,6 +62,27 @@ pub(super) async fn carry_out_here(
     join_all(results).await
 }
 
+/// Brings the lines of keys here. They may be recalled at any time.
+pub(super) async fn fetch(
+    router: &Router,
+    namespace: &Namespace,
+    keys: &[CacheKey],
+) -> Result<(), CallError> {
+    let (sent, mut misses) = (now(), Vec::new());
+    for key in keys {
+        let get = Checked {
+            key: key.clone(),
+            identity: None,
+            operation: Operation::Get,
+        };
+        if let Placed::Enqueued(pending) = place(router, namespace, get, sent)? {
+            router.cache.agent.start([&pending]);
+            misses.push(pending.wait());
+        }
+    }
+    try_join_all(misses).await.map(drop)
+}
+
 fn place(
     router: &Router,
     namespace: &Namespace,
@@ -79,7 +104,9 @@ fn place(
         return Ok(Placed::Hit(CallReply::Value { value, version }));
     }
     let pending = agent.enqueue(agent::Asked {
-        shard: router.directory().shard_of_cache_key(&key),
+        shard: router
+            .directory()
+            .shard_of_cache_key(&key, namespace.record.definition.one_shard),
         key,
         policy: namespace.policy(),
         limit: namespace.limit(),

@@ -27,9 +27,13 @@ const PATIENCE: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// If its shard does not answer.
-pub async fn inspect(router: &Router, key: CacheKey) -> Result<pb::InspectResponse, Fault> {
+pub async fn inspect(
+    router: &Router,
+    key: CacheKey,
+    one_shard: bool,
+) -> Result<pb::InspectResponse, Fault> {
     let directory = router.directory();
-    let shard = directory.shard_of_cache_key(&key);
+    let shard = directory.shard_of_cache_key(&key, one_shard);
     let get = Query::Cache(CacheQuery::Get { key: key.clone() });
     let Answer::Cache(CacheAnswer::Key(view)) = router.query(shard, get).await? else {
         return Ok(pb::InspectResponse::default());
@@ -88,10 +92,9 @@ async fn look(
 #[must_use]
 pub fn look_here(router: &Router, key: &CacheKey) -> wire::InspectCacheLineResponse {
     let (state, version) = router.cache.agent.inspect(key);
-    let shard = router.directory().shard_of_cache_key(key);
-    let home = router.cache.homes.get(shard);
-    let holders = home.map(|home| home.holders(key)).unwrap_or_default();
-    let holders = holders.into_iter().map(|holder| {
+    // Only the home of the key's shard knows of it.
+    let homes = router.cache.homes.all().into_iter();
+    let holders = homes.flat_map(|home| home.holders(key)).map(|holder| {
         let state = match holder.mode {
             Mode::Shared => pb::LineState::Shared,
             Mode::Exclusive => pb::LineState::Exclusive,

@@ -9,9 +9,10 @@ use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use lockstep_model::{
     Answer, CacheAnswer, CacheQuery, Millis, Query, ShardId, ShardTime,
     cache::{
-        id::{CacheKey, MAX_KEY_BYTES, NamespaceId},
+        id::{CacheKey, Kind, MAX_KEY_BYTES, NamespaceId},
         memory::{WritePolicy, query::KeyView},
     },
+    meta::NamespaceRecord,
     page::MAX_PAGE_BYTES,
 };
 use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
@@ -63,7 +64,7 @@ pub async fn scan(
         after,
         limit,
     });
-    let page = read(router, query, limit).await?;
+    let page = read(router, record, query, limit).await?;
     let mut values = Vec::with_capacity(page.rows.len());
     for row in &page.rows {
         values.push(entry(router, row, request.keys_only).boxed());
@@ -102,8 +103,22 @@ pub(super) fn check_prefix(prefix: &[u8]) -> Result<(), Fault> {
 /// A key with what it holds, and its shard and that shard's time.
 pub(super) type Row = ((CacheKey, KeyView), (ShardId, ShardTime));
 
-async fn read(router: &Router, query: Query, limit: u32) -> Result<Merged, Fault> {
-    let shards = router.directory().data_shards();
+/// The shards that may have keys of a namespace.
+pub(super) fn shards(router: &Router, record: &NamespaceRecord) -> Vec<ShardId> {
+    let directory = router.directory();
+    match record.definition.one_shard {
+        true => vec![directory.shard_of_namespace(record.namespace)],
+        false => directory.data_shards().collect(),
+    }
+}
+
+pub(super) async fn read(
+    router: &Router,
+    record: &NamespaceRecord,
+    query: Query,
+    limit: u32,
+) -> Result<Merged, Fault> {
+    let shards = shards(router, record).into_iter();
     let asked = shards.map(|shard| {
         let query = query.clone();
         async move { (shard, router.query(shard, query).await) }
@@ -133,9 +148,9 @@ async fn read(router: &Router, query: Query, limit: u32) -> Result<Merged, Fault
     })
 }
 
-struct Merged {
-    rows: Vec<Row>,
-    more: bool,
+pub(super) struct Merged {
+    pub(super) rows: Vec<Row>,
+    pub(super) more: bool,
 }
 
 /// A key as clients see it; none if it has no value any more.
@@ -151,7 +166,8 @@ pub(super) async fn entry(
         let Some(body) = view.body.filter(|_| !is_expired) else {
             return Ok(None);
         };
-        let value = match keys_only {
+        let is_hash = view.kind == Kind::Hash;
+        let value = match keys_only || is_hash {
             true => Some(bytes::Bytes::new()),
             false => router.read_body(*shard, &body).await?,
         };
@@ -162,6 +178,7 @@ pub(super) async fn entry(
                 version: Some(convert::version(view.version)),
                 ttl_ms: convert::left(view.expires, *now),
                 value_bytes: body.length.into(),
+                is_hash,
             }));
         }
         // It was replaced meanwhile.

@@ -103,6 +103,7 @@ impl CacheServer {
         };
         definition.redis = redis::settings(&name, redis, present.as_ref())?;
         definition.eviction = convert::eviction(eviction, &definition, present.as_ref())?;
+        definition.one_shard = convert::one_shard(&definition, present.as_ref())?;
         if definition.require_encryption {
             self.entry.demand_encryption().await?;
         }
@@ -294,7 +295,9 @@ impl CacheService for CacheServer {
         let cache = &router.cache;
         let namespace = definitions::find(&router, &request.namespace).await?;
         let began = Instant::now();
-        if let Some((value, version)) = cache.agent.hit(namespace.record.namespace, &request.key) {
+        if let Some((value, version)) = cache.agent.hit(namespace.record.namespace, &request.key)
+            && !convert::is_hash(value.as_ref())
+        {
             if namespace.evicts() {
                 cache
                     .agent
@@ -447,7 +450,9 @@ impl CacheService for CacheServer {
         let router = self.entry.router()?;
         let namespace = definitions::current(&router, &request.namespace).await?;
         let key = convert::key("", namespace.record.namespace, &request.key)?;
-        Ok(Response::new(inspect(&router, key).await?))
+        Ok(Response::new(
+            inspect(&router, key, namespace.record.definition.one_shard).await?,
+        ))
     }
 
     async fn get_activity(

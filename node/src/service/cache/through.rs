@@ -49,7 +49,8 @@ pub(super) async fn carry_out(
     let (mut here, mut places_here) = (Vec::new(), Vec::new());
     let mut there: BTreeMap<NodeId, Vec<(usize, pb::Operation)>> = BTreeMap::new();
     for (at, (operation, checked)) in operations.into_iter().zip(checked).enumerate() {
-        let shard = directory.shard_of_cache_key(&checked.0.key);
+        let shard =
+            directory.shard_of_cache_key(&checked.0.key, namespace.record.definition.one_shard);
         let home = directory.leader(shard).filter(|home| *home != directory.me);
         match home.filter(|_| written.contains(&checked.0.key)) {
             Some(home) => there.entry(home).or_default().push((at, operation)),
@@ -125,7 +126,7 @@ async fn send(
 }
 
 /// A failure that another node told of.
-fn failed(failure: pb::Failure) -> Fault {
+pub(super) fn failed(failure: pb::Failure) -> Fault {
     // Reasons are known by their text.
     const REASONS: &[&str] = &[
         "OVERLOADED",
@@ -138,6 +139,9 @@ fn failed(failure: pb::Failure) -> Fault {
         "NAMESPACE_FULL",
         "VALUE_TOO_LARGE",
         "REDIS_UNREACHABLE",
+        "WRONG_TYPE",
+        "INVALID_ARGUMENT",
+        "TRANSACTION_TOO_LARGE",
     ];
     let reason = REASONS.iter().find(|reason| **reason == failure.reason);
     let reason = reason.copied().unwrap_or("UNKNOWN_OUTCOME");

@@ -128,6 +128,7 @@ fn settings(definition: &Definition) -> NamespaceSettings {
         }),
         no_near_cache: !definition.allows_near_cache,
         require_encryption: definition.requires_encryption,
+        one_shard: false,
     }
 }
 

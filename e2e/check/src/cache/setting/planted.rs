@@ -4,6 +4,7 @@ use super::{
     Faults, Pace, Setting,
     sound::{
         COMPANY, CONNECTIONS, DEAF, EXPIRY, LEASES, NEW_HOME, NONE, REPEATS, SHARING, SUCCESSION,
+        TRANSACTIONS,
     },
 };
 use crate::cache::{
@@ -76,6 +77,8 @@ impl Setting {
             (Mistake::RenewsForEver, DEAF),
             (Mistake::DropsAnswers, REPEATS),
             (Mistake::ExpiresAny, EXPIRY),
+            (Mistake::UnreservesEarly, TRANSACTIONS),
+            (Mistake::IgnoresLoss, TRANSACTIONS),
         ];
         let with = |(mistake, setting): (Mistake, Self)| Self {
             mistake: Some(mistake),

@@ -21,6 +21,8 @@ pub(super) const NONE: Faults = Faults {
     doubles: 0,
     repeats: 0,
     expiries: 0,
+    transactions: 0,
+    losses: 0,
 };
 
 /// Two nodes, and nothing special.
@@ -240,6 +242,34 @@ pub(super) const ADMISSION: Setting = Setting {
     ..PLAIN
 };
 
+pub(super) const TRANSACTIONS: Setting = Setting {
+    name: "cache_transactions",
+    about: "transactions of two keys follow each other while agents use the keys, and one is lost",
+    clients: &[first(&[Add(0)]), second(&[Read(1), Read(0)])],
+    faults: Faults {
+        transactions: 2,
+        losses: 1,
+        ..NONE
+    },
+    shows: &[Mark::Transacted, Mark::Pipelined],
+    ..PLAIN
+};
+
+const TRANSACTION_FAULTS: Setting = Setting {
+    name: "cache_transaction_faults",
+    about: "a transaction meets an owner whose lease runs out, and another home",
+    clients: &[second(&[Add(0)])],
+    faults: Faults {
+        transactions: 1,
+        passes: 1,
+        elections: 1,
+        ..NONE
+    },
+    renews_idle: false,
+    shows: &[Mark::Transacted],
+    ..PLAIN
+};
+
 impl Setting {
     /// All of them.
     #[must_use]
@@ -259,6 +289,8 @@ impl Setting {
             EXPIRY,
             DEAF,
             ADMISSION,
+            TRANSACTIONS,
+            TRANSACTION_FAULTS,
         ]
     }
 
@@ -266,7 +298,14 @@ impl Setting {
     #[must_use]
     pub fn small() -> Vec<Self> {
         vec![
-            SHARING, NEW_HOME, SUCCESSION, REPEATS, LOCAL, EVICTION, EXPIRY,
+            SHARING,
+            NEW_HOME,
+            SUCCESSION,
+            REPEATS,
+            LOCAL,
+            EVICTION,
+            EXPIRY,
+            TRANSACTIONS,
         ]
     }
 }

@@ -6,8 +6,9 @@ use lockstep_model::{
     Millis,
     cache::{
         home::{Granted, Home, HomeEffect, HomeEvent, Proposal},
-        id::{AgentId, BootTime, CacheKey, Term},
+        id::{AgentId, BootTime, CacheKey, ReservationId, Term},
         message::{LineToAgent, LineToHome, ToAgent, ToHome},
+        view::Finished,
     },
 };
 
@@ -24,6 +25,10 @@ pub struct Site {
     pub home: Home,
     /// What it has proposed, and what is not applied yet.
     pub pending: BTreeSet<Arc<Proposal>>,
+    /// The transaction that waits for its keys.
+    pub reserving: Option<ReservationId>,
+    /// Transactions that are proposed, in the order of the log.
+    pub transactions: Vec<(ReservationId, Finished)>,
     /// Until when it is sure to be the leader.
     pub confirmed: BootTime,
     /// True if its node has died.
@@ -49,6 +54,8 @@ impl Site {
         Self {
             home: Home::new(term, timing, now, admitted),
             pending: BTreeSet::new(),
+            reserving: None,
+            transactions: Vec::new(),
             confirmed: BootTime(0),
             is_down: false,
         }
@@ -137,6 +144,7 @@ impl World {
             }
             HomeEffect::Grant(key, granted) => self.grant(model, term, key, granted),
             HomeEffect::Propose(proposal) => self.propose(model, term, proposal),
+            HomeEffect::Reserved(id, base) => self.run_transaction(model, id, base),
         }
     }
 
@@ -269,6 +277,9 @@ impl World {
             for proposal in &pending {
                 self.commit(model, proposal);
             }
+            for (_, finished) in self.home.transactions.clone() {
+                self.transact(model, finished);
+            }
         }
         let now = model.home_time(term, self.now);
         let mut site = Site::new(model, term, now, self.store.agents().clone());
@@ -276,7 +287,11 @@ impl World {
             site.pending = pending;
         }
         let mut before = std::mem::replace(&mut self.home, Piece::new(site));
-        before.change(|site| site.pending.clear());
+        before.change(|site| {
+            site.pending.clear();
+            site.transactions.clear();
+            site.reserving = None;
+        });
         self.deposed = (!before.is_down).then_some((before, seen));
         self.tell_home(model, term, HomeEvent::Tick);
     }

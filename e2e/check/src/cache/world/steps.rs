@@ -54,10 +54,13 @@ impl World {
             }
         }
         actions.push(Action::Elect(false));
-        if !self.home.pending.is_empty() {
+        if !self.home.pending.is_empty() || !self.home.transactions.is_empty() {
             actions.push(Action::Elect(true));
         }
         actions.extend((0..KEYS).map(Action::Expire));
+        if model.setting.faults.transactions > 0 {
+            actions.extend([Action::Reserve, Action::Commit(false), Action::Commit(true)]);
+        }
         actions.push(Action::Pass);
     }
 
@@ -103,6 +106,8 @@ impl World {
                 | Action::Elect(_)
                 | Action::Flush(_)
                 | Action::Evict(..)
+                | Action::Reserve
+                | Action::Commit(_)
                 | Action::Expire(_) => false,
             };
             next.judge_local(model, may_lose);
@@ -170,6 +175,8 @@ impl World {
                 let event = HomeEvent::Expire(key.clone(), due.version);
                 self.tell_home(model, self.home.home.term(), event)
             }
+            Action::Reserve => self.reserve(model),
+            Action::Commit(is_lost) => self.commit_transaction(model, *is_lost),
             Action::Pass => {
                 spend(&mut self.left.passes)?;
                 self.pass(model)
@@ -334,7 +341,7 @@ impl World {
 }
 
 /// One less of what may still go wrong; none if there is none.
-fn spend(left: &mut u8) -> Option<()> {
+pub(super) fn spend(left: &mut u8) -> Option<()> {
     *left = left.checked_sub(1)?;
     Some(())
 }

@@ -1,14 +1,17 @@
 //! One key in the home's directory: its holders, and the operation in hand.
 //!
 //! Invariants: one operation at a time, in the order in which they were asked for; a holder whose lease is
-//! over holds nothing; and nobody is granted the line while a write of it is proposed.
+//! over holds nothing; and nobody is granted the line while a write of it is proposed, or while it is reserved.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{Granted, HomeEffect, Proposal, agents::Agents};
 use crate::cache::{
     content::Write,
-    id::{AgentId, BootTime, CacheKey, GrantNumber, LeaseNumber, RequestNumber, Term, Version},
+    id::{
+        AgentId, BootTime, CacheKey, GrantNumber, LeaseNumber, RequestNumber, ReservationId, Term,
+        Version,
+    },
     message::{LineToAgent, LineToHome, Mode},
 };
 
@@ -20,6 +23,8 @@ pub(super) struct DirectoryEntry {
     work: Option<Work>,
     /// Who wrote what is proposed and not applied yet.
     writing: Option<Writer>,
+    /// The transactions that have it.
+    reserved: Vec<ReservationId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -49,6 +54,8 @@ pub(super) enum Request {
     Expire(Version),
     /// This version is to be had elsewhere, and nobody uses it.
     Release(Version),
+    /// A transaction wants the key.
+    Reserve(ReservationId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -77,7 +84,7 @@ impl Request {
                 request,
                 ..
             } => (by == agent).then_some((lease, request)),
-            Self::Expire(_) | Self::Release(_) => None,
+            Self::Expire(_) | Self::Release(_) | Self::Reserve(_) => None,
         }
     }
 }
@@ -95,7 +102,10 @@ impl DirectoryEntry {
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.work.is_some() || self.writing.is_some() || !self.requests.is_empty()
+        self.work.is_some()
+            || self.writing.is_some()
+            || !self.requests.is_empty()
+            || !self.reserved.is_empty()
     }
 
     /// Since when an agent with a lease owes an answer.
@@ -127,6 +137,20 @@ impl DirectoryEntry {
         if !self.requests.contains(&request) {
             self.requests.push_back(request);
         }
+    }
+
+    /// False if the reservation has asked for the key already.
+    pub(super) fn reserve(&mut self, id: ReservationId) -> bool {
+        let is_new = !self.reserved.contains(&id) && !self.requests.contains(&Request::Reserve(id));
+        if is_new {
+            self.requests.push_back(Request::Reserve(id));
+        }
+        is_new
+    }
+
+    pub(super) fn unreserve(&mut self, id: ReservationId) {
+        self.reserved.retain(|other| *other != id);
+        self.requests.retain(|it| *it != Request::Reserve(id));
     }
 
     /// An agent with a lease says something.
@@ -239,7 +263,7 @@ impl DirectoryEntry {
         }
     }
 
-    /// Takes the requests up, as far as that is possible now.
+    /// Takes the next request up, if that is possible now. If it is a reservation, the one behind may follow.
     pub(super) fn go_on(
         &mut self,
         now: BootTime,
@@ -247,7 +271,7 @@ impl DirectoryEntry {
         agents: &Agents,
         last_grant: &mut GrantNumber,
         effects: &mut Vec<HomeEffect>,
-    ) {
+    ) -> Option<ReservationId> {
         let is_leased = |agent: &AgentId, lease| agents.is_leased(now, *agent, lease);
         self.holders
             .retain(|agent, holder| is_leased(agent, holder.lease));
@@ -258,21 +282,24 @@ impl DirectoryEntry {
         }
         self.requests.retain(|request| match request {
             Request::Ask { agent, lease, .. } => is_leased(agent, *lease),
-            Request::Expire(_) | Request::Release(_) => true,
+            Request::Expire(_) | Request::Release(_) | Request::Reserve(_) => true,
         });
-        if self.work.is_some() {
-            return;
+        let request = self.requests.front().copied()?;
+        let is_reserved = !self.reserved.is_empty() && !matches!(request, Request::Reserve(_));
+        if self.work.is_some() || is_reserved {
+            return None;
         }
-        let Some(request) = self.requests.front().copied() else {
-            return;
-        };
         if !self.clear(now, key, request, effects) || self.writing.is_some() {
-            return;
+            return None;
         }
         self.requests.pop_front();
+        if let Request::Reserve(id) = request {
+            self.reserved.push(id);
+            return Some(id);
+        }
         *last_grant = last_grant.next();
-        let effect = self.begin(key, request, agents.term(), *last_grant);
-        effects.push(effect);
+        effects.extend(self.begin(key, request, agents.term(), *last_grant));
+        None
     }
 
     /// Nobody is in the way of a request any more.
@@ -282,8 +309,8 @@ impl DirectoryEntry {
         request: Request,
         term: Term,
         grant: GrantNumber,
-    ) -> HomeEffect {
-        match request {
+    ) -> Option<HomeEffect> {
+        Some(match request {
             Request::Ask {
                 agent,
                 lease,
@@ -326,7 +353,8 @@ impl DirectoryEntry {
                 self.work = Some(Work::Remove);
                 HomeEffect::Propose(Proposal::Release(key.clone(), version))
             }
-        }
+            Request::Reserve(_) => return None,
+        })
     }
 
     /// Recalls the line from all who are in the way. True if nobody is.
@@ -339,7 +367,7 @@ impl DirectoryEntry {
     ) -> bool {
         let may_read = match request {
             Request::Ask { mode, .. } => mode == Mode::Shared,
-            Request::Expire(_) | Request::Release(_) => false,
+            Request::Expire(_) | Request::Release(_) | Request::Reserve(_) => false,
         };
         let mut is_clear = true;
         for (agent, holder) in &mut self.holders {

@@ -26,6 +26,14 @@ pub const fn deadline(sent: BootTime, left: Millis) -> BootTime {
     }
 }
 
+/// About how much time a value has left that has this [`deadline`]: never more, and less by at most the margin of the
+/// time since it was granted.
+#[must_use]
+pub const fn time_left(deadline: BootTime, now: BootTime) -> Millis {
+    let left = deadline.since(now).0;
+    Millis(left.saturating_add(left / MARGIN))
+}
+
 /// The deadline after a change that was made at `now`. A namespace's default TTL is not known until the home answers.
 pub(super) const fn after(
     change: &Change,

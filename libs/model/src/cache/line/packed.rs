@@ -2,16 +2,23 @@
 //!
 //! Invariant: unpacking gives back the line that was packed, and both forms answer reads alike.
 
+use std::sync::Arc;
+
 use super::{Line, Mesi, State};
 use crate::{
     cache::{
         content::Content,
-        id::{BootTime, CacheKey, CacheValue, GrantNumber, LeaseNumber, NamespaceId, Version},
+        id::{
+            BootTime, CacheKey, CacheValue, GrantNumber, Kind, LeaseNumber, NamespaceId, Version,
+        },
         lease::Link,
         message::Mode,
     },
     codec::{Decode, Encode as _, Reader},
 };
+
+/// Set in the length of a key's name if its value is a hash: a packed line has no byte to spare.
+const HASH_BIT: u16 = 1 << 15;
 
 /// A line and its key.
 #[derive(Debug)]
@@ -19,11 +26,12 @@ pub struct PackedLine {
     namespace: NamespaceId,
     /// The key's name, then what no read needs, encoded: the grant and the answers.
     bytes: Box<[u8]>,
+    /// With [`HASH_BIT`].
     name_len: u16,
     /// None if the line is not granted.
     mode: Option<Mode>,
     lease: LeaseNumber,
-    value: Option<CacheValue>,
+    value: Option<Arc<[u8]>>,
     version: Version,
     expires: Deadline,
 }
@@ -81,22 +89,47 @@ impl PackedLine {
         let mut cold = Vec::new();
         grant.encode_into(&mut cold);
         content.answers.encode_into(&mut cold);
+        let hash_bit = match content.value.as_ref().map(CacheValue::kind) {
+            Some(Kind::Hash) => HASH_BIT,
+            Some(Kind::Bytes) | None => 0,
+        };
         Some(Self {
             namespace: key.namespace(),
             bytes: [key.name(), &cold].concat().into(),
-            name_len: key.name().len().try_into().ok()?,
+            name_len: u16::try_from(key.name().len()).ok()? | hash_bit,
             mode,
             lease,
-            value: content.value.clone(),
+            value: content.value.clone().map(|value| value.0),
             version: content.version,
             expires: Deadline::new(*expires),
         })
     }
 
+    #[inline]
+    fn name_and_rest(&self) -> (&[u8], &[u8]) {
+        self.bytes.split_at((self.name_len & !HASH_BIT).into())
+    }
+
+    #[inline]
+    fn value(&self) -> Option<CacheValue> {
+        let kind = match self.name_len & HASH_BIT {
+            0 => Kind::Bytes,
+            _ => Kind::Hash,
+        };
+        self.value.clone().map(|bytes| CacheValue(bytes, kind))
+    }
+
+    /// As [`Line::expires`].
+    #[must_use]
+    #[inline]
+    pub fn expires(&self) -> Option<BootTime> {
+        Some(self.expires.get()).filter(|expires| *expires != Deadline::NONE)
+    }
+
     /// The line that was packed.
     #[must_use]
     pub fn unpack(&self) -> (CacheKey, Line) {
-        let (name, cold) = self.bytes.split_at(self.name_len.into());
+        let (name, cold) = self.name_and_rest();
         let key = CacheKey::from_prefix(self.namespace, name);
         // `pack` wrote these bytes. Besides, it is always safe to forget an idle line.
         let Ok((grant, answers)) = Decode::decode_from(&mut Reader::new(cold)) else {
@@ -114,11 +147,11 @@ impl PackedLine {
                 },
             },
             content: Some(Content {
-                value: self.value.clone(),
+                value: self.value(),
                 version: self.version,
                 answers,
             }),
-            expires: Some(self.expires.get()).filter(|expires| *expires != Deadline::NONE),
+            expires: self.expires(),
             ..Line::default()
         };
         (key, line)
@@ -128,7 +161,7 @@ impl PackedLine {
     #[must_use]
     #[inline]
     pub fn key(&self) -> (NamespaceId, &[u8]) {
-        (self.namespace, self.bytes.split_at(self.name_len.into()).0)
+        (self.namespace, self.name_and_rest().0)
     }
 
     /// As [`Line::mesi`].
@@ -148,7 +181,7 @@ impl PackedLine {
     #[inline]
     pub fn hit(&self, now: BootTime, link: &Link) -> Option<(Option<CacheValue>, Version)> {
         (self.mesi(now, link) != Mesi::Invalid && now < self.expires.get())
-            .then(|| (self.value.clone(), self.version))
+            .then(|| (self.value(), self.version))
     }
 
     /// The version of the copy that it keeps.
@@ -161,6 +194,6 @@ impl PackedLine {
     #[must_use]
     pub fn bytes(&self) -> usize {
         let value = self.value.as_ref();
-        self.bytes.len() + value.map_or(0, |value| value.as_bytes().len())
+        self.bytes.len() + value.map_or(0, |value| value.len())
     }
 }

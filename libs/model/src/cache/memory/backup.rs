@@ -5,10 +5,13 @@
 
 use std::ops::Bound;
 
-use super::{Memory, Place, TERM_GAP, row::Row};
+use super::{
+    Memory, Place, TERM_GAP,
+    row::{Row, put_body, take_body},
+};
 use crate::{
-    cache::id::{CacheKey, NamespaceId, Term, Version},
-    codec::{Decode, DecodeError, Encode, Reader, fields},
+    cache::id::{CacheKey, Kind, NamespaceId, Term, Version},
+    codec::{Decode, DecodeError, Encode, Reader},
     types::{body::BodyRef, id::ShardTime, page::MAX_PAGE_BYTES},
 };
 
@@ -24,16 +27,34 @@ pub struct SavedValue {
     pub version: Version,
     /// Where the value was; none for a deletion that Redis may lack.
     pub body: Option<BodyRef>,
+    /// The value's kind.
+    pub kind: Kind,
     /// When the value expires.
     pub expires: Option<ShardTime>,
 }
 
-fields!(SavedValue {
-    key,
-    version,
-    body,
-    expires
-});
+impl Encode for SavedValue {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        self.key.encode_into(out);
+        self.version.encode_into(out);
+        put_body(out, self.body, self.kind);
+        self.expires.encode_into(out);
+    }
+}
+
+impl Decode for SavedValue {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (key, version) = Decode::decode_from(input)?;
+        let (body, kind) = take_body(input)?;
+        Ok(Self {
+            key,
+            version,
+            body,
+            kind,
+            expires: Decode::decode_from(input)?,
+        })
+    }
+}
 
 impl Memory {
     /// True if a namespace requires encryption.
@@ -65,6 +86,7 @@ impl Memory {
                     key: key.clone(),
                     version: row.map_or(Version::NONE, |row| row.version),
                     body,
+                    kind: row.map_or(Kind::Bytes, |row| row.kind),
                     expires: row.and_then(|row| row.expires),
                 });
             }
@@ -127,6 +149,7 @@ impl Memory {
                 let row = Row {
                     version: value.version,
                     body,
+                    kind: value.kind,
                     expires,
                     remembered: None,
                 };

@@ -5,7 +5,7 @@
 
 mod codec;
 
-use super::{definition::Definition, redis::Redis};
+use super::{definition::Definition, redis::Redis, transact::Transaction};
 use crate::{
     cache::{
         content::{Answers, Write},
@@ -103,6 +103,8 @@ pub enum CacheCommand {
         /// The value.
         version: Version,
     },
+    /// Several keys change at once. Nothing happens unless all hold what it expects.
+    Transact(Transaction),
 }
 
 /// What was read from the Redis behind a key.
@@ -134,7 +136,7 @@ pub struct RowWrite {
 }
 
 /// What becomes of a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ValueWrite {
     /// It stays.
     Keep,
@@ -150,7 +152,7 @@ impl CacheCommand {
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Set { definition, .. } => definition.min_cluster_version(),
-            Self::Lapse { .. } => ClusterVersion::V3,
+            Self::Lapse { .. } | Self::Transact(_) => ClusterVersion::V3,
             Self::Remove { .. }
             | Self::Write { .. }
             | Self::Expire { .. }
@@ -185,6 +187,7 @@ impl CacheCommand {
             | Self::Saved { .. }
             | Self::Lapse { .. }
             | Self::Release { .. } => true,
+            Self::Transact(_) => false,
         }
     }
 
@@ -198,6 +201,7 @@ impl CacheCommand {
                 let body = self.body().map_or(0, |body| body.length as usize);
                 key.name().len() + write.answers.kept().len() * ANSWER + body
             }
+            Self::Transact(transaction) => transaction.weight(),
             Self::Load { key, load } => key.name().len() + load.body.length as usize,
             Self::Expire { key, .. } | Self::Lapse { key, .. } | Self::Release { key, .. } => {
                 key.name().len()
@@ -211,9 +215,18 @@ impl CacheCommand {
         }
     }
 
-    /// The body that comes with it.
-    #[must_use]
-    pub const fn body(&self) -> Option<Body> {
+    /// The bodies that come with it, in order.
+    pub fn bodies(&self) -> impl Iterator<Item = Body> + '_ {
+        let several = if let Self::Transact(transaction) = self {
+            Some(transaction.bodies())
+        } else {
+            None
+        };
+        self.body().into_iter().chain(several.into_iter().flatten())
+    }
+
+    /// The body of a command of one key.
+    const fn body(&self) -> Option<Body> {
         match self {
             Self::Write { write, .. } => match write.value {
                 ValueWrite::Put(body) => Some(body),
@@ -228,7 +241,8 @@ impl CacheCommand {
             | Self::Forget
             | Self::Saved { .. }
             | Self::Lapse { .. }
-            | Self::Release { .. } => None,
+            | Self::Release { .. }
+            | Self::Transact(_) => None,
         }
     }
 }

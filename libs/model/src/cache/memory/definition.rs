@@ -61,6 +61,8 @@ pub struct Definition {
     pub near_cache: bool,
     /// True if it may exist only where every node encrypts its disk.
     pub require_encryption: bool,
+    /// True if all its keys are in one shard, so that a transaction may have several. It never changes.
+    pub one_shard: bool,
     /// What is behind it, if anything. A namespace has one from its beginning to its end, or never.
     pub redis: Option<Redis>,
 }
@@ -76,6 +78,7 @@ impl Default for Definition {
             eviction: Eviction::None,
             near_cache: true,
             require_encryption: false,
+            one_shard: false,
             redis: None,
         }
     }
@@ -85,6 +88,9 @@ impl Definition {
     /// The oldest cluster version whose nodes can read it.
     #[must_use]
     pub const fn min_cluster_version(&self) -> ClusterVersion {
+        if self.one_shard {
+            return ClusterVersion::V3;
+        }
         if let Some(redis) = &self.redis
             && !redis.identity.is_empty()
         {
@@ -135,6 +141,7 @@ impl Encode for Definition {
             eviction,
             near_cache,
             require_encryption,
+            one_shard,
             redis,
         } = self;
         write_policy.encode_into(out);
@@ -143,7 +150,10 @@ impl Encode for Definition {
         max_bytes.encode_into(out);
         let evicts = *eviction == Eviction::Lru;
         out.push(
-            u8::from(*near_cache) | u8::from(*require_encryption) << 1 | u8::from(evicts) << 2,
+            u8::from(*near_cache)
+                | u8::from(*require_encryption) << 1
+                | u8::from(evicts) << 2
+                | u8::from(*one_shard) << 3,
         );
         Redis::encode_optional(redis.as_ref(), out);
     }
@@ -159,11 +169,12 @@ impl Decode for Definition {
             ..Self::default()
         };
         let flags = match input.byte()? {
-            flags @ 0..=7 => flags,
+            flags @ 0..=15 => flags,
             tag => return Err(DecodeError::UnknownTag { what: "flags", tag }),
         };
         definition.near_cache = flags & 1 != 0;
         definition.require_encryption = flags & 2 != 0;
+        definition.one_shard = flags & 8 != 0;
         if flags & 4 != 0 {
             definition.eviction = Eviction::Lru;
         }

@@ -5,7 +5,7 @@
 
 use super::{CacheReply, Due, Memory, command::MAX_FORGOTTEN, define::AT_ONCE, row::Row};
 use crate::{
-    cache::id::{CacheKey, NamespaceId, Version},
+    cache::id::{CacheKey, Kind, NamespaceId, Version},
     types::id::ShardTime,
 };
 
@@ -58,6 +58,7 @@ impl Memory {
         let row = Row {
             version: then,
             body: None,
+            kind: Kind::Bytes,
             expires: None,
             remembered: row.remembered.clone(),
         };

@@ -6,7 +6,7 @@ use super::{Usage, definition::Definition};
 use crate::{
     cache::{
         content::Answers,
-        id::{AgentId, CacheKey, NamespaceId, Version},
+        id::{AgentId, CacheKey, Kind, NamespaceId, Version},
     },
     types::{
         body::BodyRef,
@@ -128,6 +128,8 @@ pub struct KeyView {
     pub version: Version,
     /// Where the value is; none if there is none.
     pub body: Option<BodyRef>,
+    /// The value's kind.
+    pub kind: Kind,
     /// When the value is too old.
     pub expires: Option<ShardTime>,
     /// What its writers were told.

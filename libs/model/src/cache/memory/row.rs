@@ -7,9 +7,9 @@ use super::{Due, Index, Memory, REPEAT_LIFE, Usage, define::AT_ONCE};
 use crate::{
     cache::{
         content::Answers,
-        id::{CacheKey, Version},
+        id::{CacheKey, Kind, Version},
     },
-    codec::{Decode, DecodeError, Encode, Reader, fields},
+    codec::{Decode, DecodeError, Encode, Reader, fields, put},
     types::{body::BodyRef, id::ShardTime},
 };
 
@@ -18,6 +18,8 @@ use crate::{
 pub(super) struct Row {
     pub(super) version: Version,
     pub(super) body: Option<BodyRef>,
+    /// [`Kind::Bytes`] without a value.
+    pub(super) kind: Kind,
     /// When the value is too old.
     pub(super) expires: Option<ShardTime>,
     pub(super) remembered: Option<Box<Remembered>>,
@@ -120,16 +122,40 @@ impl Index {
 
 fields!(Remembered { answers, until });
 
+/// Appends where a value is, and its kind. Unless it is a hash, that is the encoding of the option alone.
+pub(super) fn put_body(out: &mut Vec<u8>, body: Option<BodyRef>, kind: Kind) {
+    match (body, kind) {
+        (None, _) => out.push(0),
+        (Some(body), Kind::Bytes) => put(out, 1, &[&body]),
+        (Some(body), Kind::Hash) => put(out, 2, &[&body]),
+    }
+}
+
+/// Reads what [`put_body`] wrote.
+pub(super) fn take_body(input: &mut Reader<'_>) -> Result<(Option<BodyRef>, Kind), DecodeError> {
+    let kind = match input.byte()? {
+        0 => return Ok((None, Kind::Bytes)),
+        1 => Kind::Bytes,
+        2 => Kind::Hash,
+        tag => {
+            let what = "kind of a value";
+            return Err(DecodeError::UnknownTag { what, tag });
+        }
+    };
+    Ok((Some(Decode::decode_from(input)?), kind))
+}
+
 impl Encode for Row {
     fn encode_into(&self, out: &mut Vec<u8>) {
         let Self {
             version,
             body,
+            kind,
             expires,
             remembered,
         } = self;
         version.encode_into(out);
-        body.encode_into(out);
+        put_body(out, *body, *kind);
         expires.encode_into(out);
         remembered.is_some().encode_into(out);
         if let Some(remembered) = remembered {
@@ -140,9 +166,9 @@ impl Encode for Row {
 
 impl Decode for Row {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (version, body, expires) = (
+        let (version, (body, kind), expires) = (
             Decode::decode_from(input)?,
-            Decode::decode_from(input)?,
+            take_body(input)?,
             Decode::decode_from(input)?,
         );
         let remembered = if bool::decode_from(input)? {
@@ -153,6 +179,7 @@ impl Decode for Row {
         Ok(Self {
             version,
             body,
+            kind,
             expires,
             remembered,
         })

@@ -17,7 +17,7 @@ use super::{
     row::Row,
 };
 use crate::{
-    cache::id::{CacheKey, Change, NamespaceId, Version},
+    cache::id::{CacheKey, Change, Kind, NamespaceId, Version},
     codec::DecodeError,
     types::{
         body::BodyRef,
@@ -237,6 +237,7 @@ impl Memory {
                 ordinal: place.ordinal,
                 length: load.body.length,
             }),
+            kind: Kind::Bytes,
             expires: load.left.map(|left| place.at.plus(left)),
             remembered: None,
         };

@@ -6,14 +6,14 @@
 use std::ops::Bound;
 
 use super::{
-    CacheAnswer, CacheQuery, Known, Memory,
+    CacheAnswer, CacheQuery, CacheRefusal, Definition, Known, Memory,
     query::{KeyView, NamespaceView},
     row::Row,
 };
 use crate::{
     cache::{
         content::Answers,
-        id::{CacheKey, NamespaceId},
+        id::{CacheKey, Kind, NamespaceId, Version},
     },
     types::{
         body::BodyRef,
@@ -78,11 +78,36 @@ impl Memory {
             || KeyView {
                 version: self.floor,
                 body: None,
+                kind: Kind::Bytes,
                 expires: None,
                 answers: Answers::default(),
             },
             Row::view,
         )
+    }
+
+    /// As [`Self::get`] without the answers, and with [`Version::NONE`] for a key of which nothing is remembered.
+    #[must_use]
+    pub fn peek(&self, key: &CacheKey) -> KeyView {
+        let row = self.rows.get(key);
+        KeyView {
+            version: row.map_or(Version::NONE, |row| row.version),
+            body: row.and_then(|row| row.body),
+            kind: row.map_or(Kind::Bytes, |row| row.kind),
+            expires: row.and_then(|row| row.expires),
+            answers: Answers::default(),
+        }
+    }
+
+    /// The definition of a namespace.
+    ///
+    /// # Errors
+    /// If the shard was not told of it, or it is gone.
+    pub fn definition(&self, namespace: NamespaceId) -> Result<&Definition, CacheRefusal> {
+        self.check_namespace(namespace)?;
+        let known = self.namespaces.get(&namespace);
+        let definition = known.map(|known| &known.definition);
+        definition.ok_or(CacheRefusal::NoNamespace { namespace })
     }
 
     fn scan<'a>(
@@ -145,6 +170,7 @@ impl Row {
         KeyView {
             version: self.version,
             body: self.body,
+            kind: self.kind,
             expires: self.expires,
             answers: self.answers(),
         }

@@ -9,7 +9,10 @@ use super::{
     row::Row,
 };
 use crate::{
-    cache::{id::CacheKey, operation::Ttl},
+    cache::{
+        id::{CacheKey, Kind},
+        operation::Ttl,
+    },
     types::body::BodyRef,
 };
 
@@ -45,6 +48,10 @@ impl Memory {
             }),
             ValueWrite::Remove => None,
         };
+        let kind = match (write.value, before) {
+            (ValueWrite::Keep, Some(row)) => row.kind,
+            (ValueWrite::Keep | ValueWrite::Put(_) | ValueWrite::Remove, _) => Kind::Bytes,
+        };
         let expires = match write.ttl {
             Ttl::Unchanged | Ttl::IfNew(_) if before.is_some_and(|row| row.body.is_some()) => {
                 before.and_then(|row| row.expires)
@@ -56,6 +63,7 @@ impl Memory {
         let mut row = Row {
             version: write.version,
             body,
+            kind,
             expires: expires.filter(|_| body.is_some()),
             remembered: before.and_then(|row| row.remembered.clone()),
         };

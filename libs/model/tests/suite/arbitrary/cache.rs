@@ -8,14 +8,15 @@ use lockstep_model::{
     cache::{
         content::{self, Answers, Told},
         id::{
-            AgentId, CacheKey, Change, ClientId, GrantNumber, NamespaceId, NamespaceName, Term,
-            Version,
+            AgentId, CacheKey, Change, ClientId, GrantNumber, Kind, NamespaceId, NamespaceName,
+            Term, Version,
         },
         memory::{
             Definition, WritePolicy,
             command::{Load, RowWrite, ValueWrite},
             query::KeyView,
             redis::{Password, Redis, Text},
+            transact::{KeyStep, KeyWrite, Transaction},
         },
         operation::Ttl,
     },
@@ -106,6 +107,20 @@ pub(crate) fn ttl() -> impl Strategy<Value = Ttl> {
     ]
 }
 
+fn transaction(value: impl Strategy<Value = ValueWrite>) -> impl Strategy<Value = Transaction> {
+    let kind = prop_oneof![Just(Kind::Bytes), Just(Kind::Hash)];
+    let change = (version(), value, kind, option::of(number()));
+    let change = change.prop_map(|(version, value, kind, expires)| KeyWrite {
+        version,
+        value,
+        kind,
+        expires: expires.map(ShardTime),
+    });
+    let step = (option::of(version()), option::of(change));
+    let step = step.prop_map(|(expected, write)| KeyStep { expected, write });
+    vec((key(), step), 0..4).prop_map(|steps| Transaction(steps.into_iter().collect()))
+}
+
 pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
     let agent = || {
         (number(), number()).prop_map(|(node, incarnation)| AgentId {
@@ -128,6 +143,7 @@ pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
         body.prop_map(ValueWrite::Put),
         Just(ValueWrite::Remove)
     ];
+    let transaction = transaction(value.clone());
     let write = (version(), version(), value, ttl(), answers());
     let write = write.prop_map(|(base, version, value, ttl, answers)| RowWrite {
         base,
@@ -154,6 +170,7 @@ pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
         agent().prop_map(|agent| CacheCommand::Admit { agent }),
         agent().prop_map(|agent| CacheCommand::Dismiss { agent }),
         Just(CacheCommand::Forget),
+        transaction.prop_map(CacheCommand::Transact),
         (key(), version(), version()).prop_map(|(key, version, then)| CacheCommand::Lapse {
             key,
             version,
@@ -247,6 +264,10 @@ pub(super) fn answer() -> BoxedStrategy<Answer> {
     let view = view.prop_map(|(version, body, expires, answers)| KeyView {
         version,
         body,
+        kind: match body {
+            Some(body) if body.length % 2 == 1 => Kind::Hash,
+            Some(_) | None => Kind::Bytes,
+        },
         expires: expires.map(ShardTime),
         answers,
     });

@@ -3,7 +3,7 @@
 //! Invariants: no shard is claimed unless all would accept. Pieces are loaded one after another, in the order of the
 //! backup, so that each shard can tell by their numbers which it has. The meta shard finishes first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -11,6 +11,7 @@ use lockstep_model::{
     CacheCommand, Command, LockRefusal, MetaRefusal, Millis, Refusal, Reply, ShardId,
     backup::{BackupId, Begin, Phase, Piece, RestoreCommand},
     body::Body,
+    cache::id::NamespaceId,
     queue::{PRODUCER_LIFE, route::shard_of_partition},
 };
 use lockstep_proto::cluster::v1 as pb;
@@ -101,14 +102,20 @@ impl Claim {
         contents: &pb::BackupContents,
         mut pieces: PieceReader,
     ) -> Result<(), Status> {
-        let mut step = 0;
+        let (mut step, mut one_shard) = (0, BTreeSet::new());
         while let Some((piece, bodies)) = pieces.read().await? {
             step += 1;
             if !is_announced(&piece, contents) {
                 return Err(bad("the contents are not those that the head describes"));
             }
+            // Namespaces come before their values.
+            if let Piece::Namespaces(records) = &piece {
+                let records = records.iter().filter(|it| it.definition.one_shard);
+                one_shard.extend(records.map(|it| it.namespace));
+            }
             if !self.was_finished {
-                self.load_piece(router, step, piece, bodies).await?;
+                self.load_piece(router, step, piece, bodies, &one_shard)
+                    .await?;
             }
         }
         Ok(())
@@ -120,6 +127,7 @@ impl Claim {
         step: u64,
         piece: Piece,
         bodies: Vec<Bytes>,
+        one_shard: &BTreeSet<NamespaceId>,
     ) -> Result<(), Fault> {
         let import = |shard, piece, bodies| self.import(router, shard, step, piece, bodies);
         let directory = router.directory();
@@ -151,7 +159,8 @@ impl Claim {
                 let mut shares: BTreeMap<ShardId, (Vec<_>, Vec<_>)> = BTreeMap::new();
                 let mut bodies = bodies.into_iter();
                 for value in values {
-                    let shard = directory.shard_of_cache_key(&value.key);
+                    let shard = directory
+                        .shard_of_cache_key(&value.key, one_shard.contains(&value.key.namespace()));
                     let (own_values, own_bodies) = shares.entry(shard).or_default();
                     own_bodies.extend(value.body.and_then(|_| bodies.next()));
                     own_values.push(value);

@@ -27,10 +27,11 @@ use lockstep_model::{
             Version,
         },
         lease::Timing,
-        line::{Access, Line, LineEffect, LineEvent, Mesi, deadline},
+        line::{Access, Line, LineEffect, LineEvent, Mesi, deadline, time_left},
         message::{LineToAgent, LineToHome},
         operation::Operation,
         quota::Counted,
+        view::Entry,
     },
 };
 use parking_lot::RwLock;
@@ -208,20 +209,32 @@ impl Agent {
         namespace: NamespaceId,
         name: &[u8],
     ) -> Option<(Option<CacheValue>, Version)> {
+        let entry = self.hit_entry(namespace, name)?;
+        Some((entry.value, entry.version))
+    }
+
+    /// As [`Self::hit`], with the time that the value has left.
+    #[must_use]
+    #[inline]
+    pub fn hit_entry(&self, namespace: NamespaceId, name: &[u8]) -> Option<Entry> {
         let hash = self.hash(namespace, name);
         let segment = self.segment(hash).read();
         let slot = segment.get(hash, namespace, name)?;
         let lease = self.leases.get(&slot.shard)?.read();
         // Read last: the value was the latest at this moment.
         let now = now();
-        let found = slot.hit(now, &lease.link)?;
+        let (value, version) = slot.hit(now, &lease.link)?;
         slot.mark();
         let hits = match slot.mesi(now, &lease.link) {
             Mesi::Shared => &segment.hits.shared,
             Mesi::Exclusive | Mesi::Modified | Mesi::Invalid => &segment.hits.exclusive,
         };
         hits.fetch_add(1, Ordering::Relaxed);
-        Some(found)
+        Some(Entry {
+            value,
+            version,
+            ttl: slot.expires().map(|deadline| time_left(deadline, now)),
+        })
     }
 
     /// A home says something about a line.

@@ -7,6 +7,7 @@
 mod expiry;
 mod limits;
 mod saving;
+mod transactions;
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -35,10 +36,11 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub use self::limits::EVICTED_KEYS;
+pub use self::{limits::EVICTED_KEYS, transactions::Reservation};
 use self::{
     limits::Limits,
     saving::{Loaded, Savers},
+    transactions::Reservations,
 };
 use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
@@ -73,6 +75,8 @@ pub struct ShardHome {
     savers: Savers,
     /// What holds namespaces to their limits.
     limits: Limits,
+    /// Transactions that wait for their keys.
+    reservations: Reservations,
 }
 
 /// What became of a renewal, and what the agent is to know beside it.
@@ -153,6 +157,7 @@ pub async fn run(
         savers: Savers::default(),
         directory,
         limits: Limits::default(),
+        reservations: Reservations::default(),
         replica,
     });
     homes.homes.write().insert(shard, Arc::clone(&home));
@@ -290,6 +295,7 @@ impl ShardHome {
                 HomeEffect::Propose(proposal) => {
                     tokio::spawn(Arc::clone(self).propose(term, proposal));
                 }
+                HomeEffect::Reserved(id, base) => self.reservations.complete(id, base),
             }
         }
         is_renewed
@@ -450,7 +456,7 @@ impl ShardHome {
             return Ok(None);
         }
         let value = match view.body {
-            Some(body) => Some(self.value(&body).await?),
+            Some(body) => Some(self.value(&body).await?.with_kind(view.kind)),
             None => None,
         };
         Ok(Some(Content {

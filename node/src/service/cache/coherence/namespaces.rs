@@ -39,6 +39,16 @@ pub struct Namespace {
 }
 
 impl Namespace {
+    /// One whose record was just read.
+    #[must_use]
+    pub fn new(record: NamespaceRecord) -> Self {
+        Self {
+            record,
+            since: Instant::now(),
+            is_checked: AtomicBool::new(false),
+        }
+    }
+
     /// When writes are acknowledged.
     #[must_use]
     pub const fn policy(&self) -> Policy {
@@ -92,14 +102,18 @@ impl Namespaces {
         self.known.read().get(name).cloned()
     }
 
+    /// True if this is still what is known of its name, and need not be looked at again yet.
+    pub fn is_current(&self, namespace: &Arc<Namespace>) -> bool {
+        let known = self.known.read();
+        let known = known.get(namespace.record.name.as_str());
+        known.is_some_and(|known| Arc::ptr_eq(known, namespace))
+            && namespace.since.elapsed() <= LIFE
+    }
+
     /// Remembers a namespace that was just read.
     pub fn remember(&self, record: NamespaceRecord) -> Arc<Namespace> {
         let name = record.name.as_str().to_owned();
-        let namespace = Arc::new(Namespace {
-            record,
-            since: Instant::now(),
-            is_checked: AtomicBool::new(false),
-        });
+        let namespace = Arc::new(Namespace::new(record));
         let mut known = self.known.write();
         if known.len() > MAX_NAMESPACES {
             known.clear();

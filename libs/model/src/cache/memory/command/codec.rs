@@ -21,6 +21,7 @@ tagged!(CacheCommand, "cache command", {
     9 => Saved { namespace, to },
     10 => Release { key, version },
     18 => Lapse { key, version, then },
+    90 => Transact(transaction),
 });
 
 fields!(Load {

@@ -4,7 +4,13 @@
 
 use super::{CacheAnswer, CacheQuery, Changes, KeyView, NamespaceView};
 use crate::{
-    cache::{id::MAX_KEY_BYTES, memory::Usage},
+    cache::{
+        id::MAX_KEY_BYTES,
+        memory::{
+            Usage,
+            row::{put_body, take_body},
+        },
+    },
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, fields, put, tagged},
 };
 
@@ -86,10 +92,26 @@ fields!(NamespaceView {
     usage,
     unsaved
 });
-fields!(KeyView {
-    version,
-    body,
-    expires,
-    answers
-});
 fields!(Usage { keys, bytes });
+
+impl Encode for KeyView {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        self.version.encode_into(out);
+        put_body(out, self.body, self.kind);
+        self.expires.encode_into(out);
+        self.answers.encode_into(out);
+    }
+}
+
+impl Decode for KeyView {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (version, (body, kind)) = (Decode::decode_from(input)?, take_body(input)?);
+        Ok(Self {
+            version,
+            body,
+            kind,
+            expires: Decode::decode_from(input)?,
+            answers: Decode::decode_from(input)?,
+        })
+    }
+}

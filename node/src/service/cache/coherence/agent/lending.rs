@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use lockstep_model::cache::{
-    id::{BootTime, CacheKey, ChildId, LoanNumber},
+    id::{BootTime, CacheKey, ChildId, Kind, LoanNumber},
     lender::StillLent,
     line::{Access, LineEffect, LineEvent},
 };
@@ -24,9 +24,15 @@ impl Agent {
         {
             // Held until the loan is recorded: whoever ends the lease finds it.
             let present = lease.read();
-            let (key, line) = ((slot.shard, &slot.key), &mut slot.line);
-            self.children
-                .decide(|lender| lender.lend(now(), child, key, line, &present.link));
+            let (now, key, line) = (now(), (slot.shard, &slot.key), &mut slot.line);
+            let value = line
+                .hit(now, &present.link)
+                .and_then(|it| it.value.as_ref());
+            // A near cache would take a hash for plain bytes.
+            if value.is_none_or(|value| value.kind() == Kind::Bytes) {
+                self.children
+                    .decide(|lender| lender.lend(now, child, key, line, &present.link));
+            }
         }
         segment.settle(hash, key, &self.room);
     }

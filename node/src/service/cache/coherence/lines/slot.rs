@@ -106,6 +106,14 @@ impl Slot {
         }
     }
 
+    /// From when on its value is not used.
+    pub fn expires(&self) -> Option<BootTime> {
+        match &self.form {
+            Form::Packed(packed) => packed.expires(),
+            Form::Open(open) => open.line.expires(),
+        }
+    }
+
     /// The line's state.
     pub fn mesi(&self, now: BootTime, link: &Link) -> Mesi {
         match &self.form {

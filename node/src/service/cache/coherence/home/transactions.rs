@@ -1,0 +1,187 @@
+//! Reserves keys for transactions, and commits these.
+//!
+//! Invariant: a transaction is proposed once, and its keys stay reserved until it is applied or never will be.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use lockstep_model::{
+    CacheCommand, ShardTime,
+    body::BodyRef,
+    cache::{
+        home::HomeEvent,
+        id::{CacheKey, CacheValue, ReservationId, Term, Version},
+        memory::transact::Transaction,
+    },
+};
+use parking_lot::Mutex;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{PAUSE, ShardHome, TICK};
+use crate::{
+    net::request::RequestError,
+    replica::proposer::Enqueued,
+    service::cache::coherence::{lease::NoRoom, now},
+};
+
+/// How long a reservation waits: longer than a new home does for agents that are gone.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Those that wait for their keys.
+#[derive(Default)]
+pub(super) struct Reservations {
+    last: AtomicU64,
+    waiting: Mutex<HashMap<ReservationId, oneshot::Sender<Version>>>,
+}
+
+impl Reservations {
+    /// One has all its keys.
+    pub(super) fn complete(&self, id: ReservationId, base: Version) {
+        if let Some(waiting) = self.waiting.lock().remove(&id) {
+            let _ = waiting.send(base);
+        }
+    }
+}
+
+/// Keys that no agent has, or gets until this is dropped.
+pub struct Reservation {
+    home: Arc<ShardHome>,
+    term: Term,
+    id: ReservationId,
+    keys: Vec<CacheKey>,
+    /// Its writes get versions above this.
+    pub base: Version,
+}
+
+impl ShardHome {
+    /// True if the home is here, and a majority has confirmed that lately.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.term().is_some_and(|term| self.serves(term))
+    }
+
+    fn serves(&self, term: Term) -> bool {
+        self.leads(term) && self.confirmed().is_some_and(|until| now() < until)
+    }
+
+    /// Takes keys from all agents. None if the home ends first, or it takes too long.
+    pub async fn reserve(self: &Arc<Self>, keys: Vec<CacheKey>) -> Option<Reservation> {
+        let term = self.term()?;
+        let id = ReservationId(self.reservations.last.fetch_add(1, Ordering::Relaxed));
+        let (sender, mut complete) = oneshot::channel();
+        self.reservations.waiting.lock().insert(id, sender);
+        let mut reservation = Reservation {
+            home: Arc::clone(self),
+            term,
+            id,
+            keys: keys.clone(),
+            base: Version::NONE,
+        };
+        self.step(term, HomeEvent::Reserve(id, keys));
+        let began = Instant::now();
+        while began.elapsed() < PATIENCE {
+            match timeout(TICK, &mut complete).await {
+                Ok(base) => {
+                    reservation.base = base.ok()?;
+                    return Some(reservation);
+                }
+                Err(_) if self.leads(term) => {}
+                Err(_) => break,
+            }
+        }
+        None
+    }
+}
+
+impl Reservation {
+    /// The home.
+    #[must_use]
+    pub const fn home(&self) -> &Arc<ShardHome> {
+        &self.home
+    }
+
+    /// Its keys.
+    #[must_use]
+    pub fn keys(&self) -> &[CacheKey] {
+        &self.keys
+    }
+
+    /// The shard's expiry time.
+    #[must_use]
+    pub fn time(&self) -> ShardTime {
+        self.home.replica.time.now()
+    }
+
+    /// Why nothing is to be written that needs more room.
+    #[must_use]
+    pub fn no_room(&self) -> Option<NoRoom> {
+        self.home.no_room()
+    }
+
+    /// True if no other home has begun: what was read under the reservation before was the latest.
+    #[must_use]
+    pub fn stands(&self) -> bool {
+        self.home.serves(self.term)
+    }
+
+    /// Reads the value of one of its keys.
+    ///
+    /// # Errors
+    /// If its log entry is missing or damaged.
+    pub async fn value(&self, body: BodyRef) -> Result<CacheValue, String> {
+        self.home.value(&body).await
+    }
+
+    /// Gives a transaction of its keys the next place in the log.
+    ///
+    /// # Errors
+    /// If it has none, and so is never applied.
+    pub fn propose(
+        &self,
+        transaction: Transaction,
+        values: Vec<CacheValue>,
+    ) -> Result<Enqueued, RequestError> {
+        if !self.home.leads(self.term) {
+            return Err(RequestError::NotLeader { leader: None });
+        }
+        let bodies = values.into_iter().map(Bytes::from_owner).collect();
+        let command = CacheCommand::Transact(transaction).into();
+        self.home.replica.proposer.enqueue_with(command, bodies)
+    }
+
+    /// Returns when a transaction whose outcome is unknown cannot be applied under this home any more.
+    pub async fn settle(&self) {
+        while self.home.leads(self.term) {
+            // Any command will do that follows it in the log.
+            let behind = CacheCommand::Forget.into();
+            if self.home.replica.proposer.propose(behind).await.is_ok() {
+                return;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        let (home, keys) = (&self.home, std::mem::take(&mut self.keys));
+        home.reservations.waiting.lock().remove(&self.id);
+        let evicts = |key: &CacheKey| home.memory(|memory| memory.evicts(key.namespace()));
+        if keys.first().and_then(evicts) == Some(true) {
+            for key in &keys {
+                home.applied(key);
+            }
+        }
+        home.step(self.term, HomeEvent::Unreserve(self.id, keys));
+    }
+}

@@ -1,0 +1,183 @@
+//! Programs that wait on this node: for their turn at the home, or to be sent there.
+//!
+//! Invariants: a namespace has at most one queue for each shard, so one runner orders all transactions of a key; the
+//! bytes that wait are bounded.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, OnceLock},
+};
+
+use bytes::Bytes;
+use lockstep_model::{
+    ShardId,
+    cache::{
+        id::{CacheKey, NamespaceId},
+        view::View,
+    },
+};
+use parking_lot::RwLock;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    time::Instant,
+};
+
+use super::namespaces::Namespace;
+use crate::error::fault::Fault;
+
+/// Most bytes of programs that wait: a few of the largest.
+const MAX_WAITING_BYTES: usize = 64 << 20;
+/// Bytes that a program or a key takes beside its own, about.
+const FIXED_BYTES: usize = 128;
+
+/// Runs the programs of a front end.
+pub trait Interpreter: Send + Sync + 'static {
+    /// Runs a program, and returns its reply. A program may run several times, and only the last run counts.
+    fn run(&self, code: &[u8], view: &mut View) -> Vec<u8>;
+}
+
+/// Who understands a program's code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Language {
+    /// The [`Interpreter`].
+    FrontEnd,
+    /// The code is a `TransactRequest`.
+    Transact,
+    /// There is no code: it reads its keys.
+    Read,
+    /// There is no code: it deletes its keys.
+    Delete,
+}
+
+/// A program that was checked.
+#[derive(Debug)]
+pub struct Task {
+    /// Of its keys.
+    pub namespace: Arc<Namespace>,
+    /// Of its code.
+    pub language: Language,
+    /// Ascending, distinct, and of one shard.
+    pub keys: Vec<CacheKey>,
+    /// What it does.
+    pub code: Bytes,
+    /// True if it may take milliseconds.
+    pub may_block: bool,
+    /// From then on it is not begun.
+    pub deadline: Instant,
+    /// True if another node has sent it, which looks for the home again if that is not here.
+    pub is_forwarded: bool,
+}
+
+/// What became of an attempt.
+#[derive(Clone, Debug)]
+pub enum Outcome {
+    /// It has run, and what it read and wrote is committed.
+    Reply(Vec<u8>),
+    /// It has changed nothing, and may be tried again.
+    Again,
+    /// It must not be tried again.
+    Failed(Fault),
+}
+
+/// A task, and who waits for it.
+#[derive(Debug)]
+pub struct Job {
+    /// The task.
+    pub task: Arc<Task>,
+    answer: oneshot::Sender<Outcome>,
+    _room: OwnedSemaphorePermit,
+}
+
+/// The receiving end of a queue.
+pub type Queue = mpsc::UnboundedReceiver<Job>;
+
+/// See the module.
+pub struct Programs {
+    interpreter: OnceLock<Arc<dyn Interpreter>>,
+    queues: RwLock<HashMap<(ShardId, NamespaceId), mpsc::UnboundedSender<Job>>>,
+    room: Arc<Semaphore>,
+}
+
+impl Task {
+    /// About how many bytes it takes.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        let keys = self.keys.iter().map(|key| key.name().len() + FIXED_BYTES);
+        FIXED_BYTES + self.code.len() + keys.sum::<usize>()
+    }
+}
+
+impl Job {
+    /// Tells whoever waits.
+    pub fn answer(self, outcome: Outcome) {
+        let _ = self.answer.send(outcome);
+    }
+
+    /// True if its caller is gone, or about to give up.
+    #[must_use]
+    pub fn is_abandoned(&self, now: Instant) -> bool {
+        self.answer.is_closed() || now >= self.task.deadline
+    }
+}
+
+impl Default for Programs {
+    fn default() -> Self {
+        Self {
+            interpreter: OnceLock::new(),
+            queues: RwLock::default(),
+            room: Arc::new(Semaphore::new(MAX_WAITING_BYTES)),
+        }
+    }
+}
+
+impl Programs {
+    /// Names the interpreter of [`Language::FrontEnd`]. Only the first call counts.
+    pub fn register(&self, interpreter: Arc<dyn Interpreter>) {
+        let _ = self.interpreter.set(interpreter);
+    }
+
+    /// The interpreter, once there is one.
+    #[must_use]
+    pub fn interpreter(&self) -> Option<&Arc<dyn Interpreter>> {
+        self.interpreter.get()
+    }
+
+    /// Queues a task; none if too much waits. `serve` gets the queue if it is new.
+    pub fn enqueue(
+        &self,
+        shard: ShardId,
+        task: Arc<Task>,
+        serve: impl FnOnce(Queue),
+    ) -> Option<oneshot::Receiver<Outcome>> {
+        let bytes = u32::try_from(task.weight()).ok()?;
+        let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).ok()?;
+        let name = (shard, task.namespace.record.namespace);
+        let (answer, answered) = oneshot::channel();
+        let job = Job {
+            task,
+            answer,
+            _room: room,
+        };
+        let send = |queue: Option<&mpsc::UnboundedSender<Job>>, job| match queue {
+            Some(queue) => queue.send(job).err().map(|unsent| unsent.0),
+            None => Some(job),
+        };
+        let Some(job) = send(self.queues.read().get(&name), job) else {
+            return Some(answered);
+        };
+        let mut queues = self.queues.write();
+        if let Some(job) = send(queues.get(&name), job) {
+            let (sender, queue) = mpsc::unbounded_channel();
+            send(Some(&sender), job);
+            queues.insert(name, sender);
+            serve(queue);
+        }
+        Some(answered)
+    }
+
+    /// Removes a queue if it is empty. True if it is gone.
+    pub fn retire(&self, name: (ShardId, NamespaceId), queue: &Queue) -> bool {
+        let mut queues = self.queues.write();
+        queue.is_empty() && queues.remove(&name).is_some()
+    }
+}

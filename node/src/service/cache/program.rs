@@ -1,0 +1,25 @@
+//! Programs: code that reads and writes several keys atomically, on the node of their home.
+//!
+//! A [`Database`] is a namespace as a front end uses it. `submit` queues a program on this node, and its queue's task
+//! either has the `runner` fold what waits into one transaction, or has it sent to the home (`forward`).
+//!
+//! Invariant: a program is tried again only if its last attempt has surely changed nothing.
+
+mod budget;
+mod database;
+mod forward;
+mod language;
+mod runner;
+mod submit;
+
+pub use lockstep_model::cache::{
+    memory::transact::MAX_KEYS,
+    view::{Entry, Undeclared, View, WriteError},
+};
+
+pub(super) use self::submit::submit;
+pub use self::{
+    database::{Database, Page, Program},
+    forward::serve,
+};
+pub use super::coherence::programs::Interpreter;

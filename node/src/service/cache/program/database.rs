@@ -1,0 +1,218 @@
+//! A namespace as a front end uses it: reads on this node, programs at the home.
+//!
+//! Invariants: a read of several keys shows them at one moment; nothing here checks rights.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use lockstep_model::{
+    Answer, CacheAnswer, CacheQuery, Query, ShardId,
+    cache::{
+        id::{CacheKey, Kind, MAX_KEY_BYTES},
+        view::{Entry, View},
+    },
+    codec::decode_versioned,
+    page::MAX_PAGE,
+};
+
+use super::submit::{check_supported, checked, submit};
+use crate::{
+    cluster::router::{RouteError, Router},
+    error::fault::Fault,
+    process::clock,
+    service::cache::{
+        coherence::{namespaces::Namespace, programs::Language},
+        convert, definitions, here, scan,
+    },
+};
+
+/// Code for the registered [`super::Interpreter`].
+#[derive(Clone, Debug, Default)]
+pub struct Program {
+    /// All keys that it may touch: up to [`super::MAX_KEYS`] distinct ones.
+    pub keys: Vec<Vec<u8>>,
+    /// What it does.
+    pub code: Vec<u8>,
+    /// True if it may take milliseconds: it runs on a thread of its own then.
+    pub may_block: bool,
+}
+
+/// A page of a scan.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    /// In the order of their bytes.
+    pub keys: Vec<(Vec<u8>, Kind)>,
+    /// After which key the next page begins; none at the end.
+    pub next: Option<Vec<u8>>,
+}
+
+/// See the module. Cheap to clone.
+#[derive(Clone)]
+pub struct Database {
+    router: Arc<Router>,
+    namespace: Arc<Namespace>,
+}
+
+impl Database {
+    /// The namespace of a name.
+    ///
+    /// # Errors
+    /// If there is none, or it has no transactions.
+    pub async fn open(router: &Arc<Router>, name: &str) -> Result<Self, Fault> {
+        let namespace = definitions::find(router, name).await?;
+        check_supported(&namespace)?;
+        let router = Arc::clone(router);
+        Ok(Self { router, namespace })
+    }
+
+    /// False if it is to be opened again before its next use: it may have changed, or be gone.
+    #[must_use]
+    pub fn is_fresh(&self) -> bool {
+        self.router.cache.namespaces.is_current(&self.namespace)
+    }
+
+    /// What a key holds, if this node knows that for sure. Its TTL may be short by a thousandth of the line's age.
+    #[must_use]
+    pub fn hit(&self, key: &[u8]) -> Option<Entry> {
+        let (agent, namespace) = (&self.router.cache.agent, self.namespace.record.namespace);
+        let entry = agent.hit_entry(namespace, key)?;
+        if self.namespace.evicts() {
+            agent.note_use(namespace, key);
+        }
+        Some(entry)
+    }
+
+    /// Reads keys, all at one moment.
+    ///
+    /// # Errors
+    /// If they are outside their bounds or in several shards, or their home does not answer.
+    pub async fn read(&self, keys: &[&[u8]]) -> Result<View, Fault> {
+        let keys = checked(&self.namespace, self.keys(keys)?)?;
+        let entries = match self.hits(&keys) {
+            Some(entries) => entries,
+            None => Box::pin(self.fetch(&keys)).await?,
+        };
+        let entries = keys.into_iter().zip(entries).collect();
+        let namespace = self.namespace.record.namespace;
+        Ok(View::of(namespace, entries, clock::now().0))
+    }
+
+    /// What keys held at one moment, if all are here and none changes while they are read.
+    fn hits(&self, keys: &[CacheKey]) -> Option<Vec<Entry>> {
+        let entries = keys.iter().map(|key| self.hit(key.name()));
+        let entries: Vec<_> = entries.collect::<Option<_>>()?;
+        // The moment is when the last was read. Versions only grow, so the others still held their values then.
+        let mut earlier = keys.iter().zip(&entries).rev().skip(1);
+        let stands = earlier.all(|(key, entry)| {
+            let again = self.hit(key.name());
+            again.is_some_and(|again| again.version == entry.version)
+        });
+        stands.then_some(entries)
+    }
+
+    async fn fetch(&self, keys: &[CacheKey]) -> Result<Vec<Entry>, Fault> {
+        here::fetch(&self.router, &self.namespace, keys).await?;
+        if let Some(entries) = self.hits(keys) {
+            return Ok(entries);
+        }
+        // Writers take the lines away as fast as they come.
+        let code = (Language::Read, Bytes::new(), false);
+        let reply = submit(&self.router, &self.namespace, code, keys.to_vec()).await?;
+        decode_versioned(&reply).map_err(|bad| {
+            let what = bad.to_string();
+            RouteError::Incompatible { what }.into()
+        })
+    }
+
+    /// Runs a program at the home, atomically, and returns its reply once its writes are committed.
+    ///
+    /// # Errors
+    /// `UNKNOWN_OUTCOME` if it may have taken effect. After any other it has not.
+    pub async fn run(&self, program: Program) -> Result<Vec<u8>, Fault> {
+        let keys = self.keys(&program.keys)?;
+        let code = (Language::FrontEnd, program.code.into(), program.may_block);
+        submit(&self.router, &self.namespace, code, keys).await
+    }
+
+    /// Up to `limit` keys that begin with `prefix` and are greater than `after`.
+    ///
+    /// # Errors
+    /// If a shard does not answer.
+    pub async fn scan(&self, prefix: &[u8], after: &[u8], limit: usize) -> Result<Page, Fault> {
+        if prefix.len() > MAX_KEY_BYTES {
+            return Ok(Page::default());
+        }
+        let namespace = self.namespace.record.namespace;
+        let limit = u32::try_from(limit).unwrap_or(MAX_PAGE).clamp(1, MAX_PAGE);
+        let query = Query::Cache(CacheQuery::Scan {
+            namespace,
+            prefix: prefix.to_vec(),
+            after: CacheKey::new(namespace, after).ok(),
+            limit,
+        });
+        let page = scan::read(&self.router, &self.namespace.record, query, limit).await?;
+        let rows = page.rows.iter();
+        let keys: Vec<_> = rows
+            .map(|((key, view), _)| (key.name().to_vec(), view.kind))
+            .collect();
+        let next = keys.last().filter(|_| page.more).map(|it| it.0.clone());
+        Ok(Page { keys, next })
+    }
+
+    /// How many keys have a value, those that have just expired among them.
+    ///
+    /// # Errors
+    /// If a shard does not answer.
+    pub async fn count(&self) -> Result<u64, Fault> {
+        let record = &self.namespace.record;
+        let namespace = record.namespace;
+        let describe = Query::Cache(CacheQuery::Describe { namespace });
+        let shards = scan::shards(&self.router, record).into_iter();
+        let answers = shards.map(|shard| self.router.query(shard, describe.clone()));
+        let mut keys = 0;
+        for answer in try_join_all(answers).await? {
+            if let Answer::Cache(CacheAnswer::Namespace(Some(view))) = answer {
+                keys += view.usage.keys;
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Deletes all keys, a page at a time.
+    ///
+    /// # Errors
+    /// If a shard does not answer. Some keys may be deleted then.
+    pub async fn flush(&self) -> Result<(), Fault> {
+        let (directory, record) = (self.router.directory(), &self.namespace.record);
+        let mut after = Some(Vec::new());
+        while let Some(last) = after {
+            let page = self.scan(&[], &last, MAX_PAGE as usize).await?;
+            let names: Vec<_> = page.keys.into_iter().map(|(name, _)| name).collect();
+            let mut groups: BTreeMap<(ShardId, usize), Vec<CacheKey>> = BTreeMap::new();
+            for (at, key) in self.keys(&names)?.into_iter().enumerate() {
+                let one_shard = record.definition.one_shard;
+                // Without `one_shard`, a transaction has one key.
+                let group = if one_shard { 0 } else { at };
+                let shard = directory.shard_of_cache_key(&key, one_shard);
+                groups.entry((shard, group)).or_default().push(key);
+            }
+            let mut deletions = Vec::new();
+            for keys in groups.into_values() {
+                let code = (Language::Delete, Bytes::new(), false);
+                deletions.push(submit(&self.router, &self.namespace, code, keys));
+            }
+            try_join_all(deletions).await?;
+            after = page.next;
+        }
+        Ok(())
+    }
+
+    fn keys(&self, names: &[impl AsRef<[u8]>]) -> Result<Vec<CacheKey>, Fault> {
+        let namespace = self.namespace.record.namespace;
+        let names = names.iter();
+        names
+            .map(|name| convert::key("", namespace, name.as_ref()))
+            .collect()
+    }
+}

@@ -1,0 +1,192 @@
+//! Sends batches of programs to the node of their home, and takes them in there.
+//!
+//! Invariant: a program that may have reached the home is never sent again, unless the home says that it was not done.
+
+use std::{collections::VecDeque, error::Error, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use lockstep_model::{
+    NodeId, ShardId,
+    codec::{decode_versioned, encode_versioned},
+    meta::NamespaceRecord,
+};
+use lockstep_proto::raft::v1::{self as wire, cache_program_outcome::Outcome as Wire};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Instant, sleep},
+};
+use tonic::Status;
+
+use super::submit::{attempt, checked, shard_of};
+use crate::{
+    cluster::router::Router,
+    error::fault::Fault,
+    service::cache::{
+        coherence::{
+            agent::{CALL_TIMEOUT, CallError},
+            namespaces::Namespace,
+            programs::{Job, Language, Outcome, Task},
+        },
+        convert, through,
+    },
+};
+
+/// How long a home that has a successor may still take to answer. One that has handed over does so at once.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// Sends a batch to its home, and answers its jobs later.
+pub(super) fn start(
+    router: &Arc<Router>,
+    shard: ShardId,
+    batch: VecDeque<Job>,
+    turn: OwnedSemaphorePermit,
+) {
+    let directory = router.directory();
+    let home = directory.leader(shard).filter(|it| *it != directory.me);
+    let mut jobs = Vec::with_capacity(batch.len());
+    for job in batch {
+        match home.is_none() || job.task.is_forwarded {
+            true => job.answer(Outcome::Again),
+            false => jobs.push(job),
+        }
+    }
+    let Some(home) = home.filter(|_| !jobs.is_empty()) else {
+        return;
+    };
+    let router = Arc::clone(router);
+    tokio::spawn(async move {
+        let unknown = || Outcome::Failed(CallError::Unknown(shard).into());
+        let outcomes = tokio::select! {
+            outcomes = send(&router, home, &jobs) => outcomes,
+            () = given_up(&router, shard, home) => None,
+        };
+        drop(turn);
+        let mut outcomes = outcomes.unwrap_or_default().into_iter();
+        for job in jobs {
+            let outcome = match (outcomes.next(), job.task.language) {
+                (Some(outcome), _) => outcome,
+                (None, Language::Read) => Outcome::Again,
+                (None, Language::FrontEnd | Language::Transact | Language::Delete) => unknown(),
+            };
+            job.answer(outcome);
+        }
+    });
+}
+
+/// Returns when no answer is expected from a node any more.
+async fn given_up(router: &Router, shard: ShardId, home: NodeId) {
+    let began = Instant::now();
+    let is_replaced = || {
+        router
+            .directory()
+            .leader(shard)
+            .is_some_and(|it| it != home)
+    };
+    while began.elapsed() < CALL_TIMEOUT && !is_replaced() {
+        sleep(GRACE / 4).await;
+    }
+    sleep(GRACE).await;
+}
+
+/// What became of each job; none if that is unknown.
+async fn send(router: &Router, home: NodeId, jobs: &[Job]) -> Option<Vec<Outcome>> {
+    let not_sent = || Some(vec![Outcome::Again; jobs.len()]);
+    let node = router.directory().node(home);
+    let peer = node.and_then(|node| router.peers().get(home, &node.peer_address).ok());
+    let (Some(peer), Some(last)) = (peer, jobs.last()) else {
+        return not_sent();
+    };
+    let request = wire::RunCacheProgramsRequest {
+        to: Some(router.peers().addressee(home, ShardId::META)),
+        namespace: encode_versioned(&last.task.namespace.record).into(),
+        programs: jobs.iter().map(|job| encode(&job.task)).collect(),
+    };
+    let outcomes = match peer.client().run_cache_programs(request).await {
+        Ok(answer) => answer.into_inner().outcomes,
+        Err(status) if never_connected(&status) => return not_sent(),
+        Err(_) => return None,
+    };
+    let outcomes = outcomes.into_iter().map(|outcome| {
+        Some(match outcome.outcome? {
+            Wire::Reply(reply) => Outcome::Reply(reply.into()),
+            Wire::NotDone(_) => Outcome::Again,
+            Wire::Failure(failure) => Outcome::Failed(through::failed(failure)),
+        })
+    });
+    outcomes.collect()
+}
+
+fn never_connected(status: &Status) -> bool {
+    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
+    causes.any(|cause| cause.is::<tonic::ConnectError>())
+}
+
+fn encode(task: &Task) -> wire::CacheProgram {
+    let language = match task.language {
+        Language::FrontEnd => wire::CacheLanguage::FrontEnd,
+        Language::Transact => wire::CacheLanguage::Transact,
+        Language::Read => wire::CacheLanguage::Read,
+        Language::Delete => wire::CacheLanguage::Delete,
+    };
+    let keys = task.keys.iter();
+    let left = task.deadline.saturating_duration_since(Instant::now());
+    wire::CacheProgram {
+        language: language.into(),
+        keys: keys.map(|key| Bytes::copy_from_slice(key.name())).collect(),
+        code: task.code.clone(),
+        may_block: task.may_block,
+        patience_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
+    }
+}
+
+fn decode(namespace: &Arc<Namespace>, program: wire::CacheProgram) -> Result<Task, Fault> {
+    let language = match program.language() {
+        wire::CacheLanguage::FrontEnd => Language::FrontEnd,
+        wire::CacheLanguage::Transact => Language::Transact,
+        wire::CacheLanguage::Read => Language::Read,
+        wire::CacheLanguage::Delete => Language::Delete,
+        wire::CacheLanguage::Unspecified => {
+            return Err(Fault::invalid("language", "is not known to this node"));
+        }
+    };
+    let keys = program.keys.iter();
+    let keys = keys.map(|key| convert::key("", namespace.record.namespace, key));
+    Ok(Task {
+        keys: checked(namespace, keys.collect::<Result<_, _>>()?)?,
+        namespace: Arc::clone(namespace),
+        language,
+        code: program.code,
+        may_block: program.may_block,
+        deadline: Instant::now() + CALL_TIMEOUT.min(Duration::from_millis(program.patience_ms)),
+        is_forwarded: true,
+    })
+}
+
+/// Runs the programs of another node's clients, if their home is here.
+///
+/// # Errors
+/// If the request is malformed: two versions disagree.
+pub async fn serve(
+    router: &Arc<Router>,
+    request: wire::RunCacheProgramsRequest,
+) -> Result<wire::RunCacheProgramsResponse, Fault> {
+    let record = decode_versioned::<NamespaceRecord>(&request.namespace);
+    let record = record.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
+    let namespace = Arc::new(Namespace::new(record));
+    let tasks = request.programs.into_iter();
+    let tasks: Result<Vec<_>, _> = tasks.map(|it| decode(&namespace, it)).collect();
+    let attempts = tasks?.into_iter();
+    let attempts = attempts.map(|task| attempt(router, shard_of(router, &task), Arc::new(task)));
+    let outcomes = join_all(attempts).await.into_iter().map(|outcome| {
+        let outcome = Some(match outcome {
+            Outcome::Reply(reply) => Wire::Reply(reply.into()),
+            Outcome::Again => Wire::NotDone(true),
+            Outcome::Failed(fault) => Wire::Failure(convert::failure(fault)),
+        });
+        wire::CacheProgramOutcome { outcome }
+    });
+    Ok(wire::RunCacheProgramsResponse {
+        outcomes: outcomes.collect(),
+    })
+}

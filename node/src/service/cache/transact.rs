@@ -1,0 +1,44 @@
+//! The native transaction: conditions on several keys, and operations that take effect together.
+//!
+//! Invariant: it is a program like those of the front ends, and shares their log entries.
+
+use std::sync::Arc;
+
+use lockstep_proto::cache::v1 as pb;
+use prost::Message as _;
+
+use super::{coherence::programs::Language, definitions, program::submit, transaction::Steps};
+use crate::{
+    cluster::router::{RouteError, Router},
+    error::fault::Fault,
+};
+
+/// Most conditions, and most operations, of a request: one for each key that it may have.
+const MAX_STEPS: usize = super::program::MAX_KEYS;
+
+/// Carries a transaction out.
+///
+/// # Errors
+/// If it is malformed, or one of its operations fails: nothing has changed then, unless the outcome is unknown.
+pub async fn transact(
+    router: &Arc<Router>,
+    request: pb::TransactRequest,
+) -> Result<pb::TransactResponse, Fault> {
+    for (field, count) in [
+        ("conditions", request.conditions.len()),
+        ("operations", request.operations.len()),
+    ] {
+        if count > MAX_STEPS {
+            let words = format!("must be at most {MAX_STEPS}, not {count}");
+            return Err(Fault::invalid(field, words));
+        }
+    }
+    let namespace = definitions::find(router, &request.namespace).await?;
+    let keys = Steps::new(&namespace.record, &request)?.keys();
+    let code = (Language::Transact, request.encode_to_vec().into(), false);
+    let reply = submit(router, &namespace, code, keys).await?;
+    pb::TransactResponse::decode(reply.as_slice()).map_err(|bad| {
+        let what = bad.to_string();
+        RouteError::Incompatible { what }.into()
+    })
+}
