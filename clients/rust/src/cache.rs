@@ -5,6 +5,7 @@
 
 mod activity;
 mod entry;
+mod load;
 mod namespaces;
 mod near;
 mod typed;
@@ -24,6 +25,7 @@ use tonic::Status;
 pub use self::{
     activity::CacheActivity,
     entry::{CacheEntry, CacheKeyInfo, CacheLine, CacheRow, LineState, Written},
+    load::LoadError,
     namespaces::{
         Eviction, Namespace, NamespaceDescription, NamespaceInfo, NamespaceSettings, Namespaces,
         Redis, RedisStatus, WritePolicy,
@@ -33,7 +35,7 @@ pub use self::{
     watch::{CacheEvent, CacheWatch},
     write::{Delete, Increment, Put},
 };
-use self::{near::Near, write::operation};
+use self::{load::Loads, near::Near, write::operation};
 pub use crate::error::cache::CacheError;
 use crate::{
     cache_pipe::odd_answer, channels::Way, client::Client, error::RequestError, locks::view::Page,
@@ -49,6 +51,7 @@ pub struct Cache {
     client: Client,
     namespace: Arc<str>,
     near: Option<Arc<Near>>,
+    loads: Arc<Loads>,
 }
 
 impl Client {
@@ -58,6 +61,7 @@ impl Client {
             client: self.clone(),
             namespace: namespace.into(),
             near: None,
+            loads: Arc::default(),
         }
     }
 }

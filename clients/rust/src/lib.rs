@@ -94,7 +94,7 @@ pub use self::{
     },
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
-        CacheRow, CacheWatch, Delete, Eviction, Increment, LineState, Namespace,
+        CacheRow, CacheWatch, Delete, Eviction, Increment, LineState, LoadError, Namespace,
         NamespaceDescription, NamespaceInfo, NamespaceSettings, Namespaces, NearCacheStats, Put,
         Redis, RedisStatus, TypedCache, TypedEntry, TypedReadError, WritePolicy, Written,
     },
@@ -128,6 +128,9 @@ pub use self::{
         Transferred, UpgradeStatus,
     },
 };
+
+#[cfg(unix)]
+pub use self::queues::shutdown::shutdown_signal;
 
 /// The examples in the documents, as documentation tests.
 #[cfg(doctest)]

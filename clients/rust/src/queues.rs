@@ -11,6 +11,8 @@ mod info;
 mod message;
 mod producer;
 mod settings;
+#[cfg(unix)]
+pub(crate) mod shutdown;
 
 use std::time::Duration;
 

@@ -179,6 +179,10 @@ fn describe(status: &Status) -> String {
         Some(cause) if !status.message().contains(&cause.to_string()) => {
             format!("{}: {cause}", status.message())
         }
+        // A node says nothing about a method that it does not know.
+        None if status.code() == Code::Unimplemented && status.message().is_empty() => {
+            "the node does not know this call: it runs an older release than this client; upgrade the cluster".to_owned()
+        }
         Some(_) | None => status.message().to_owned(),
     }
 }
@@ -339,5 +343,17 @@ impl From<Failure> for DowngradeError {
             },
             _ => Self::Other(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_that_an_older_node_lacks_says_what_to_do() {
+        let message = |text| ServerError::from_status(&Status::unimplemented(text)).message;
+        assert!(message("").ends_with("upgrade the cluster"));
+        assert_eq!(message("not offered"), "not offered");
     }
 }

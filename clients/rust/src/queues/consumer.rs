@@ -7,7 +7,12 @@ mod held;
 mod leases;
 mod link;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,7 +25,7 @@ use tracing::Instrument as _;
 pub(super) use self::held::{Lease, Verdict};
 use self::leases::Leases;
 use super::{
-    delivery::{Delivery, error_text},
+    delivery::{Delivery, PANICKED, error_text},
     error::SettleError,
 };
 use crate::{client::Client, error::RequestError, lease_time::LeaseTime};
@@ -144,7 +149,8 @@ impl Consumer {
     /// it keeps the text of the error.
     ///
     /// When `stop` resolves, what was not begun is given back, and what was is finished. If this future is
-    /// dropped instead, all of it is given back at once. `std::future::pending()` never stops.
+    /// dropped instead, all of it is given back at once. [`shutdown_signal`](crate::shutdown_signal) stops at SIGTERM;
+    /// `std::future::pending()` never does.
     ///
     /// # Errors
     /// As [`Self::next`].
@@ -161,19 +167,23 @@ impl Consumer {
         tokio::pin!(stop);
         let mut handlers = JoinSet::new();
         let ended = loop {
-            tokio::select! {
-                            () = &mut stop => break Ok(()),
-                            Some(_) = handlers.join_next() => {}
-                            next = self.next() => match next {
-                                Ok(delivery) => {
-                                    let delivery = Arc::new(delivery);
-                                    let handling = handle(Arc::clone(&delivery));
-                                    let span = delivery.span().clone();
-            handlers.spawn(conclude(delivery, handling).instrument(span));
-                                }
-                                Err(error) => break Err(error),
-                            },
-                        }
+            let next = tokio::select! {
+                () = &mut stop => break Ok(()),
+                Some(_) = handlers.join_next() => continue,
+                next = self.next() => next,
+            };
+            let delivery = match next {
+                Ok(delivery) => Arc::new(delivery),
+                Err(error) => break Err(error),
+            };
+            // A handler may panic while it makes its future, outside of its task.
+            match catch_unwind(AssertUnwindSafe(|| handle(Arc::clone(&delivery)))) {
+                Ok(handling) => {
+                    let span = delivery.span().clone();
+                    handlers.spawn(conclude(delivery, handling).instrument(span));
+                }
+                Err(_) => drop(delivery.settle(Verdict::Nack(Duration::ZERO, PANICKED.to_owned()))),
+            }
         };
         tokio::join!(self.close(), async {
             while handlers.join_next().await.is_some() {}

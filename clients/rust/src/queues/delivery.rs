@@ -19,6 +19,8 @@ use crate::trace;
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 /// The longest such delay: 16 tries, the default of a queue, then take about ten minutes.
 const MAX_DELAY: Duration = Duration::from_secs(60);
+/// The error text that a message keeps after a panic.
+pub(super) const PANICKED: &str = "the handler panicked";
 
 /// A message, and the lease on it. The lease is extended for as long as this value lives, so a handler
 /// that may hang needs a timeout of its own.
@@ -202,7 +204,7 @@ impl Drop for Delivery {
     fn drop(&mut self) {
         // One that would be given back after each panic would come for ever.
         let verdict = if std::thread::panicking() {
-            Verdict::Nack(Duration::ZERO, "the handler panicked".to_owned())
+            Verdict::Nack(Duration::ZERO, PANICKED.to_owned())
         } else {
             Verdict::GiveBack
         };

@@ -1,5 +1,6 @@
 //! Tests on real nodes. They are one program, because every optimized test program takes long to compile and link.
 
+mod applications;
 mod backup;
 mod bad_input;
 mod cache;

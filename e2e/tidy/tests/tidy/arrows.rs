@@ -151,8 +151,9 @@ const CLIENT: Crate = Crate {
         // A client has the stream of its cache.
         &["cache_pipe"],
         &["client"],
-        // The services.
-        &["accounts", "cache", "queues", "session", "watch"],
+        // The services. The cache loads under a lock of a session.
+        &["session"],
+        &["accounts", "cache", "queues", "watch"],
         &["active_hold", "contents"],
         &["acquire"],
         &["barrier", "election", "guard", "semaphore"],
