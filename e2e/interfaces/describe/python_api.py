@@ -75,7 +75,10 @@ def _function(path: str, function: Any, skip: int) -> Iterator[str]:
     for position, parameter in enumerate(list(signature.parameters.values())[skip:], 1):
         kind, name = parameter.kind, parameter.name
         stars = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(kind, "")
-        yield f"{path}({stars}{name}: {_type(parameter.annotation)})"
+        annotation = _type(parameter.annotation)
+        # A parameter that also takes None still takes all that it did without.
+        for accepted in {annotation, annotation.removesuffix(" | None")}:
+            yield f"{path}({stars}{name}: {accepted})"
         if kind in {parameter.POSITIONAL_ONLY, parameter.POSITIONAL_OR_KEYWORD}:
             yield f"{path}({name}) at position {position}"
         if kind == parameter.POSITIONAL_ONLY:

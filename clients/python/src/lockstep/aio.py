@@ -1,6 +1,11 @@
 """Lockstep for asyncio: begin with `connect`."""
 
+from lockstep.admin import Admin, ClusterStatus, Identity, NodeStatus, ShardStatus, Token, User
 from lockstep.cache import Cache, Entry, Version, Written
+from lockstep.caches.entry import CacheActivity, CacheLine, KeyInfo, Row
+from lockstep.caches.namespace import NamespaceDefinition, NamespaceInfo, NamespaceSettings, RedisSettings, RedisStatus
+from lockstep.caches.near import NearCacheStats
+from lockstep.caches.watch import CacheWatch
 from lockstep.client import Client, connect
 from lockstep.locks.acquire import Session
 from lockstep.locks.election import Candidate, Leader, Observer
@@ -11,15 +16,21 @@ from lockstep.locks.watch import Watch
 from lockstep.queues.consumer import Consumer
 from lockstep.queues.dead_letter import DeadLetter, Origin, Redriven
 from lockstep.queues.delivery import Delivery
+from lockstep.queues.info import PartitionInfo, PeekedMessage, QueueDefinition, QueueInfo, QueueSettings, Totals
 from lockstep.queues.message import Message
 from lockstep.queues.outbox import Published
 from lockstep.queues.producer import Producer
 from lockstep.queues.queue import Depth, Queue
 
 __all__ = [
+    "Admin",
     "Cache",
+    "CacheActivity",
+    "CacheLine",
+    "CacheWatch",
     "Candidate",
     "Client",
+    "ClusterStatus",
     "Consumer",
     "DeadLetter",
     "Deadlock",
@@ -28,20 +39,39 @@ __all__ = [
     "Entry",
     "Hold",
     "Holder",
+    "Identity",
+    "KeyInfo",
     "Leader",
     "Leadership",
     "Lock",
     "LockInfo",
     "Message",
+    "NamespaceDefinition",
+    "NamespaceInfo",
+    "NamespaceSettings",
+    "NearCacheStats",
+    "NodeStatus",
     "Observer",
     "Origin",
     "Page",
+    "PartitionInfo",
+    "PeekedMessage",
     "Producer",
     "Published",
     "Queue",
+    "QueueDefinition",
+    "QueueInfo",
+    "QueueSettings",
+    "RedisSettings",
+    "RedisStatus",
     "Redriven",
+    "Row",
     "Session",
     "SessionInfo",
+    "ShardStatus",
+    "Token",
+    "Totals",
+    "User",
     "Version",
     "Waiter",
     "Watch",

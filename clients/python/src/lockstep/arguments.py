@@ -5,11 +5,12 @@ that rounds to 0 often stands for a default or for ever.
 """
 
 import math
+from collections.abc import Mapping
 from typing import Any
 
 from lockstep.errors import InvalidArgumentError
 
-__all__ = ["WrongTypeError", "as_bytes", "integer", "millis", "text"]
+__all__ = ["WrongTypeError", "as_bytes", "choice", "flag", "integer", "millis", "text"]
 
 
 class WrongTypeError(InvalidArgumentError, TypeError):
@@ -30,6 +31,20 @@ def text(what: str, value: Any) -> str:
     if not isinstance(value, str):
         raise WrongTypeError(f"{what} must be a str, not {type(value).__name__}")
     return value
+
+
+def flag(what: str, value: Any) -> bool:
+    """True or False."""
+    if not isinstance(value, bool):
+        raise WrongTypeError(f"{what} must be True or False, not {type(value).__name__}")
+    return value
+
+
+def choice(what: str, value: Any, choices: Mapping[str, str]) -> str:
+    """What one of several words stands for."""
+    if not isinstance(value, str) or value not in choices:
+        raise InvalidArgumentError(f"{what} must be {' or '.join(map(repr, choices))}, not {value!r}")
+    return choices[value]
 
 
 def integer(what: str, value: Any, least: int, most: int) -> int:

@@ -3,20 +3,24 @@
 Invariant: nothing is decided here. Any thread may use any of these objects.
 """
 
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from concurrent.futures import Future
 from pathlib import Path
 from threading import BoundedSemaphore
+from threading import Event as StopEvent
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Any, Self, TypeVar
 
-from lockstep import aio
+from lockstep import aio, thread_worker
 from lockstep.arguments import as_bytes
 from lockstep.background import Face, begin, blocking, each, wait_for
-from lockstep.events import Event, Position
+from lockstep.events import CacheEvent, Event, Position
+from lockstep.queues.worker import check_handler
 
 __all__ = [
+    "Admin",
     "Cache",
+    "CacheWatch",
     "Candidate",
     "Client",
     "Consumer",
@@ -32,7 +36,9 @@ __all__ = [
     "connect",
 ]
 
-C = TypeVar("C", aio.Client, aio.Session, aio.Producer, aio.Consumer, aio.Watch, aio.Observer, aio.Candidate)
+C = TypeVar(
+    "C", aio.Client, aio.Session, aio.Producer, aio.Consumer, aio.Watch, aio.Observer, aio.Candidate, aio.CacheWatch
+)
 H = TypeVar("H", bound=aio.Hold)
 
 # Most messages without an answer: a full request, and the next one.
@@ -239,6 +245,26 @@ class Delivery(Face[aio.Delivery]):
         return self.inner.attempts
 
     @property
+    def partition(self) -> int:
+        """Where the message is."""
+        return self.inner.partition
+
+    @property
+    def sequence(self) -> int:
+        """Its place in the partition."""
+        return self.inner.sequence
+
+    @property
+    def age(self) -> float:
+        """How long ago it was published, in seconds, as of its delivery."""
+        return self.inner.age
+
+    @property
+    def retry_delay(self) -> float:
+        """The default delay of `nack`, in seconds."""
+        return self.inner.retry_delay
+
+    @property
     def origin(self) -> aio.Origin | None:
         """In a dead-letter queue: where it was given up, and why."""
         return self.inner.origin
@@ -262,10 +288,20 @@ class Delivery(Face[aio.Delivery]):
 class Consumer(_Closable[aio.Consumer]):
     """Takes messages from one queue: iterate over it, or call `receive`. Several threads may share it."""
 
+    drain = blocking(aio.Consumer.drain)
+
     def receive(self, timeout: float | None = None) -> Delivery | None:
         """The next message; None if none comes within `timeout` seconds."""
         delivery = wait_for(self.inner.receive(timeout))
         return None if delivery is None else Delivery(delivery)
+
+    def receive_many(self, limit: int, timeout: float | None = None, *, linger: float = 0.05) -> list[Delivery]:
+        """Up to `limit` messages; see `lockstep.aio.Consumer.receive_many`."""
+        return list(map(Delivery, wait_for(self.inner.receive_many(limit, timeout, linger=linger))))
+
+    def ack_many(self, deliveries: Iterable[Delivery]) -> None:
+        """Acknowledge several messages at once. If that fails for some, raise the first error."""
+        wait_for(self.inner.ack_many([delivery.inner for delivery in deliveries]))
 
     def __iter__(self) -> Iterator[Delivery]:
         """Take one message after another, until the consumer is closed."""
@@ -284,13 +320,24 @@ class Queue(Face[aio.Queue]):
     """One queue."""
 
     create = blocking(aio.Queue.create)
+    describe = blocking(aio.Queue.describe)
+    update = blocking(aio.Queue.update)
+    pause = blocking(aio.Queue.pause)
+    resume = blocking(aio.Queue.resume)
     delete = blocking(aio.Queue.delete)
+    peek = blocking(aio.Queue.peek)
+    purge = blocking(aio.Queue.purge)
     depth = blocking(aio.Queue.depth)
     dead_letters = blocking(aio.Queue.dead_letters)
     redrive = blocking(aio.Queue.redrive)
     redrive_dead_letter = blocking(aio.Queue.redrive_dead_letter)
     delete_dead_letter = blocking(aio.Queue.delete_dead_letter)
     purge_dead_letters = blocking(aio.Queue.purge_dead_letters)
+
+    @property
+    def name(self) -> str:
+        """Its name."""
+        return self.inner.name
 
     def producer(self) -> Producer:
         """Send messages to it."""
@@ -300,16 +347,129 @@ class Queue(Face[aio.Queue]):
         """Take messages from it, as many at a time as you ask for, up to `concurrency`: 1 to 65,536."""
         return Consumer(wait_for(self.inner.consumer(concurrency)))
 
+    def work(
+        self, handler: Callable[[Delivery], object], *, concurrency: int = 16, stop: StopEvent | None = None
+    ) -> None:
+        """Run `handler` on each message, in `concurrency` threads, until SIGTERM or SIGINT; or until `stop` is set.
+
+        A message is acknowledged when its handler returns, unless that has settled it. After an exception it is logged,
+        and tried again later.
+
+        When it stops, what was not begun is given back and running handlers are awaited. A second signal does not wait.
+        Signals reach only the main thread: in another, pass `stop`.
+        """
+        check_handler(handler, is_blocking=True)
+        thread_worker.work(self.inner, lambda delivery: handler(Delivery(delivery)), concurrency, stop)
+
+
+class CacheWatch(_Closable[aio.CacheWatch]):
+    """The changes of a prefix: iterate over it."""
+
+    def __iter__(self) -> Iterator[CacheEvent]:
+        """Take one event after another, until the watch is closed."""
+        return each(self.inner)
+
 
 class Cache(Face[aio.Cache]):
     """The keys of one namespace; see `lockstep.aio.Cache`."""
 
     create = blocking(aio.Cache.create)
-    get = blocking(aio.Cache.get)
+    describe = blocking(aio.Cache.describe)
+    update = blocking(aio.Cache.update)
+    delete_namespace = blocking(aio.Cache.delete_namespace)
+    ttl = blocking(aio.Cache.ttl)
+    scan = blocking(aio.Cache.scan)
+    inspect = blocking(aio.Cache.inspect)
     put = blocking(aio.Cache.put)
     delete = blocking(aio.Cache.delete)
     increment = blocking(aio.Cache.increment)
     touch = blocking(aio.Cache.touch)
+
+    @property
+    def namespace(self) -> str:
+        """The name of the namespace."""
+        return self.inner.namespace
+
+    @property
+    def near_cache_stats(self) -> aio.NearCacheStats:
+        """What the near cache did, and has; all zero without one."""
+        return self.inner.near_cache_stats
+
+    def with_near_cache(self, capacity: int) -> "Cache":
+        """The same keys, of which up to `capacity` bytes are kept in this process; see `lockstep.aio.Cache`."""
+        inner = self.inner
+
+        async def on_the_loop() -> aio.Cache:
+            return inner.with_near_cache(capacity)
+
+        return Cache(wait_for(on_the_loop()))
+
+    def get(self, key: bytes | str) -> aio.Entry | None:
+        """The value of a key, with its version; None if it has none."""
+        # A hit stays in this thread: the way to the loop and back would take most of its time.
+        copy = self.inner.near_copy(key)
+        return wait_for(self.inner.get(key)) if copy is None else copy.entry
+
+    def get_many(self, keys: Iterable[bytes | str]) -> list[aio.Entry | None]:
+        """The values of several keys, in their order. Each is read by itself."""
+        # A generator runs here, not on the loop: it may block.
+        return wait_for(self.inner.get_many(keys if isinstance(keys, bytes | str) else list(keys)))
+
+    def put_many(
+        self,
+        entries: Mapping[Any, bytes | str] | Iterable[tuple[bytes | str, bytes | str]],
+        *,
+        ttl: float | None = None,
+    ) -> None:
+        """Give several keys their values. Each is written by itself: after an error, the others may be written."""
+        wait_for(self.inner.put_many(list(entries.items() if isinstance(entries, Mapping) else entries), ttl=ttl))
+
+    def get_or_load(
+        self,
+        key: bytes | str,
+        load: Callable[[], bytes | str],
+        *,
+        ttl: float | None = None,
+        timeout: float | None = None,
+    ) -> bytes:
+        """The value of a key. If it has none, one caller among all processes runs `load`, in its own thread.
+
+        See `lockstep.aio.Cache.get_or_load`.
+        """
+        if (entry := self.get(key)) is not None:
+            return entry.value
+        miss = self.inner.begin_load(key, ttl, timeout)
+        try:
+            if (entry := wait_for(miss.wait())) is not None:
+                return entry.value
+            return wait_for(miss.store(load()))
+        finally:
+            wait_for(miss.end())
+
+    def watch(self, prefix: bytes | str = b"") -> CacheWatch:
+        """Follow the keys that begin with a prefix. Scan once this has returned, and no change slips through."""
+        return CacheWatch(wait_for(self.inner.watch(prefix)))
+
+
+class Admin(Face[aio.Admin]):
+    """What operators do; see `lockstep.aio.Admin`."""
+
+    status = blocking(aio.Admin.status)
+    drain_node = blocking(aio.Admin.drain_node)
+    activate_node = blocking(aio.Admin.activate_node)
+    replace_node = blocking(aio.Admin.replace_node)
+    remove_node = blocking(aio.Admin.remove_node)
+    transfer_leaders = blocking(aio.Admin.transfer_leaders)
+    finalize_upgrade = blocking(aio.Admin.finalize_upgrade)
+    who_am_i = blocking(aio.Admin.who_am_i)
+    users = blocking(aio.Admin.users)
+    put_user = blocking(aio.Admin.put_user)
+    delete_user = blocking(aio.Admin.delete_user)
+    roles = blocking(aio.Admin.roles)
+    put_role = blocking(aio.Admin.put_role)
+    delete_role = blocking(aio.Admin.delete_role)
+    add_token = blocking(aio.Admin.add_token)
+    revoke_token = blocking(aio.Admin.revoke_token)
 
 
 class Client(_Closable[aio.Client]):
@@ -323,6 +483,9 @@ class Client(_Closable[aio.Client]):
     list_sessions = blocking(aio.Client.list_sessions)
     close_session = blocking(aio.Client.close_session)
     deadlocks = blocking(aio.Client.deadlocks)
+    list_queues = blocking(aio.Client.list_queues)
+    list_namespaces = blocking(aio.Client.list_namespaces)
+    cache_activity = blocking(aio.Client.cache_activity)
     set_endpoints = blocking(aio.Client.set_endpoints)
 
     def session(self, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0) -> Session:
@@ -351,6 +514,10 @@ class Client(_Closable[aio.Client]):
         """The keys of a namespace of the cache."""
         return Cache(self.inner.cache(namespace))
 
+    def admin(self) -> Admin:
+        """The cluster's status, its nodes, and its users."""
+        return Admin(self.inner.admin())
+
 
 def connect(
     *endpoints: str,
@@ -360,6 +527,7 @@ def connect(
     certificate: Path | str | None = None,
     key: Path | str | None = None,
     token_file: Path | str | None = None,
+    token: str | None = None,
 ) -> Client:
     """Connect to a cluster, and wait until a node has answered; see `lockstep.aio.connect` for the options."""
     opening = aio.connect(
@@ -370,5 +538,6 @@ def connect(
         certificate=certificate,
         key=key,
         token_file=token_file,
+        token=token,
     )
     return Client(wait_for(opening))

@@ -1,103 +1,43 @@
 """Keys of the coherent cache.
 
 Invariant: every read sees the latest value that was acknowledged to anybody, and a write takes effect once, however
-often it is sent: it keeps its identity, and one try has ended before the next begins.
+often it is sent.
 """
 
-import secrets
-from collections.abc import Mapping
-from dataclasses import dataclass
-from itertools import count
-from typing import Any, Literal, NamedTuple, Required, TypedDict
+import asyncio
+import math
+import weakref
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Any, Literal, Self, Unpack
 
 from lockstep.arguments import WrongTypeError, as_bytes, integer, millis
-from lockstep.connection import clock
-from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import CACHE, Method, cache
-from lockstep.errors import InvalidArgumentError, RefusedError, UnknownOutcomeError, UnreachableError
+from lockstep.caches.caller import Caller
+from lockstep.caches.copies import Copy
+from lockstep.caches.entry import Entry, KeyInfo, Row, Version, Written, entry_of, version_of
+from lockstep.caches.load import LoadLock, Loads, lock_name
+from lockstep.caches.namespace import (
+    NamespaceDefinition,
+    NamespaceInfo,
+    NamespaceSettings,
+    RedisSettings,
+    apply,
+    confirm,
+)
+from lockstep.caches.near import NearCache, NearCacheStats
+from lockstep.caches.watch import CacheWatch
+from lockstep.connection.wire import CACHE, cache
+from lockstep.errors import InvalidArgumentError
+from lockstep.locks.view import Page
+from lockstep.opening import Opening
+from lockstep.revisions import change
 
-__all__ = ["Cache", "Entry", "RedisSettings", "Version", "Written"]
+__all__ = ["Cache", "Caller", "Entry", "Load", "RedisSettings", "Version", "Written"]
 
-# How long a write is tried, in seconds: the cluster remembers its identity for a minute.
-_MAX_LIMIT = 45.0
-
-
-class Version(NamedTuple):
-    """Orders the values that a key has had."""
-
-    term: int
-    grant: int
-    sequence: int
-
-
-@dataclass(frozen=True)
-class Entry:
-    """The value of a key."""
-
-    value: bytes
-    version: Version
-
-
-@dataclass(frozen=True)
-class Written:
-    """What became of a write. It is true if the write took effect."""
-
-    is_written: bool
-    version: Version
-    """The version that the key has now."""
-
-    def __bool__(self) -> bool:
-        """Whether it took effect; otherwise its condition did not hold, or there was no value."""
-        return self.is_written
-
-
-class RedisSettings(TypedDict, total=False):
-    """The Redis behind a namespace; docs/use/cache.md explains it. Certificates and the key are texts in PEM."""
-
-    url: Required[str]
-    password: str
-    authorities: str
-    client_certificate: str
-    client_key: str
-
-
-class Caller:
-    """Makes the calls of one client, and numbers its writes."""
-
-    def __init__(self, nodes: Nodes) -> None:
-        """Choose a random id."""
-        self.nodes = nodes
-        self._id = secrets.randbits(64) or 1
-        self._serials = count(1)
-        self._limit = min(nodes.request_timeout, _MAX_LIMIT)
-
-    async def read(self, method: Method, request: Any) -> Any:
-        """Read something."""
-        return await self.nodes.call(method, request, limit=self._limit)
-
-    async def write(self, method: Method, request: Any) -> Any:
-        """Write something, once."""
-        request.identity.client_id = self._id
-        request.identity.serial = next(self._serials)
-        given_up = clock.now() + self._limit
-
-        def on_try() -> None:
-            # A node that was stopped tells by it that the write comes too late. 0 would stand for the longest.
-            request.identity.patience_ms = max(1, round((given_up - clock.now()) * 1000))
-
-        def on_doubt() -> None:
-            request.identity.is_repeat = True
-
-        try:
-            return await self.nodes.call(method, request, limit=self._limit, on_try=on_try, on_doubt=on_doubt)
-        except UnreachableError as error:
-            if request.identity.is_repeat:
-                raise UnknownOutcomeError(f"{error}; the key may have been written: read it") from None
-            raise
-        except RefusedError as error:
-            if error.reason == "OUTCOME_FORGOTTEN" or (error.is_transient and request.identity.is_repeat):
-                raise UnknownOutcomeError(str(error)) from None
-            raise
+# A loop of hits lets other tasks run this often: one of them renews the near cache's lease.
+_HITS_PER_YIELD = 64
+# How long deleting a namespace may take at least, in seconds: a node answers after two, and has a third of this.
+_DELETING = 10.0
+_MAX_KEY_BYTES = 1_024
 
 
 class Cache:
@@ -108,9 +48,13 @@ class Cache:
     `clear_ttl` drops the old TTL: the value gets the namespace's default, or none. A write takes one of the three.
     """
 
-    def __init__(self, caller: Caller, namespace: str) -> None:
+    def __init__(self, caller: Caller, namespace: str, loads: Loads, users: "weakref.WeakSet[Any]") -> None:
         """Name the namespace, which may not exist yet."""
         self._caller = caller
+        self._loads = loads
+        self._users = users
+        self._near: NearCache | None = None
+        self._hits = 0
         self.namespace = namespace
 
     async def create(
@@ -121,33 +65,185 @@ class Cache:
         max_bytes: int = 0,
         eviction: Literal["none", "lru"] = "none",
         redis: RedisSettings | None = None,
+        write_back_delay: float = 0,
+        max_value_bytes: int = 0,
+        near_cache: bool = True,
+        require_encryption: bool = False,
     ) -> None:
         """Create the namespace: that is no error if it exists with the same settings.
 
-        `default_ttl` is for values whose writer names none; 0 is for ever. docs/use/cache.md explains the write policies.
-        `max_bytes` limits keys and values in each shard; 0 is no limit. A write beyond it is refused, unless
-        `eviction="lru"` deletes the least recently used keys to make room. `redis` puts a Redis behind it.
+        `default_ttl` is for values whose writer names none; 0 or `math.inf` is for ever. `max_bytes` limits keys and
+        values in each shard; 0 is no limit. A write beyond it is refused, unless `eviction="lru"` deletes the least
+        recently used keys to make room. `redis` puts a Redis behind it. docs/use/cache.md explains the others.
         """
-        if eviction not in ("none", "lru"):
-            raise InvalidArgumentError(f'eviction must be "none" or "lru", not {eviction!r}')
-        settings = cache.NamespaceSettings(
-            write_policy="WRITE_POLICY_" + (write_policy or "unspecified").upper().replace("-", "_"),
-            default_ttl_ms=millis("default_ttl", default_ttl),
+        wanted = NamespaceSettings(
+            default_ttl=default_ttl,
+            write_policy=write_policy,
             max_bytes=max_bytes,
-            eviction="EVICTION_" + eviction.upper(),
+            eviction=eviction,
             redis=redis,
+            write_back_delay=write_back_delay,
+            max_value_bytes=max_value_bytes,
+            near_cache=near_cache,
+            require_encryption=require_encryption,
         )
-        request = cache.CreateNamespaceRequest(name=self.namespace, settings=settings)
-        created = await self._caller.nodes.call(CACHE.CreateNamespace, request)
-        if eviction == "lru" and created.namespace.settings.eviction != settings.eviction:
-            message = "the node is too old to evict: upgrade the cluster, then update the namespace"
-            raise RefusedError(message, reason="CLUSTER_VERSION_TOO_LOW")
+        request = cache.CreateNamespaceRequest(name=self.namespace, settings=apply(wanted, cache.NamespaceSettings()))
+        confirm(wanted, (await self._caller.nodes.call(CACHE.CreateNamespace, request)).namespace)
+
+    async def describe(self) -> NamespaceInfo:
+        """The settings of the namespace, and what it holds."""
+        return NamespaceInfo.from_wire(await self._describe())
+
+    async def update(
+        self, *, if_revision: int | None = None, **changes: Unpack[NamespaceSettings]
+    ) -> NamespaceDefinition:
+        """Change some settings of the namespace; with `if_revision`, only if nobody else has since."""
+
+        async def read() -> Any:
+            return (await self._describe()).namespace
+
+        async def write(**request: Any) -> Any:
+            return (
+                await self._caller.nodes.call(CACHE.UpdateNamespace, cache.UpdateNamespaceRequest(**request))
+            ).namespace
+
+        return confirm(changes, await change(read, lambda settings: apply(changes, settings), write, if_revision))
+
+    async def delete_namespace(self, *, force: bool = False) -> None:
+        """Delete the namespace with all its keys; with `force`, even if something else manages it."""
+        manager = (await self._describe()).namespace.manager if force else ""
+        request, nodes = cache.DeleteNamespaceRequest(name=self.namespace, manager=manager), self._caller.nodes
+        await nodes.call(CACHE.DeleteNamespace, request, limit=max(_DELETING, nodes.request_timeout))
+
+    def with_near_cache(self, capacity: int) -> Self:
+        """The same keys, of which up to `capacity` bytes are kept in this process and read without the network.
+
+        Reads still see the latest value: a writer waits until the copy is dropped, for 420 ms at most. Make it once: it
+        lives as long as the result. Where the namespace refuses near caches, all reads go to a node.
+        """
+        self._caller.nodes.check()
+        near = NearCache(self._caller.nodes, self.namespace, integer("capacity", capacity, 1, 1 << 60))
+        self._users.add(near)
+        nearer = type(self)(self._caller, self.namespace, self._loads, self._users)
+        nearer._near = near
+        weakref.finalize(nearer, near.abandon)
+        return nearer
+
+    @property
+    def near_cache_stats(self) -> NearCacheStats:
+        """What the near cache did, and has; all zero without one."""
+        return NearCacheStats() if self._near is None else self._near.stats
+
+    def near_copy(self, key: bytes | str) -> Copy | None:
+        """What the near cache has of a key, without waiting. Any thread may ask."""
+        return None if self._near is None else self._near.hit(_bytes(key))
 
     async def get(self, key: bytes | str) -> Entry | None:
         """The value of a key, with its version; None if it has none."""
-        request = cache.GetRequest(namespace=self.namespace, key=_bytes(key))
-        found = await self._caller.read(CACHE.Get, request)
-        return Entry(found.value, _version(found)) if found.HasField("value") else None
+        key = _bytes(key)
+        if (copy := self.near_copy(key)) is not None:
+            self._hits += 1
+            if self._hits % _HITS_PER_YIELD == 0:
+                await asyncio.sleep(0)
+            return copy.entry
+        return self._missed(
+            key, await self._caller.read(CACHE.Get, cache.GetRequest(namespace=self.namespace, key=key))
+        )
+
+    async def get_many(self, keys: Iterable[bytes | str]) -> list[Entry | None]:
+        """The values of several keys, in their order. Each is read by itself."""
+        if isinstance(keys, bytes | str):
+            raise WrongTypeError("keys must be a list of keys, not one key")
+        wanted = [_key(key) for key in keys]
+        found = {key: copy.entry for key in wanted if (copy := self.near_copy(key)) is not None}
+        misses = [key for key in dict.fromkeys(wanted) if key not in found]
+        await asyncio.sleep(0)
+        for key, answer in zip(misses, await self._caller.read_all(self.namespace, misses), strict=True):
+            found[key] = self._missed(key, answer)
+        return [found[key] for key in wanted]
+
+    async def get_or_load(
+        self,
+        key: bytes | str,
+        load: Callable[[], Awaitable[bytes | str]],
+        *,
+        ttl: float | None = None,
+        timeout: float | None = None,
+    ) -> bytes:
+        """The value of a key. If it has none, one caller among all processes runs `load` and stores the result.
+
+        The others wait for that value, for `timeout` seconds at most: then `LockTimeoutError` is raised. What `load`
+        raises reaches only its own caller, and the next one loads at once; if its process dies, after ten seconds.
+        A miss needs the right `lock use cache-load/NAMESPACE/*`.
+        """
+        if (entry := await self.get(key)) is not None:
+            return entry.value
+        miss = self.begin_load(key, ttl, timeout)
+        try:
+            if (entry := await miss.wait()) is not None:
+                return entry.value
+            return await miss.store(await load())
+        finally:
+            await miss.end()
+
+    def begin_load(self, key: bytes | str, ttl: float | None, timeout: float | None) -> "Load":
+        """The steps of `get_or_load` after a miss, for a caller that loads in another thread."""
+        _lifetime(ttl)
+        if timeout is not None and timeout != math.inf:
+            millis("timeout", timeout)
+        return Load(self, _bytes(key), ttl, LoadLock(self._loads, lock_name(self.namespace, _bytes(key)), timeout))
+
+    async def ttl(self, key: bytes | str) -> float | None:
+        """For how many seconds a key lives on: `math.inf` if for ever, None if it has no value."""
+        key = _key(key)
+        # A key comes first among those that it is a prefix of.
+        rows = (await self.scan(key, page_size=1, keys_only=True)).items
+        return rows[0].ttl if rows and rows[0].key == key else None
+
+    async def scan(
+        self, prefix: bytes | str = b"", *, page_size: int = 100, page_token: str = "", keys_only: bool = False
+    ) -> Page[Row]:
+        """A page of the keys that begin with a prefix, in the order of their bytes: at most 1,000, and 1 MiB."""
+        request = cache.ScanRequest(
+            namespace=self.namespace,
+            prefix=as_bytes("prefix", prefix),
+            page_size=integer("page_size", page_size, 1, 1_000),
+            page_token=page_token,
+            keys_only=keys_only,
+        )
+        found = await self._caller.nodes.call(CACHE.Scan, request)
+        return Page([Row.from_wire(row, keys_only=keys_only) for row in found.entries], found.next_page_token)
+
+    def watch(self, prefix: bytes | str = b"") -> Opening[CacheWatch]:
+        """Follow the keys that begin with a prefix. Scan once it is open, and no change slips through."""
+        wanted = as_bytes("prefix", prefix)
+
+        async def opening() -> CacheWatch:
+            self._caller.nodes.check()
+            watch = CacheWatch(self._caller.nodes, self.namespace, wanted)
+            self._users.add(watch)
+            return await watch.opened()
+
+        return Opening(opening())
+
+    async def inspect(self, key: bytes | str) -> KeyInfo:
+        """Which nodes have a key, and what they may do with it."""
+        request = cache.InspectRequest(namespace=self.namespace, key=_bytes(key))
+        return KeyInfo.from_wire(await self._caller.nodes.call(CACHE.Inspect, request))
+
+    async def put_many(
+        self,
+        entries: Mapping[Any, bytes | str] | Iterable[tuple[bytes | str, bytes | str]],
+        *,
+        ttl: float | None = None,
+    ) -> None:
+        """Give several keys their values. Each is written by itself: after an error, the others may be written."""
+        pairs = entries.items() if isinstance(entries, Mapping) else entries
+        values, lifetime = {_key(key): _bytes(value) for key, value in pairs}, _lifetime(ttl)
+        puts = [
+            cache.Operation(key=key, put=cache.Put(value=value, lifetime=lifetime)) for key, value in values.items()
+        ]
+        await self._caller.write_all(self.namespace, puts)
 
     async def put(
         self,
@@ -171,7 +267,7 @@ class Cache:
             condition=_condition(absent=if_absent, present=if_present, version=if_version, value=if_value),
         )
         written = await self._caller.write(CACHE.Put, request)
-        return Written(written.written, _version(written))
+        return Written(written.written, version_of(written))
 
     async def delete(
         self, key: bytes | str, *, if_version: Version | None = None, if_value: bytes | str | None = None
@@ -183,7 +279,7 @@ class Cache:
             condition=_condition(version=if_version, value=if_value),
         )
         deleted = await self._caller.write(CACHE.Delete, request)
-        return Written(deleted.deleted, _version(deleted))
+        return Written(deleted.deleted, version_of(deleted))
 
     async def increment(
         self,
@@ -203,20 +299,69 @@ class Cache:
         request = cache.IncrementRequest(namespace=self.namespace, key=_bytes(key), by=by, lifetime=lifetime)
         return int((await self._caller.write(CACHE.Increment, request)).value)
 
-    async def touch(self, key: bytes | str, ttl: float) -> Written:
-        """Change how long a key lives."""
-        request = cache.TouchRequest(namespace=self.namespace, key=_bytes(key), lifetime=_lifetime(ttl))
+    async def touch(self, key: bytes | str, ttl: float | None) -> Written:
+        """Change how long a key lives from now on; None or `math.inf` is for ever."""
+        lifetime = _lifetime(math.inf if ttl is None else ttl)
+        request = cache.TouchRequest(namespace=self.namespace, key=_bytes(key), lifetime=lifetime)
         touched = await self._caller.write(CACHE.Touch, request)
-        return Written(touched.touched, _version(touched))
+        return Written(touched.touched, version_of(touched))
+
+    async def _describe(self) -> Any:
+        return await self._caller.nodes.call(CACHE.GetNamespace, cache.GetNamespaceRequest(name=self.namespace))
+
+    def _missed(self, key: bytes, answer: Any) -> Entry | None:
+        entry = entry_of(answer)
+        if self._near is not None:
+            self._near.missed(key, entry)
+        return entry
+
+
+class Load:
+    """A miss of `get_or_load`: `wait`, then load and `store` if that gave no value, and always `end`.
+
+    A loader runs only if the key had no value after its lock was granted. Its value never replaces one that was written
+    meanwhile.
+    """
+
+    def __init__(self, of: Cache, key: bytes, ttl: float | None, lock: LoadLock) -> None:
+        """Nothing is held yet."""
+        self._cache = of
+        self._key = key
+        self._ttl = ttl
+        self._lock = lock
+
+    async def wait(self) -> Entry | None:
+        """Wait for the value that somebody else has loaded; None if it is this caller's turn."""
+        await self._lock.acquire_locally()
+        if (entry := await self._cache.get(self._key)) is not None:
+            return entry
+        await self._lock.acquire()
+        return await self._cache.get(self._key)
+
+    async def store(self, loaded: bytes | str) -> bytes:
+        """Store what was loaded, and return the key's value."""
+        value = as_bytes("what the loader returns", loaded)
+        # After a long pause the value may be older than one that has come and gone since.
+        if not self._lock.is_held or await self._cache.put(self._key, value, ttl=self._ttl, if_absent=True):
+            return value
+        entry = await self._cache.get(self._key)
+        return value if entry is None else entry.value
+
+    async def end(self) -> None:
+        """Let the next caller go on."""
+        self._lock.release()
 
 
 def _bytes(text: bytes | str) -> bytes:
     return as_bytes("a key or value", text)
 
 
-def _version(answer: Any) -> Version:
-    version = answer.version
-    return Version(version.term, version.grant, version.sequence)
+def _key(key: bytes | str) -> bytes:
+    """A key that shares a request with others, which it must not have refused."""
+    data = as_bytes("a key", key)
+    if not 0 < len(data) <= _MAX_KEY_BYTES:
+        raise InvalidArgumentError(f"a key has 1 to {_MAX_KEY_BYTES:,} bytes, not {len(data):,}")
+    return data
 
 
 def _lifetime(ttl: float | None, ttl_if_new: float | None = None, *, clear_ttl: bool = False) -> Any:

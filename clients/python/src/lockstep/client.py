@@ -15,13 +15,17 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+from lockstep.admin import Admin
 from lockstep.arguments import millis
 from lockstep.cache import Cache, Caller
+from lockstep.caches.entry import CacheActivity
+from lockstep.caches.load import Loads
+from lockstep.caches.namespace import NamespaceDefinition
 from lockstep.connection import clock
 from lockstep.connection.channels import Channels
 from lockstep.connection.credentials import Credentials
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import LOCKS, SESSIONS, lock, sessions
+from lockstep.connection.wire import CACHE, LOCKS, QUEUES, SESSIONS, lock, sessions
 from lockstep.errors import InvalidArgumentError
 from lockstep.events import Position
 from lockstep.locks.acquire import Session
@@ -30,6 +34,7 @@ from lockstep.locks.session import SessionCore
 from lockstep.locks.view import Deadlock, LockInfo, Page, SessionInfo
 from lockstep.locks.watch import Watch
 from lockstep.opening import Opening
+from lockstep.queues.info import QueueDefinition
 from lockstep.queues.queue import Queue
 
 __all__ = ["Client", "connect"]
@@ -50,6 +55,7 @@ def connect(
     certificate: Path | str | None = None,
     key: Path | str | None = None,
     token_file: Path | str | None = None,
+    token: str | None = None,
 ) -> "Opening[Client]":
     """Connect to a cluster, and wait until a node has answered.
 
@@ -61,9 +67,9 @@ def connect(
     addition to its wait.
 
     With `authority`, a file with the authorities that issue the nodes' certificates, connections use TLS. A client
-    shows who it is by the token in `token_file`, or by `certificate` and `key`. All are files in PEM, but for the
-    token. They default to `LOCKSTEP_CA` and, if none of the other three is given, to `LOCKSTEP_TOKEN_FILE`,
-    `LOCKSTEP_CERT` and `LOCKSTEP_KEY`; an empty string stands for no file.
+    shows who it is by a `token`, by the one in `token_file`, or by the files `certificate` and `key`, in PEM. The files
+    default to `LOCKSTEP_CA` and, if none of the other four is given, to `LOCKSTEP_TOKEN_FILE`, `LOCKSTEP_CERT` and
+    `LOCKSTEP_KEY`; an empty string stands for no file.
     """
     if not millis("request_timeout", request_timeout):
         raise InvalidArgumentError("request_timeout must be more than 0 seconds")
@@ -73,7 +79,7 @@ def connect(
         only_endpoints = only_endpoints or os.environ.get("LOCKSTEP_ONLY_ENDPOINTS", "").strip().lower() not in _FALSE
 
     async def opening() -> Client:
-        channels = Channels(Credentials.of(authority, certificate, key, token_file))
+        channels = Channels(Credentials.of(authority, certificate, key, token_file, token))
         nodes = Nodes(chosen, channels, only_endpoints=only_endpoints, request_timeout=request_timeout)
         client = Client(nodes, channels)
         try:
@@ -95,6 +101,7 @@ class Client:
         self._channels = channels
         self._following = asyncio.create_task(nodes.follow())
         self._cache = Caller(nodes)
+        self._loads = Loads(self.session)
         self._users: weakref.WeakSet[Any] = weakref.WeakSet()
         """What has to be closed before the connections."""
 
@@ -114,7 +121,27 @@ class Client:
 
     def cache(self, namespace: str) -> Cache:
         """The keys of a namespace of the cache."""
-        return Cache(self._cache, namespace)
+        return Cache(self._cache, namespace, self._loads, self._users)
+
+    def admin(self) -> Admin:
+        """The cluster's status, its nodes, and its users."""
+        return Admin(self._nodes)
+
+    async def list_queues(self, *, page_size: int = 100, page_token: str = "") -> Page[QueueDefinition]:
+        """Queues, by name; at most 1,000 a page."""
+        request = QUEUES.ListQueues.request(page_size=page_size, page_token=page_token)
+        found = await self._nodes.call(QUEUES.ListQueues, request)
+        return Page(list(map(QueueDefinition.from_wire, found.queues)), found.next_page_token)
+
+    async def list_namespaces(self, *, page_size: int = 100, page_token: str = "") -> Page[NamespaceDefinition]:
+        """Namespaces of the cache, by name; at most 1,000 a page."""
+        request = CACHE.ListNamespaces.request(page_size=page_size, page_token=page_token)
+        found = await self._nodes.call(CACHE.ListNamespaces, request)
+        return Page(list(map(NamespaceDefinition.from_wire, found.namespaces)), found.next_page_token)
+
+    async def cache_activity(self) -> CacheActivity:
+        """What the cache of this client's node has done, and what it holds."""
+        return CacheActivity.from_wire(await self._nodes.call(CACHE.GetActivity, CACHE.GetActivity.request()))
 
     async def leader(self, election: str) -> Leader | None:
         """Who leads an election, if anybody does."""

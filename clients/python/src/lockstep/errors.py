@@ -40,6 +40,8 @@ _NODE_IS_AWAY = frozenset(
         grpc.StatusCode.UNKNOWN,
     }
 )
+# A node says nothing about a method that it does not know.
+_UNKNOWN_CALL = "the node does not know this call: it runs an older release than this client; upgrade the cluster"
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 
@@ -78,7 +80,7 @@ class RefusedError(LockstepError):
         """Keep what the server said."""
         super().__init__(f"{message} ({reason or code.name})")
         self.reason = reason
-        """Stable and machine-readable; empty if the error comes from the connection. docs/reference/errors.md lists them."""
+        """Stable, and listed in docs/reference/errors.md; empty if the error comes from the connection."""
         self.metadata = metadata
         """Facts that belong to the reason."""
         self.retry_after = retry_after
@@ -96,6 +98,11 @@ class RefusedError(LockstepError):
     def is_in_doubt(self) -> bool:
         """True if the request may have been carried out nevertheless."""
         return self.reason == "UNKNOWN_OUTCOME" or (not self.reason and self._code in _NODE_IS_AWAY)
+
+    @property
+    def is_too_large(self) -> bool:
+        """True if the answer was larger than a connection carries: ask for less at a time."""
+        return not self.reason and self._code in (grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.OUT_OF_RANGE)
 
     @property
     def ends_session(self) -> bool:
@@ -146,10 +153,11 @@ def refusal_of_call(error: grpc.aio.AioRpcError) -> RefusedError:
             reason, metadata = info.reason, dict(info.metadata)
         elif detail.Unpack(retry):
             retry_after = retry.retry_delay.ToTimedelta().total_seconds()
+    code = _CODES[error.code().value[0]]  # a forked process has a `grpc` of its own
     return _KINDS.get(reason, RefusedError)(
-        error.details() or "the call failed",
+        error.details() or (_UNKNOWN_CALL if code is grpc.StatusCode.UNIMPLEMENTED else "the call failed"),
         reason=reason,
-        code=_CODES[error.code().value[0]],  # a forked process has a `grpc` of its own
+        code=code,
         metadata=metadata,
         retry_after=retry_after,
     )

@@ -1,15 +1,30 @@
-"""What a watch of locks reports.
+"""What watches of locks and of the cache report.
 
-Invariant: for each shard `Began` comes first, then its current holders, then `Current`, then every change, once.
+Invariant, of locks: for each shard `Began` comes first, then its current holders, then `Current`, then every
+change, once.
 """
 
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal, NamedTuple
 
+from lockstep.caches.entry import Entry
 from lockstep.locks.view import Mode
 
-__all__ = ["Began", "Change", "Current", "Event", "Interrupted", "OtherCluster", "Position", "Resumed"]
+__all__ = [
+    "Began",
+    "CacheEvent",
+    "Change",
+    "Current",
+    "Event",
+    "Interrupted",
+    "KeyDeleted",
+    "KeyWritten",
+    "KeysMissed",
+    "OtherCluster",
+    "Position",
+    "Resumed",
+]
 
 
 class Position(NamedTuple):
@@ -72,3 +87,26 @@ class Resumed:
 
 
 Event = Change | Began | Current | OtherCluster | Interrupted | Resumed
+
+
+@dataclass(frozen=True)
+class KeyWritten:
+    """A key was written or touched."""
+
+    key: bytes
+    entry: Entry
+
+
+@dataclass(frozen=True)
+class KeyDeleted:
+    """A key was deleted, evicted or has expired."""
+
+    key: bytes
+
+
+@dataclass(frozen=True)
+class KeysMissed:
+    """Some changes are no longer known: read the keys again. The watch goes on."""
+
+
+CacheEvent = KeyWritten | KeyDeleted | KeysMissed

@@ -7,10 +7,11 @@ import codecs
 import os
 import re
 import ssl
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NoReturn, Self
 
+from lockstep.arguments import text
 from lockstep.errors import InvalidArgumentError
 
 __all__ = ["Credentials"]
@@ -27,30 +28,34 @@ class _MissingFileError(InvalidArgumentError, FileNotFoundError):
 
 @dataclass(frozen=True)
 class Credentials:
-    """Their paths."""
+    """Their paths, or the token itself."""
 
     authority: Path | None
     certificate: Path | None
     key: Path | None
     token_file: Path | None
+    token: str | None = field(default=None, repr=False)
 
     @classmethod
-    def of(cls, authority: File, certificate: File, key: File, token_file: File) -> Self:
+    def of(cls, authority: File, certificate: File, key: File, token_file: File, token: str | None = None) -> Self:
         """What the caller names, and else what the variables of `lockstepctl` do. An empty name is no file."""
         if authority is None:
             authority = _variable("LOCKSTEP_CA")
         # A caller that says who it is must not be somebody else as well.
-        if certificate is None and key is None and token_file is None:
+        if certificate is None and key is None and token_file is None and token is None:
             certificate, token_file = _variable("LOCKSTEP_CERT"), _variable("LOCKSTEP_TOKEN_FILE")
             key = _variable("LOCKSTEP_KEY")
             # Under `lockstepctl queue consume --exec`, that is the key of the message.
             if not key or key == _variable("LOCKSTEP_MESSAGE_KEY"):
                 key = _variable("LOCKSTEP_CERT_KEY")
             key = certificate and key
-        return cls(*(Path(path) if path else None for path in (authority, certificate, key, token_file)))
+        paths = [Path(path) if path else None for path in (authority, certificate, key, token_file)]
+        return cls(paths[0], paths[1], paths[2], paths[3], None if token is None else text("token", token).strip())
 
     def __post_init__(self) -> None:
         """Check what belongs together."""
+        if self.token is not None and self.token_file is not None:
+            raise InvalidArgumentError("give either token= or token_file=, not both")
         if (self.certificate is None) != (self.key is None) or (self.certificate and not self.authority):
             raise InvalidArgumentError(
                 "a client's certificate needs its key and the cluster's authority: give all three, as certificate=, "
@@ -81,13 +86,16 @@ class Credentials:
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """What every call carries."""
-        if self.token_file is None:
+        if self.token_file is not None:
+            source, token = str(self.token_file), _read(self.token_file, "token_file= or LOCKSTEP_TOKEN_FILE").strip()
+        elif self.token is not None:
+            source, token = "token=", self.token
+        else:
             return (_API_VERSION,)
-        token = _read(self.token_file, "token_file= or LOCKSTEP_TOKEN_FILE").strip()
         if not token:
-            raise InvalidArgumentError(f"{self.token_file} has no token")
+            raise InvalidArgumentError(f"{source} has no token")
         if not (token.isascii() and token.isprintable()):
-            raise InvalidArgumentError(f"{self.token_file} must have one token, and nothing else")
+            raise InvalidArgumentError(f"{source} must have one token, and nothing else")
         return (_API_VERSION, ("authorization", f"Bearer {token}"))
 
     def _refuse_password(self) -> NoReturn:

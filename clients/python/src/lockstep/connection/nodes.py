@@ -169,10 +169,10 @@ class Nodes:
     async def stream(
         self, address: str, method: Method, requests: Any, on_open: Callable[[], Awaitable[None]] | None = None
     ) -> AsyncGenerator[Any, None]:
-        """The answers of a node to one request, or to those of a queue until that gives None."""
+        """The answers of a node to one request, to those of a generator, or of a queue until it gives None."""
         channel = self._channels.to(address)
         is_queue = isinstance(requests, asyncio.Queue)
-        kind = channel.stream_stream if is_queue else channel.unary_stream
+        kind = channel.stream_stream if is_queue or isinstance(requests, AsyncGenerator) else channel.unary_stream
         call = kind(method.path, method.request.SerializeToString, method.response.FromString)
         answers = call(_drain(requests) if is_queue else requests, metadata=self._channels.metadata())
         try:

@@ -11,7 +11,20 @@ from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
-__all__ = ["CACHE", "CLUSTER", "LOCKS", "QUEUES", "SESSIONS", "Method", "cache", "cluster", "lock", "queue", "sessions"]
+__all__ = [
+    "AUTH",
+    "CACHE",
+    "CLUSTER",
+    "LOCKS",
+    "QUEUES",
+    "SESSIONS",
+    "Method",
+    "cache",
+    "cluster",
+    "lock",
+    "queue",
+    "sessions",
+]
 
 
 @dataclass(frozen=True)
@@ -57,6 +70,7 @@ lock = _messages("lock")
 queue = _messages("queue")
 sessions = _messages("session")
 
+AUTH = _service("lockstep.auth.v1.AuthService")
 CACHE = _service("lockstep.cache.v1.CacheService")
 CLUSTER = _service("lockstep.cluster.v1.ClusterService")
 LOCKS = _service("lockstep.lock.v1.LockService")

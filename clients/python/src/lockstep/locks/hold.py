@@ -64,11 +64,15 @@ class Hold:
 
     async def release(self) -> None:
         """Give it back. That goes on in the background if no answer comes in time."""
+        if started := self.release_soon():
+            await self._finished(started, self._session.nodes.request_timeout)
+
+    def release_soon(self) -> list[asyncio.Task[None]]:
+        """Begin to give it back, and return what does that in the background."""
         if self._is_released:
-            return
+            return []
         self._is_released = True
-        started = [self._session.spawn(self._release(name)) for name in self.tokens]
-        await self._finished(started, self._session.nodes.request_timeout)
+        return [self._session.spawn(self._release(name)) for name in self.tokens]
 
     async def __aenter__(self) -> Self:
         """Hold it for a block."""

@@ -10,9 +10,11 @@ import contextlib
 import logging
 import secrets
 import zlib
+from collections.abc import Iterable
 from types import TracebackType
 from typing import Any, Self
 
+from lockstep.arguments import integer, millis
 from lockstep.connection.link import Link, keep_linked
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, queue
@@ -20,12 +22,14 @@ from lockstep.errors import RefusedError
 from lockstep.queues.delivery import FAILURES, Delivery, error_text
 from lockstep.queues.leases import Leases
 
-__all__ = ["Consumer", "Subscription"]
+__all__ = ["MAX_CONCURRENCY", "Consumer", "Subscription"]
 
 _log = logging.getLogger("lockstep")
 
 # How long a node may take to end the stream of a consumer that leaves, in seconds.
 _LEAVE_LIMIT = 2.0
+# The most credit that a node takes.
+MAX_CONCURRENCY = 65_536
 
 
 class Consumer:
@@ -46,6 +50,24 @@ class Consumer:
             async with asyncio.timeout(timeout):
                 return await self._subscription.next()
         return None
+
+    async def receive_many(self, limit: int, timeout: float | None = None, *, linger: float = 0.05) -> list[Delivery]:
+        """Up to `limit` messages, at most the consumer's `concurrency`; empty if none comes within `timeout` seconds.
+
+        After the first, it waits `linger` seconds at most for the rest.
+        """
+        limit = integer("limit", limit, 1, MAX_CONCURRENCY)
+        return await self._subscription.next_batch(limit, timeout, millis("linger", linger) / 1000)
+
+    async def ack_many(self, deliveries: Iterable[Delivery]) -> None:
+        """Acknowledge several messages at once. If that fails for some, raise the first error."""
+        for end in await asyncio.gather(*(delivery.ack() for delivery in deliveries), return_exceptions=True):
+            if end is not None:
+                raise end
+
+    async def drain(self) -> None:
+        """Take no more messages, and give back those that nobody has received. The others can still be settled."""
+        self._subscription.drain()
 
     def __aiter__(self) -> Self:
         """Take one message after another, until the consumer is closed."""
@@ -91,6 +113,7 @@ class Subscription:
         self._credit = 1
         """How many messages it takes at a time; 0 once it stops."""
         self._waiting = 0
+        self._is_draining = False
         self._nodes = nodes
         self._leases = Leases(nodes.request_timeout)
         self._arrived: asyncio.Queue[Delivery | None] = asyncio.Queue()  # bounded by the credit
@@ -99,20 +122,38 @@ class Subscription:
         self._serving = asyncio.create_task(keep_linked(nodes, self._serve))
         self._serving.add_done_callback(lambda _: self._arrived.put_nowait(None))
 
-    async def next(self) -> Delivery | None:
-        """Wait for a message; None once the consumer is closed."""
-        self._waiting += 1
+    async def next(self, wanted: int = 1) -> Delivery | None:
+        """Wait for a message, the first of so many; None once the consumer is closed."""
+        self._waiting += wanted
         try:
             self._grow()
             while (delivery := await self._arrived.get()) is not None:
                 if delivery.is_leased:
                     return delivery.hand_out()
         finally:
-            self._waiting -= 1
+            self._waiting -= wanted
         self._arrived.put_nowait(None)  # for whoever else waits, and for the next call
-        if not self._serving.cancelled() and (error := self._serving.exception()) is not None:
+        if self._serving.done() and not self._serving.cancelled() and (error := self._serving.exception()) is not None:
             raise error
         return None
+
+    async def next_batch(self, limit: int, timeout: float | None, linger: float) -> list[Delivery]:
+        """Wait for a message, and then `linger` for more."""
+        batch: list[Delivery] = []
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout) as deadline:
+                while len(batch) < min(limit, self._concurrency):
+                    if (delivery := await self.next(limit - len(batch))) is None:
+                        break
+                    if not batch:
+                        deadline.reschedule(asyncio.get_running_loop().time() + linger)
+                    batch.append(delivery)
+        return batch
+
+    def drain(self) -> None:
+        """Take no more messages, and end every wait for one."""
+        self._is_draining = True
+        self._stop()
 
     async def close(self) -> None:
         """Give back all messages, and leave."""
@@ -130,7 +171,7 @@ class Subscription:
 
     def abandon(self) -> None:
         """Leave once the messages that were handed out are settled."""
-        if self._credit > 0 and not self._serving.done():
+        if (self._credit > 0 or self._is_draining) and not self._serving.done():
             self._stop()
             self._leaving = asyncio.create_task(self._leave(None))
 
@@ -150,7 +191,7 @@ class Subscription:
         self._set_credit(0)
         while not self._arrived.empty():
             self._arrived.get_nowait()
-        if self._serving.done():
+        if self._is_draining or self._serving.done():
             self._arrived.put_nowait(None)
 
     async def _leave(self, timeout: float | None) -> None:

@@ -3,7 +3,7 @@
 Invariant: this adds nothing to what the nodes say.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Self
 
 from lockstep.queues.message import Message
@@ -22,13 +22,17 @@ class Origin:
     """How often it was tried there."""
     error: str
     """The last error text that a consumer gave there; empty if none did."""
+    partition: int = field(default=0, compare=False)
+    sequence: int = field(default=0, compare=False)
+    """Its place there."""
 
     @classmethod
     def of(cls, found: Any) -> Self | None:
         """That of a delivery or a peeked message, if it has one."""
         if not found.HasField("origin"):
             return None
-        return cls(found.origin.queue, found.origin.reason, found.origin.attempts, found.origin.error)
+        of = found.origin
+        return cls(of.queue, of.reason, of.attempts, of.error, of.partition, of.sequence)
 
 
 @dataclass(frozen=True)

@@ -63,6 +63,11 @@ class Delivery:
         """False if another consumer may have the message by now."""
         return self._lease.is_held
 
+    @property
+    def retry_delay(self) -> float:
+        """The default delay of `nack`, in seconds."""
+        return min(_FIRST_DELAY * (1 << min(self.attempts, 10)), _LONGEST_DELAY)
+
     async def ack(self) -> None:
         """The message is done. Return once a majority has that on disk."""
         await self._leases.settle(self._lease, ack=queue.Ack())
@@ -74,7 +79,7 @@ class Delivery:
         1,024 bytes of `error`, also as a dead letter.
         """
         if delay is None:
-            delay = min(_FIRST_DELAY * 2 ** min(self.attempts, 10), _LONGEST_DELAY)
+            delay = self.retry_delay
         nack = queue.Nack(delay_ms=millis("delay", delay, MAX_SPAN), error=error_text(error))
         await self._leases.settle(self._lease, nack=nack)
 

@@ -4,41 +4,32 @@ Invariant: a message is confirmed to its producer only once a majority has it on
 leased to it alone as long as it says so.
 """
 
+import asyncio
+import sys
 import weakref
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
+from typing import Any, Literal, Unpack
 
-from lockstep.arguments import integer, millis
+from lockstep.arguments import integer
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, queue
+from lockstep.errors import InvalidArgumentError
 from lockstep.opening import Opening
-from lockstep.queues.consumer import Consumer, Subscription
+from lockstep.queues import worker
+from lockstep.queues.consumer import MAX_CONCURRENCY, Consumer, Subscription
 from lockstep.queues.dead_letter import DeadLetter, Redriven
+from lockstep.queues.delivery import Delivery
+from lockstep.queues.info import Depth, PeekedMessage, QueueDefinition, QueueInfo, QueueSettings, apply
 from lockstep.queues.producer import Producer
+from lockstep.revisions import change
 
 __all__ = ["Depth", "Queue"]
 
-# The most credit that a node takes.
-_MAX_CONCURRENCY = 65_536
 # How long a purge or a redrive may take in all, in seconds.
 _BULK_LIMIT = 600.0
 # Most messages that a node shows at a time.
 _MAX_PAGE = 1_000
-
-
-@dataclass(frozen=True)
-class Depth:
-    """How many messages a queue has, by what becomes of them."""
-
-    ready: int
-    """To be delivered now."""
-    delayed: int
-    in_flight: int
-    """With consumers."""
-    dead: int
-    """Given up, and kept."""
-    moving: int = 0
-    """Dead letters on their way to another queue. They wait here while that is full."""
 
 
 class Queue:
@@ -60,52 +51,90 @@ class Queue:
         max_length: int = 0,
         max_bytes: int = 0,
         single_active_consumer: bool = False,
+        paused: bool = False,
+        overflow: Literal["reject", "drop-oldest"] = "reject",
+        max_message_bytes: int = 0,
+        id_window: float = 0,
+        max_in_flight: int = 0,
+        require_encryption: bool = False,
     ) -> None:
         """Create the queue. It is no error if it exists with the same settings. 0 stands for a default.
 
         `visibility` is how long a delivery is leased to a consumer that does not extend the lease, in seconds.
-        `max_length` holds for each partition.
-        docs/use/queues.md explains the others, and `lockstepctl queue update` has more.
+        `max_length` holds for each partition. docs/use/queues.md explains the others.
         """
-        settings = queue.QueueSettings(
+        wanted = QueueSettings(
             partitions=partitions,
-            visibility_ms=millis("visibility", visibility),
+            visibility=visibility,
             max_deliveries=max_deliveries,
             dead_letter_queue=dead_letter_queue,
             max_length=max_length,
             max_bytes=max_bytes,
             single_active_consumer=single_active_consumer,
+            paused=paused,
+            overflow=overflow,
+            max_message_bytes=max_message_bytes,
+            id_window=id_window,
+            max_in_flight=max_in_flight,
+            require_encryption=require_encryption,
         )
-        await self._nodes.call(QUEUES.CreateQueue, queue.CreateQueueRequest(name=self.name, settings=settings))
+        request = queue.CreateQueueRequest(name=self.name, settings=apply(wanted, queue.QueueSettings()))
+        await self._nodes.call(QUEUES.CreateQueue, request)
 
-    async def delete(self, *, force: bool = False) -> None:
-        """Delete the queue with all its messages; with `force`, even if something else manages it."""
-        request = queue.DeleteQueueRequest(name=self.name)
-        if force:
-            found = await self._nodes.call(QUEUES.GetQueue, queue.GetQueueRequest(name=self.name))
-            request.manager = found.queue.manager
+    async def describe(self) -> QueueInfo:
+        """Its settings, and what it holds."""
+        return QueueInfo.from_wire(await self._describe())
+
+    async def update(self, *, if_revision: int | None = None, **changes: Unpack[QueueSettings]) -> QueueDefinition:
+        """Change some settings, all but `partitions`; with `if_revision`, only if nobody else has since."""
+
+        async def read() -> Any:
+            return (await self._describe()).queue
+
+        async def write(**request: Any) -> Any:
+            return (await self._nodes.call(QUEUES.UpdateQueue, queue.UpdateQueueRequest(**request))).queue
+
+        return QueueDefinition.from_wire(
+            await change(read, lambda settings: apply(changes, settings), write, if_revision)
+        )
+
+    async def pause(self) -> None:
+        """Stop deliveries. Producers can go on, and consumers finish what they have."""
+        await self.update(paused=True)
+
+    async def resume(self) -> None:
+        """Let deliveries go on."""
+        await self.update(paused=False)
+
+    async def delete(self, *, force: bool = False, if_empty: bool = False) -> None:
+        """Delete the queue with all its messages.
+
+        With `force`, even if something else manages it. With `if_empty`, only if it holds no message, dead ones and
+        those with consumers among them.
+        """
+        manager = (await self._describe()).queue.manager if force else ""
+        request = queue.DeleteQueueRequest(name=self.name, manager=manager, if_empty=if_empty)
         await self._nodes.call(QUEUES.DeleteQueue, request)
 
     async def depth(self) -> Depth:
         """How many messages it has."""
-        found = await self._nodes.call(QUEUES.GetQueue, queue.GetQueueRequest(name=self.name))
-        names = ("ready", "delayed", "in_flight", "dead", "moving")
-        return Depth(*(sum(getattr(partition, name) for partition in found.partitions) for name in names))
+        return Depth.of((await self._describe()).partitions)
+
+    async def peek(self, limit: int = 10, *, partition: int | None = None, after: int = 0) -> list[PeekedMessage]:
+        """Look at the first messages, by partition; or at those of one `partition`, `after` a sequence."""
+        if after and partition is None:
+            raise InvalidArgumentError("after is a sequence in one partition: name the partition too")
+        return list(map(PeekedMessage.from_wire, await self._peek(limit, partition, after_sequence=after)))
+
+    async def purge(self) -> int:
+        """Drop all messages that wait, and return their number. Those with consumers and dead ones stay."""
+        return int(
+            (await self._nodes.call(QUEUES.Purge, queue.PurgeRequest(queue=self.name), limit=_BULK_LIMIT)).messages
+        )
 
     async def dead_letters(self, limit: int = 100) -> list[DeadLetter]:
         """The first messages that were given up, here or in another queue, by partition. They stay where they are."""
-        found = await self._nodes.call(QUEUES.GetQueue, queue.GetQueueRequest(name=self.name))
-        letters: list[DeadLetter] = []
-        for partition in found.partitions:
-            request = queue.PeekRequest(queue=self.name, partition=partition.partition, dead_only=True)
-            while len(letters) < limit:
-                request.limit = min(limit - len(letters), _MAX_PAGE)
-                page = (await self._nodes.call(QUEUES.Peek, request)).messages
-                if not page:
-                    break
-                letters += map(DeadLetter.from_wire, page)
-                request.after_sequence = page[-1].sequence
-        return letters
+        return list(map(DeadLetter.from_wire, await self._peek(limit, None, dead_only=True)))
 
     async def redrive(self) -> Redriven:
         """Give all dead letters another chance, each in the queue that gave it up, or in the one that has its name."""
@@ -141,7 +170,7 @@ class Queue:
 
     def consumer(self, concurrency: int = 16) -> Opening[Consumer]:
         """Take messages from it, as many at a time as you ask for, up to `concurrency`: 1 to 65,536."""
-        concurrency = integer("concurrency", concurrency, 1, _MAX_CONCURRENCY)
+        concurrency = integer("concurrency", concurrency, 1, MAX_CONCURRENCY)
 
         async def opening() -> Consumer:
             self._nodes.check()
@@ -150,3 +179,42 @@ class Queue:
             return Consumer(subscription)
 
         return Opening(opening())
+
+    async def work(
+        self,
+        handler: Callable[[Delivery], Awaitable[object]],
+        *,
+        concurrency: int = 16,
+        stop: asyncio.Event | None = None,
+    ) -> None:
+        """Run `handler` on each message, `concurrency` at a time, until SIGTERM or SIGINT; or until `stop` is set.
+
+        A message is acknowledged when its handler returns, unless that has settled it. After an exception it is logged,
+        and tried again later. A handler whose lease is lost is cancelled.
+
+        When it stops, what was not begun is given back and running handlers are awaited. A second signal does not wait.
+        If this call is cancelled, so are the handlers, and their messages are given back.
+        """
+        worker.check_handler(handler, is_blocking=False)
+        loop, stopping = asyncio.get_running_loop(), stop or asyncio.Event()
+        with worker.on_shutdown(lambda: loop.call_soon_threadsafe(stopping.set)) if stop is None else nullcontext():
+            async with self.consumer(concurrency) as consumer:
+                await worker.work(self.name, consumer, handler, concurrency, stopping)
+
+    async def _describe(self) -> Any:
+        return await self._nodes.call(QUEUES.GetQueue, queue.GetQueueRequest(name=self.name))
+
+    async def _peek(self, limit: int, partition: int | None, **options: Any) -> list[Any]:
+        limit = integer("limit", limit, 0, sys.maxsize)
+        numbers = range((await self._describe()).queue.settings.partitions) if partition is None else [partition]
+        seen: list[Any] = []
+        for number in numbers:
+            request = queue.PeekRequest(queue=self.name, partition=number, **options)
+            while len(seen) < limit:
+                request.limit = min(limit - len(seen), _MAX_PAGE)
+                page = (await self._nodes.call(QUEUES.Peek, request)).messages
+                if not page:
+                    break
+                seen += page
+                request.after_sequence = page[-1].sequence
+        return seen

@@ -1,0 +1,140 @@
+"""Sending reads and writes.
+
+Invariant: a write takes effect once, however often it is sent: it keeps its identity, and one try has ended before the
+next begins.
+"""
+
+import asyncio
+import secrets
+from collections.abc import Iterator, Sequence
+from itertools import count
+from typing import Any
+
+from lockstep.connection import backoff, clock
+from lockstep.connection.nodes import Nodes
+from lockstep.connection.wire import CACHE, Method, cache
+from lockstep.errors import RefusedError, UnknownOutcomeError, UnreachableError, refusal
+
+__all__ = ["Caller"]
+
+# How long a write is tried, in seconds: the cluster remembers its identity for a minute.
+_MAX_LIMIT = 45.0
+# What a node takes in one request. A larger value travels alone.
+_MAX_WRITES, _MAX_BYTES = 1_000, 1 << 20
+# Fewer, because nobody knows beforehand how large their answer is.
+_MAX_READS = 200
+
+
+class Caller:
+    """Makes the calls of one client, and numbers its writes."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        """Choose a random id."""
+        self.nodes = nodes
+        self._id = secrets.randbits(64) or 1
+        self._serials = count(1)
+        self._limit = min(nodes.request_timeout, _MAX_LIMIT)
+
+    async def read(self, method: Method, request: Any) -> Any:
+        """Read something."""
+        return await self.nodes.call(method, request, limit=self._limit)
+
+    async def write(self, method: Method, request: Any) -> Any:
+        """Write something, once."""
+        self._identify(request)
+        return await self._send(method, request, [request], self._limit)
+
+    async def read_all(self, namespace: str, keys: Sequence[bytes]) -> list[Any]:
+        """Read keys in few requests, and return a `GetResponse` for each."""
+        found: list[Any] = []
+        size = _MAX_READS
+        while batch := keys[len(found) : len(found) + size]:
+            try:
+                results = await self._execute(namespace, [cache.Operation(key=key, get={}) for key in batch])
+            except RefusedError as error:
+                if not error.is_too_large or len(batch) == 1:
+                    raise
+                size = max(1, len(batch) // 8)
+            else:
+                found += (result.get for result in results)
+        return found
+
+    async def write_all(self, namespace: str, operations: Sequence[Any]) -> None:
+        """Write different keys in few requests, each once. After an error, the other keys may be written."""
+        for batch in _batches(operations):
+            for operation in batch:
+                self._identify(operation)
+            await self._execute(namespace, batch)
+
+    def _identify(self, write: Any) -> None:
+        write.identity.client_id = self._id
+        write.identity.serial = next(self._serials)
+
+    async def _execute(self, namespace: str, operations: Sequence[Any]) -> list[Any]:
+        """Carry out one batch, and repeat those of its operations that failed for now."""
+        results: list[Any] = [None] * len(operations)
+        pending = dict(enumerate(operations))
+        deadline, limit = clock.now() + self._limit, self._limit
+        for failures in count(1):
+            request = cache.ExecuteRequest(namespace=namespace, operations=pending.values())
+            writes = [operation for operation in request.operations if operation.HasField("identity")]
+            answer = await self._send(CACHE.Execute, request, writes, limit)
+            pause = backoff.pause(failures)
+            for at, operation, result in zip(list(pending), request.operations, answer.results, strict=True):
+                if not result.HasField("failure"):
+                    results[at] = result
+                    del pending[at]
+                    continue
+                error = refusal(result.failure)
+                if writes and error.is_in_doubt:
+                    operation.identity.is_repeat = True
+                pending[at], pause = operation, max(pause, error.retry_after)
+                limit = deadline - clock.now() - pause
+                if not error.is_transient or limit <= 0:
+                    raise _outcome(error, [operation]) from None
+            if not pending:
+                break
+            await asyncio.sleep(pause)
+        return results
+
+    async def _send(self, method: Method, request: Any, writes: Sequence[Any], limit: float) -> Any:
+        """Make a call. `writes` are those parts of the request that have an identity."""
+        given_up = clock.now() + limit
+
+        def on_try() -> None:
+            # A node that was stopped tells by it that the write comes too late. 0 would stand for the longest.
+            patience_ms = max(1, round((given_up - clock.now()) * 1000))
+            for write in writes:
+                write.identity.patience_ms = patience_ms
+
+        def on_doubt() -> None:
+            for write in writes:
+                write.identity.is_repeat = True
+
+        try:
+            return await self.nodes.call(method, request, limit=limit, on_try=on_try, on_doubt=on_doubt)
+        except (UnreachableError, RefusedError) as error:
+            raise _outcome(error, writes) from None
+
+
+def _outcome(error: UnreachableError | RefusedError, writes: Sequence[Any]) -> Exception:
+    """The error to report: "nothing was done" only if no earlier try may have written."""
+    is_repeat = any(write.identity.is_repeat for write in writes)
+    if isinstance(error, UnreachableError):
+        return UnknownOutcomeError(f"{error}; the key may have been written: read it") if is_repeat else error
+    if error.reason == "OUTCOME_FORGOTTEN" or (error.is_transient and is_repeat):
+        return UnknownOutcomeError(str(error))
+    return error
+
+
+def _batches(operations: Sequence[Any]) -> Iterator[list[Any]]:
+    batch: list[Any] = []
+    size = 0
+    for operation in operations:
+        if batch and (len(batch) == _MAX_WRITES or size + operation.ByteSize() > _MAX_BYTES):
+            yield batch
+            batch, size = [], 0
+        batch.append(operation)
+        size += operation.ByteSize()
+    if batch:
+        yield batch

@@ -1,0 +1,95 @@
+"""What operators do, and tokens that are passed as strings."""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from cluster import Cluster, until
+
+import lockstep
+from lockstep import InvalidArgumentError, RefusedError
+
+
+@pytest.fixture(scope="module")
+def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
+    """How `ops` connects to a node that asks who calls."""
+    pki = tmp_path_factory.mktemp("guarded")
+    ctl = Cluster.ctl.__get__(type("NoCluster", (), {"endpoints": ("127.0.0.1:1",)}))
+    ctl("certs", "init", str(pki))
+    ctl("certs", "issue", str(pki), "--node", "node-1", "--address", "127.0.0.1")
+    (pki / "auth").mkdir()
+    (pki / "auth/rights").write_text("ops * admin *\n")
+    token = ctl("token", "new", "ops", "--add-to", str(pki / "auth/tokens"))
+    node = Cluster(tmp_path_factory.mktemp("node"), 1, {"TLS_DIR": str(pki / "node-1"), "AUTH_DIR": str(pki / "auth")})
+    yield {"endpoint": node.endpoints[0], "authority": pki / "ca.crt", "token": token}
+    node.stop()
+
+
+def connect(endpoint: str, **options: Any) -> lockstep.Client:
+    return lockstep.connect(endpoint, **options)
+
+
+def connect_as(guarded: dict[str, Any], token: lockstep.Token) -> lockstep.Client:
+    """Connect once the node knows the token."""
+
+    def attempt() -> lockstep.Client | None:
+        try:
+            return connect(**guarded | {"token": token.secret})
+        except RefusedError:
+            return None
+
+    return until("the token counts", attempt)
+
+
+def test_users_roles_and_tokens(guarded: dict[str, Any]) -> None:
+    with connect(**guarded) as client:
+        admin = client.admin()
+        admin.put_role("readers", ["cache read *"])
+        admin.put_user("shop", roles=["readers"], rules=["queue use my orders/*"])
+        expires = datetime(2100, 1, 1, tzinfo=UTC)
+        token = admin.add_token("shop", expires=expires)
+        assert token.secret not in repr(token)
+        assert admin.roles() == {"readers": ["cache read *"]}
+        assert lockstep.User("shop", ["readers"], ["queue use my orders/*"], {token.id: expires}, "") in admin.users()
+        with connect_as(guarded, token) as shop:
+            me = shop.admin().who_am_i()
+            assert (me.name, me.proof, sorted(me.rules)) == ("shop", "token", ["cache read *", "queue use my orders/*"])
+        admin.revoke_token("shop", token.id)
+        assert [user.tokens for user in admin.users() if user.name == "shop"] == [{}]
+        admin.delete_user("shop", force=True)
+        admin.delete_role("readers")
+        assert admin.roles() == {}
+        for rules in ("cache read *", ["cache read"]):
+            with pytest.raises(InvalidArgumentError):
+                admin.put_role("readers", rules)
+
+
+def test_a_token_that_cannot_be_sent_is_refused_without_being_shown(guarded: dict[str, Any]) -> None:
+    for options in (
+        {"token": ""},
+        {"token": "secret\nline"},
+        {"token": b"secret"},
+        {"token": "secret", "token_file": "f"},
+    ):
+        with pytest.raises(InvalidArgumentError, match="token") as refused:
+            connect(**guarded | options)
+        assert "secret" not in str(refused.value)
+
+
+def test_nodes_are_shown_and_changes_reach_them(cluster: Cluster) -> None:
+    with lockstep.connect(*cluster.endpoints) as client:
+        admin = client.admin()
+        status = admin.status()
+        assert sorted(node.client_address for node in status.nodes) == sorted(cluster.endpoints)
+        assert {node.lifecycle for node in status.nodes} == {"active"}
+        assert {len(shard.voters) for shard in status.shards} == {3}
+        assert admin.finalize_upgrade() == status.cluster_version
+        node = status.nodes[0].id
+        admin.activate_node(node)
+        assert set(admin.transfer_leaders(node, shard=1)) <= {1}
+        for change, reason in ((admin.drain_node, "TOO_FEW_NODES"), (admin.remove_node, "NODE_ACTIVE")):
+            with pytest.raises(RefusedError, match=reason):
+                change(node)
+        with pytest.raises(RefusedError, match="OTHER_REVISION"):
+            admin.replace_node(node, if_revision=status.revision + 1_000)
