@@ -190,7 +190,8 @@ check-model: setup ## Explore every order of events in small clusters, about 8 m
 test-check: rocksdb nextest python-environment ## Test the model check, which includes its quick run
 	@$(SUITES) check $(ARGS)
 
-gen-crds: operator ## Generate the CRDs from their types
+gen-crds: operator ## Generate the CRDs and their reference page from their types
+	'$(BIN)/lockstep-operator' crd --reference >docs/reference/crds.md
 	set -e; for kind in syncclusters syncqueues synccaches syncusers syncbackups syncbackupschedules; do \
 		'$(BIN)/lockstep-operator' crd $$kind >crds/lockstep.dev_$$kind.yaml; \
 		'$(BIN)/lockstep-operator' crd $$kind --chart >charts/lockstep-crds/templates/$$kind.yaml; \

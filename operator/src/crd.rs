@@ -2,6 +2,7 @@
 //!
 //! Invariant: the types here are the only source of `crds/`; a test compares.
 
+mod reference;
 pub mod v1alpha1;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
@@ -10,6 +11,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt as _;
 use serde_json::json;
 
+pub use reference::reference;
 use v1alpha1::{SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncUser};
 
 /// The definitions of all kinds.

@@ -37,6 +37,9 @@ enum Command {
         /// As a template of the chart lockstep-crds.
         #[arg(long)]
         chart: bool,
+        /// Print the reference page of all kinds instead, as Markdown.
+        #[arg(long, conflicts_with = "chart")]
+        reference: bool,
     },
     /// Move a backup: the Jobs of the operator run this.
     #[command(subcommand)]
@@ -46,7 +49,10 @@ enum Command {
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Command::Run { options, telemetry } => serve(*options, &telemetry),
-        Command::Crd { plural, chart } => print(&plural, chart),
+        Command::Crd {
+            reference: true, ..
+        } => print_reference(),
+        Command::Crd { plural, chart, .. } => print(&plural, chart),
         Command::Transfer(command) => transfer::run(&command),
     };
     match result {
@@ -57,6 +63,10 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn print_reference() -> anyhow::Result<()> {
+    Ok(std::io::stdout().write_all(crd::reference(&crd::all()).as_bytes())?)
 }
 
 fn print(plural: &str, chart: bool) -> anyhow::Result<()> {

@@ -45,7 +45,7 @@ pub use cache::{Backing, Eviction, RedisBacking, SyncCache, SyncCacheSpec, Write
 pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRef};
 pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};
-pub use services::{CacheDefaults, CacheService, QueueService, Services};
+pub use services::{CacheDefaults, CacheService, Protocols, QueueService, Services};
 pub use status::{Condition, ConditionKind, NodeReport, ShardSummary, SyncClusterStatus};
 pub use store::{Bootstrap, Bucket, Recovery, Source, Store, StoreVolume};
 pub use tls::{IssuerRef, MAX_HOSTS, Tls, TlsMode};
@@ -163,6 +163,10 @@ pub struct SyncClusterSpec {
     /// Size and defaults of the cache. A change restarts the nodes, one at a time.
     #[serde(default)]
     pub cache: CacheService,
+    /// Protocols of other systems that the nodes serve, with the same TLS, users and network policy as the client
+    /// port. A change restarts the nodes, one at a time. Default none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protocols: Option<Protocols>,
     /// Timing and size of the Raft groups.
     #[serde(default)]
     pub raft: Raft,
@@ -257,6 +261,7 @@ impl SyncClusterSpec {
         Services {
             queue: self.queue.clone(),
             cache: self.cache.clone(),
+            protocols: self.protocols,
             tls: self.tls.clone(),
             auth: self.auth.clone(),
             allowed_namespaces: self.allowed_namespaces.clone(),

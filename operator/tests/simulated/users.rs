@@ -208,6 +208,31 @@ async fn the_token_in_the_secret_is_the_only_one() {
 }
 
 #[tokio::test]
+async fn a_secret_has_the_variables_of_the_protocols_that_are_on() {
+    let (world, client, nodes) = secured(201).await;
+    settle(&world, &client, "creation").await;
+    let rights = may("queue", "", "use");
+    apply(&world, &client, "syncusers", "default", rights.clone()).await;
+    let entries = |world: &Shared| world.lock().get("secrets", "web").unwrap()["data"].take();
+    let (before, token) = (entries(&world), entry(&world, "web", "token"));
+    assert!(before.get("REDIS_URL").is_none() && before.get("AWS_SESSION_TOKEN").is_none());
+
+    let mut cluster = world.lock().get("syncclusters", "demo").unwrap();
+    cluster["spec"]["protocols"] = json!({"sqs": true, "redis": true});
+    world.lock().plant("syncclusters/demo", cluster);
+    apply(&world, &client, "syncusers", "default", rights).await;
+    let text = |name| String::from_utf8(entry(&world, "web", name)).unwrap();
+    assert_eq!(text("AWS_SESSION_TOKEN").as_bytes(), token);
+    assert_eq!(
+        text("AWS_ENDPOINT_URL_SQS"),
+        "https://demo.default.svc:9324"
+    );
+    let url = format!("rediss://default:{}@demo.default.svc:6379", text("token"));
+    assert_eq!(text("REDIS_URL"), url);
+    nodes.stop().await;
+}
+
+#[tokio::test]
 async fn neither_anothers_user_nor_anothers_secret_is_taken() {
     let (world, client, nodes) = secured(11).await;
     settle(&world, &client, "creation").await;

@@ -203,7 +203,7 @@ pub fn validate(
     })
 }
 
-/// A field that asks for protection or data which the first release cannot give.
+/// A field that asks for protection, data or a protocol which the first release cannot give.
 fn beyond_first_release(spec: &SyncClusterSpec) -> Option<&'static str> {
     let (tls, auth) = (spec.tls.as_ref(), spec.auth.as_ref());
     let fields = [
@@ -217,6 +217,10 @@ fn beyond_first_release(spec: &SyncClusterSpec) -> Option<&'static str> {
         ),
         ("spec.encryption", spec.encryption.is_some()),
         ("spec.bootstrap", spec.bootstrap.is_some()),
+        (
+            "spec.protocols",
+            super::ports::of_protocols(spec).next().is_some(),
+        ),
     ];
     let mut fields = fields.into_iter();
     fields.find_map(|(field, is_set)| is_set.then_some(field))

@@ -21,11 +21,11 @@ use crate::{
                 AUTHORITIES, MANAGED_BY_LABEL, MANAGER, TOKEN, authority_secret, client_secret,
             },
             certificates::{self, OPERATOR, service_host},
-            ports::CLIENT_PORT,
+            ports::{CLIENT_PORT, REDIS_PORT, SQS_PORT},
         },
         external::{Scene, SecretError, tenant::cluster_namespace},
     },
-    crd::v1alpha1::{Disposal, Proof, SyncUser},
+    crd::v1alpha1::{Disposal, Proof, Protocols, SyncUser},
     secret::{self, Files},
     token::Token,
 };
@@ -122,7 +122,7 @@ async fn entries(
         ("type", "lockstep".to_owned()),
         ("provider", MANAGER.to_owned()),
         ("endpoint", format!("{host}:{CLIENT_PORT}")),
-        ("host", host),
+        ("host", host.clone()),
         ("port", CLIENT_PORT.to_string()),
         ("username", name.clone()),
         (AUTHORITIES, trusted.clone()),
@@ -143,10 +143,41 @@ async fn entries(
         Proof::ServiceAccount => None,
     };
     files.extend(token.iter().map(|token| (TOKEN, token.reveal().to_owned())));
+    let protocols = scene.services.protocols.unwrap_or_default();
+    files.extend(variables(protocols, &host, &name, token.as_ref()));
     let files = files
         .into_iter()
         .map(|(name, text)| (name.to_owned(), text));
     Ok((files.collect(), token))
+}
+
+/// Entries that the clients of other protocols read as their environment, through `envFrom`.
+fn variables(
+    protocols: Protocols,
+    host: &str,
+    user: &str,
+    token: Option<&Token>,
+) -> Vec<(&'static str, String)> {
+    // Signatures are not checked, but the SDKs refuse to call without a key and a region.
+    const REGION: &str = "us-east-1";
+    let mut variables = Vec::new();
+    if protocols.sqs {
+        variables.extend([
+            ("AWS_ENDPOINT_URL_SQS", format!("https://{host}:{SQS_PORT}")),
+            ("AWS_ACCESS_KEY_ID", user.to_owned()),
+            ("AWS_SECRET_ACCESS_KEY", "unused".to_owned()),
+            ("AWS_REGION", REGION.to_owned()),
+            ("AWS_DEFAULT_REGION", REGION.to_owned()),
+        ]);
+        variables.extend(token.map(|token| ("AWS_SESSION_TOKEN", token.reveal().to_owned())));
+    }
+    if protocols.redis {
+        // A token is Kubernetes names and hexadecimal digits, so a URL needs no escapes for it.
+        let login = token.map(|token| format!("default:{}@", token.reveal()));
+        let login = login.unwrap_or_default();
+        variables.push(("REDIS_URL", format!("rediss://{login}{host}:{REDIS_PORT}")));
+    }
+    variables
 }
 
 async fn certificate(

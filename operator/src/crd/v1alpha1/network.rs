@@ -87,7 +87,7 @@ pub struct NetworkPolicySpec {
     /// `true`.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// Who may reach the client port 7400, besides the nodes and the operator. Default: anybody.
+    /// Who may reach the client port 7400 and those of `protocols`, besides the nodes and the operator. Default: anybody.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clients: Vec<NetworkPolicyPeer>,
     /// Who may reach port 7402, with metrics, the console and the HTTP gateway, besides the nodes and the operator.

@@ -16,12 +16,25 @@ pub struct Services {
     pub queue: QueueService,
     /// `spec.cache`.
     pub cache: CacheService,
+    /// `spec.protocols`.
+    pub protocols: Option<Protocols>,
     /// `spec.tls`.
     pub tls: Option<Tls>,
     /// `spec.auth`.
     pub auth: Option<Auth>,
     /// `spec.allowedNamespaces`.
     pub allowed_namespaces: Option<LabelSelector>,
+}
+
+/// The protocols that a cluster serves besides its own.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Protocols {
+    /// Serves the queues to Amazon SQS clients on port 9324. Default `false`.
+    #[serde(default)]
+    pub sqs: bool,
+    /// Serves the cache to Redis clients on port 6379. Default `false`.
+    #[serde(default)]
+    pub redis: bool,
 }
 
 /// Defaults and limits of a cluster's queues.

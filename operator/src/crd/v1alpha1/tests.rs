@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     controllers::{cluster::validate, external::External as _},
-    crd::{all, chart_template, manifest},
+    crd::{all, chart_template, manifest, reference},
 };
 
 fn root() -> PathBuf {
@@ -34,6 +34,17 @@ fn the_manifests_and_the_chart_are_generated_from_the_types() {
             assert!(kept == made.unwrap(), "{place} differs: make gen-crds");
         }
     }
+}
+
+#[test]
+fn the_reference_page_is_generated_from_the_types() {
+    let kept = fs::read_to_string(root().join("docs/reference/crds.md")).unwrap_or_default();
+    assert!(kept == reference(&all()), "crds.md differs: make gen-crds");
+    assert!(
+        kept.contains(
+            "| `spec.permissions[].verbs` | list of `read` / `use` / `admin`, required |"
+        )
+    );
 }
 
 #[test]

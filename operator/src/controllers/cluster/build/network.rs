@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::{Valid, label_selector, metadata, tls};
 use crate::{
-    controllers::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT},
+    controllers::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols},
     job,
 };
 
@@ -74,12 +74,19 @@ pub(super) fn policy(valid: &Valid, keeper: &str) -> NetworkPolicy {
         ports: Some(vec![port(PEER_PORT)]),
         from: Some(vec![nodes]),
     };
+    let open = of_protocols(&valid.spec).filter(|_| !valid.is_restoring);
+    let protocols = open.map(|(_, port)| rule(port, &valid.spec.network_policy.clients));
     NetworkPolicy {
         metadata: metadata(valid, valid.name.clone()),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(label_selector(&valid.name)),
             policy_types: Some(vec!["Ingress".to_owned()]),
-            ingress: Some(vec![clients, monitors, peers]),
+            ingress: Some(
+                [clients, monitors, peers]
+                    .into_iter()
+                    .chain(protocols)
+                    .collect(),
+            ),
             egress: None,
         }),
     }

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     controllers::cluster::{
         plan::Release,
-        ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT},
+        ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols},
     },
     served::Served,
 };
@@ -168,7 +168,13 @@ fn spread(cluster: &str) -> TopologySpreadConstraint {
 }
 
 fn container(valid: &Valid, served: Served) -> Container {
-    let port = |name: &str, port: u16| ContainerPort {
+    let ports = [
+        ("client", CLIENT_PORT),
+        ("peer", PEER_PORT),
+        ("http", HTTP_PORT),
+    ];
+    let ports = ports.into_iter().chain(of_protocols(&valid.spec));
+    let port = |(name, port): (&str, u16)| ContainerPort {
         name: Some(name.to_owned()),
         container_port: i32::from(port),
         protocol: Some("TCP".to_owned()),
@@ -179,11 +185,7 @@ fn container(valid: &Valid, served: Served) -> Container {
         image_pull_policy: Some(valid.spec.image_pull_policy.name().to_owned()),
         args: Some(vec!["serve".to_owned()]),
         env: Some(environment(valid, served)),
-        ports: Some(vec![
-            port("client", CLIENT_PORT),
-            port("peer", PEER_PORT),
-            port("http", HTTP_PORT),
-        ]),
+        ports: Some(ports.map(port).collect()),
         startup_probe: Some(probe(valid, "/healthz", 2, STARTUP_PROBES)),
         liveness_probe: Some(probe(valid, "/healthz", 10, 3)),
         readiness_probe: Some(probe(valid, "/readyz", 2, 2)),
@@ -337,6 +339,10 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
         value("LOCKSTEP_LOG", spec.log.filter.clone()),
         value("LOCKSTEP_LOG_FORMAT", spec.log.format.name().to_owned()),
     ];
+    environment.extend(of_protocols(spec).map(|(name, port)| {
+        let variable = format!("LOCKSTEP_{}_LISTEN", name.to_uppercase());
+        value(&variable, format!("{any}:{port}"))
+    }));
     environment.extend(tls::environment(valid));
     environment.extend(encryption::environment(valid));
     environment.extend(oidc::environment(valid));

@@ -10,7 +10,7 @@ use k8s_openapi::{
 use kube::ResourceExt as _;
 
 use super::{NODE_SERVICE_LABEL, Valid, external_host, metadata, non_empty, peers_name, selector};
-use crate::controllers::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT};
+use crate::controllers::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols};
 
 /// A label that no pod has.
 const CLOSED_LABEL: &str = "lockstep.dev/closed";
@@ -57,6 +57,9 @@ pub(super) fn clients(valid: &Valid) -> Service {
     if valid.is_restoring {
         selector.insert(CLOSED_LABEL.to_owned(), "restoring".to_owned());
     }
+    let ports = [("client", CLIENT_PORT)]
+        .into_iter()
+        .chain(of_protocols(&valid.spec));
     Service {
         metadata,
         spec: Some(ServiceSpec {
@@ -67,7 +70,7 @@ pub(super) fn clients(valid: &Valid) -> Service {
                 .external_traffic_policy
                 .map(|policy| policy.name().to_owned()),
             selector: Some(selector),
-            ports: Some(vec![port("client", CLIENT_PORT)]),
+            ports: Some(ports.map(|(name, number)| port(name, number)).collect()),
             ..ServiceSpec::default()
         }),
         status: None,

@@ -390,6 +390,42 @@ fn named_clients_do_not_shut_the_operator_out() {
 }
 
 #[test]
+fn a_protocol_gets_its_port_only_when_it_is_on() {
+    let shop = json!({"podSelector": {"matchLabels": {"app": "shop"}}});
+    let ports = |list: &Value, field: &str| -> Vec<u64> {
+        let list = list.as_array().unwrap().iter();
+        list.map(|one| one.pointer(field).unwrap().as_u64().unwrap())
+            .collect()
+    };
+    for (name, variable, port) in [
+        ("sqs", "LOCKSTEP_SQS_LISTEN", 9324),
+        ("redis", "LOCKSTEP_REDIS_LISTEN", 6379),
+    ] {
+        let spec = json!({"protocols": {name: true}, "networkPolicy": {"clients": [shop]}});
+        let made = objects(spec.clone()).unwrap();
+        assert_eq!(environment(&made, variable), format!("0.0.0.0:{port}"));
+        let container = &pod(&made)["spec"]["containers"][0];
+        assert_eq!(
+            ports(&container["ports"], "/containerPort"),
+            [7400, 7401, 7402, port]
+        );
+        let mut valid = valid(spec);
+        let service = json!(super::service::clients(&valid));
+        assert_eq!(ports(&service["spec"]["ports"], "/port"), [7400, port]);
+        let rules = &json!(made.network_policy)["spec"]["ingress"];
+        assert_eq!(ports(rules, "/ports/0/port"), [7400, 7402, 7401, port]);
+        assert_eq!(rules[3]["from"][0], shop);
+
+        valid.is_restoring = true;
+        let rules =
+            &json!(super::network::policy(&valid, "default/lockstep-operator"))["spec"]["ingress"];
+        assert_eq!(ports(rules, "/ports/0/port"), [7400, 7402, 7401]);
+    }
+    let off = objects(json!({"protocols": {"sqs": false}})).unwrap();
+    assert_eq!(pod(&off), pod(&objects(json!({})).unwrap()));
+}
+
+#[test]
 fn nodes_get_a_token_and_keys_only_if_the_spec_needs_them() {
     let open = pod(&objects(json!({"auth": {"enabled": false}})).unwrap());
     assert_eq!(open["spec"]["automountServiceAccountToken"], false);
