@@ -25,7 +25,12 @@ find_docker() {
 # `name`, and finds other files from the working directory.
 compose() {
     if "$docker" compose version >/dev/null 2>&1; then
-        "$docker" compose --file "$compose_file" "$@"
+        # `--file` overrides COMPOSE_FILE, and scaling would then close those ports.
+        local more=()
+        if grep -qs '^COMPOSE_FILE=.*protocols\.yml' "$root/docker/.env"; then
+            more=(--file "$root/docker/protocols.yml")
+        fi
+        "$docker" compose --file "$compose_file" "${more[@]}" "$@"
     elif command -v docker-compose >/dev/null; then
         (
             cd "$root/docker"

@@ -18,7 +18,7 @@ use std::{
 use anyhow::Context;
 use lockstep_client::Client;
 use lockstep_harness::{
-    cluster::{Cluster, ClusterOptions, Ports, Protection},
+    cluster::{Cluster, ClusterOptions, NodeAddresses, Ports, Protection},
     console::{Style, say, styled},
     credentials::{self, client_config},
 };
@@ -64,7 +64,7 @@ impl Demo {
         if let Ok(addresses) = self.cluster.addresses(0) {
             say(format_args!("  the console: https://{}/", addresses.http));
             say(
-                "    (your browser does not know its authority; sign in with the token in the file below)",
+                "    (your browser does not know its CA; sign in with the token in the file below)",
             );
         }
         say("  in another terminal:");
@@ -94,6 +94,12 @@ impl Demo {
         ] {
             say(format_args!("    lockstepctl {command}"));
         }
+        if let Ok(addresses) = self.cluster.addresses(0) {
+            say("  or, after those exports, with the clients of Redis and SQS:");
+            for command in other_clients(addresses) {
+                say(format_args!("    {command}"));
+            }
+        }
     }
 
     /// Stops the nodes in an orderly way.
@@ -106,11 +112,26 @@ impl Demo {
     }
 }
 
+fn other_clients(NodeAddresses { redis, sqs, .. }: NodeAddresses) -> [String; 2] {
+    let token = r#""$(cat "$LOCKSTEP_TOKEN_FILE")""#;
+    [
+        format!(
+            r#"REDISCLI_AUTH={token} redis-cli --tls --cacert "$LOCKSTEP_CA" -h {} -p {} incr visits"#,
+            redis.ip(),
+            redis.port()
+        ),
+        format!(
+            r#"AWS_ACCESS_KEY_ID=admin AWS_SECRET_ACCESS_KEY=unused AWS_SESSION_TOKEN={token} aws --region us-east-1 --ca-bundle "$LOCKSTEP_CA" --endpoint-url https://{sqs} sqs create-queue --queue-name jobs"#
+        ),
+    ]
+}
+
 async fn start(options: &DemoOptions) -> anyhow::Result<Cluster> {
     let mut cluster = ClusterOptions {
         dir: Some(options.dir.clone()),
         ports: Ports::Friendly,
         own_group: true,
+        front_ends: true,
         protection: Protection::Tls,
         ..ClusterOptions::new("demo")
     };
