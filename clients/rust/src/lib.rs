@@ -137,6 +137,9 @@ pub use self::queues::shutdown::shutdown_signal;
 #[doc = include_str!("../../../docs/use/sdk.md")]
 struct Documented;
 #[cfg(doctest)]
+#[doc = include_str!("../../../docs/use/locks.md")]
+struct DocumentedLocks;
+#[cfg(doctest)]
 #[doc = include_str!("../../../docs/use/cache.md")]
 struct DocumentedCache;
 #[cfg(doctest)]
