@@ -470,7 +470,7 @@ impl Leading {
     /// Empty: nothing is led yet.
     #[must_use]
     pub fn new(shard: ShardId) -> Self {
-        let shard_time = Arc::new(ShardClock::new(Instant::now()));
+        let shard_time = Arc::<ShardClock>::default();
         Self {
             shard,
             time: Arc::new(ExpiryClock::new(Arc::clone(&shard_time))),

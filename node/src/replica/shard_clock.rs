@@ -15,8 +15,11 @@ use lockstep_model::{Millis, ShardTime};
 use parking_lot::Mutex;
 
 /// A shard's time.
+#[derive(Default)]
 pub struct ShardClock {
-    anchor: Mutex<Anchor>,
+    /// None until a batch was applied. Replicas open at different moments, so a count from there would put some ahead of
+    /// the first leader, and the time would jump when one of them took over.
+    anchor: Mutex<Option<Anchor>>,
 }
 
 /// What the time was, and when.
@@ -34,19 +37,11 @@ impl Anchor {
 }
 
 impl ShardClock {
-    /// Starts at zero; the first applied batch corrects it.
-    #[must_use]
-    pub fn new(now: Instant) -> Self {
-        let time = ShardTime(0);
-        Self {
-            anchor: Mutex::new(Anchor { time, at: now }),
-        }
-    }
-
     /// The shard's time at a moment.
     #[must_use]
     pub fn at(&self, now: Instant) -> ShardTime {
-        self.anchor.lock().count(now)
+        let anchor = *self.anchor.lock();
+        anchor.map_or(ShardTime(0), |anchor| anchor.count(now))
     }
 
     /// The shard's time.
@@ -59,8 +54,8 @@ impl ShardClock {
     /// from its own count.
     pub fn applied(&self, time: ShardTime, now: Instant) {
         let mut anchor = self.anchor.lock();
-        if time > anchor.count(now) {
-            *anchor = Anchor { time, at: now };
+        if anchor.is_none_or(|anchor| time > anchor.count(now)) {
+            *anchor = Some(Anchor { time, at: now });
         }
     }
 
@@ -84,8 +79,7 @@ mod tests {
     #[test]
     fn it_counts_on_from_what_was_applied_and_never_goes_back() {
         let begin = Instant::now();
-        let clock = ShardClock::new(begin);
-        assert_eq!(clock.at(begin + 7 * MS), ShardTime(7));
+        let clock = ShardClock::default();
         clock.applied(ShardTime(1_000), begin + 10 * MS);
         assert_eq!(clock.at(begin + 15 * MS), ShardTime(1_005));
         // An entry that was on its way while this replica counted on.
@@ -94,11 +88,19 @@ mod tests {
         assert_eq!(clock.at(begin), ShardTime(1_000));
     }
 
+    #[test]
+    fn a_replica_that_opened_early_is_not_ahead_of_the_first_leader() {
+        let (follower, begin) = (ShardClock::default(), Instant::now());
+        assert_eq!(follower.at(begin + 900 * MS), ShardTime(0));
+        follower.applied(ShardTime(0), begin + 900 * MS);
+        assert_eq!(follower.at(begin + 1_000 * MS), ShardTime(100));
+    }
+
     /// A leader's death costs a timed wait nothing where the next one has kept up.
     #[test]
     fn whoever_takes_over_has_counted_on() {
         let begin = Instant::now();
-        let (leader, follower) = (ShardClock::new(begin), ShardClock::new(begin));
+        let (leader, follower) = (ShardClock::default(), ShardClock::default());
         leader.applied(ShardTime(500), begin);
         let batch = leader.at(begin + 20 * MS);
         follower.applied(batch, begin + 25 * MS);

@@ -279,7 +279,10 @@ impl MachineStore {
             None => (empty(shard), Applied::default()),
         };
         snapshots.refers_to(machine.live_bytes());
-        sink.time(times(&machine));
+        // An empty machine has no time yet: that starts with the first entry.
+        if applied.last.is_some() {
+            sink.time(times(&machine));
+        }
         sink.restored(revision(&machine));
         let kept = storage.shared.kept(shard);
         let (records, alive) = (storage.shared.records.clone(), machine.live_bodies());

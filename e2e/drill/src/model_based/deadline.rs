@@ -28,7 +28,6 @@ impl Call {
         Deadline {
             earliest: self.sent + span.duration().saturating_sub(SLACK),
             latest: self.answered + span.duration() + SLACK,
-            began: self.sent,
         }
     }
 }
@@ -37,8 +36,6 @@ impl Call {
 pub(super) struct Deadline {
     pub(super) earliest: Instant,
     pub(super) latest: Instant,
-    /// When its span began, at the earliest.
-    pub(super) began: Instant,
 }
 
 impl Deadline {

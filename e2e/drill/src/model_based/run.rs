@@ -27,10 +27,6 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(45);
 /// How much less exact a deadline may be after a failover, an outage or a restore.
 const RESTART_SLACK: Duration = Duration::from_millis(500);
 
-/// For so long after its founding, a cluster's TTLs may end early by so much: see docs/operate/operating.md.
-const FOUNDING: Duration = Duration::from_secs(8);
-const FOUNDING_SLACK: Duration = Duration::from_secs(1);
-
 /// How a program ended.
 pub struct Ending {
     /// How many of its steps were done and checked.
@@ -57,7 +53,6 @@ pub async fn run(program: &[Step], options: &ClusterOptions) -> anyhow::Result<E
         queues: vec![Queues::default()],
         namespaces: Namespaces::default(),
         checked: 0,
-        founded: Instant::now(),
     };
     let stop = run.all(program, usage).await.err();
     let Run {
@@ -77,7 +72,6 @@ struct Run {
     queues: Vec<Queues>,
     namespaces: Namespaces,
     checked: usize,
-    founded: Instant,
 }
 
 impl Run {
@@ -86,13 +80,6 @@ impl Run {
             let began = Instant::now();
             let before = self.next_end(began);
             let done = self.step(step).await;
-            if self.founded.elapsed() < FOUNDING {
-                let is_restore = *step == Step::Restore;
-                let new = self
-                    .deadlines()
-                    .filter(|it| is_restore || it.began >= began);
-                new.for_each(|deadline| deadline.widen(FOUNDING_SLACK));
-            }
             // Also what the step itself has set, and a lease that it took.
             let next = before.into_iter().chain(self.next_end(began)).min();
             let is_late = next.is_some_and(|next| next <= Instant::now());
@@ -177,7 +164,6 @@ impl Run {
         }
         self.cluster.spawn_all()?;
         self.cluster.wait_all_ready().await?;
-        self.founded = Instant::now();
         for _ in 0..2 {
             let restored = self
                 .cluster

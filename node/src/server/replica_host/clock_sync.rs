@@ -109,8 +109,6 @@ async fn check(replica: &Replica, router: &Router) -> Option<()> {
         tracing::info!(shard = %replica.shard, skipped_ms, "no replica kept the time: TTLs and delays catch up by the wall clocks");
     }
     let now = time.now();
-    // Starts a clock that was the shard's time so far.
-    time.raise(now);
     // The later median here and the earlier one above: if two nodes disagree, nothing expires early.
     let measured = Timestamp(latest.0.saturating_sub(now.0));
     if measured.0.abs_diff(origin.0) > TOLERANCE_MS {
@@ -121,6 +119,8 @@ async fn check(replica: &Replica, router: &Router) -> Option<()> {
             replica.proposer.propose(set).await.ok()?;
         }
     }
+    // Starts a clock that was the shard's time so far. Not earlier: a leader that failed above would count ahead of the next.
+    time.raise(time.now());
     time.set_synced();
     Some(())
 }
