@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # what is not set here is set in e2e/kube/run or lib.sh
-# Every command in docs/kubernetes*.md, as it stands there, from installing to uninstalling.
+# Every command in docs/*/kubernetes*.md, as it stands there, from installing to uninstalling.
 
 scenario_pages() {
     if ! has_kube || [[ ! -x $PLUGIN || $OPERATOR_IMAGE != lockstep-operator:dev ]]; then
@@ -41,7 +41,7 @@ scenario_pages() {
 commands() {
     awk -v wanted="^#+ $1\$" '/^```/ { fence = fence ? "" : $0; next }
         !fence && /^#/ { found = $0 ~ wanted }
-        found && fence ~ /^```sh/' docs/kubernetes*.md
+        found && fence ~ /^```sh/' docs/*/kubernetes*.md
 }
 # follow HEADING...
 follow() {

@@ -75,7 +75,7 @@ scenario_manifests() {
     for file in examples/kubernetes/*.yaml; do
         check "manifests: $file" accepted < <(sed '/^  namespace:/d' "$file")
     done
-    for file in docs/kubernetes*.md; do
+    for file in docs/*/kubernetes*.md; do
         check "manifests: $file" accepted < <(awk '/^```/ { inside = $0 == "```yaml check"; print "---"; next } inside' "$file")
     done
     if ! at_least 25; then
