@@ -197,12 +197,15 @@ gen-crds: operator ## Generate the CRDs and their reference page from their type
 		'$(BIN)/lockstep-operator' crd $$kind --chart >charts/lockstep-crds/templates/$$kind.yaml; \
 	done
 
-# Its script exits with 77, for "skipped", where there is no Kubernetes and none can be started.
-e2e-kube: build operator ## Run the scenarios on $KUBECONFIG, or on a Kubernetes of its own (ARGS="install create")
+e2e-kube: build operator ## Run the scenarios on $KUBECONFIG, or else on kind (ARGS="install create")
 	@e2e/kube/local '$(BIN)' '$(BIN)/lockstep-operator' $(ARGS)
 
 images: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the container images (BINARIES=prebuilt: with the programs of `build` and `operator`)
 	@docker/images '$(BIN)'
+
+.PHONY: kind-up
+kind-up: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the images, and start the operator and a SyncCluster on kind
+	@docker/kind-up '$(BIN)'
 
 compose-up: $(if $(filter prebuilt,$(BINARIES)),build) ## Start a cluster of three nodes in containers
 	@docker/images '$(BIN)' node cli

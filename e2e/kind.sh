@@ -9,37 +9,29 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$root"
 readonly name=lockstep-e2e
 
-missing=0
-need() { # PROGRAM WHERE
-    command -v "$1" >/dev/null || { echo "$1 is missing: $2" >&2; missing=1; }
-}
-need docker 'https://docs.docker.com/engine/install'
-need kind 'https://kind.sigs.k8s.io'
-need kubectl 'https://kubernetes.io/docs/tasks/tools'
-need helm 'https://helm.sh/docs/intro/install'
-need jq "your system's package jq"
-((missing == 0)) || exit 1
-docker version --format '{{.Server.Version}}' >/dev/null || { echo 'no Docker engine answers' >&2; exit 1; }
-if kind get clusters 2>/dev/null | grep --quiet --line-regexp "$name"; then
+# shellcheck source=docker/kind.sh
+source docker/kind.sh
+
+command -v jq >/dev/null || { echo "jq is missing: install your system's package jq" >&2; exit 1; }
+need_kind
+if has_kind_cluster "$name"; then
     echo "there is a kind cluster $name already: kind delete cluster --name $name" >&2
     exit 1
 fi
 
-# An image that is named is taken as it is; the scenarios' own load is built outside of its image.
+# An image that is named is taken as it is. The others are compiled in containers, whatever the host's C library.
 wanted=()
 [[ -n ${NODE_IMAGE:-} ]] || wanted+=(node)
 [[ -n ${OPERATOR_IMAGE:-} ]] || wanted+=(operator)
 [[ -n ${CLI_IMAGE:-} ]] || wanted+=(cli)
-((${#wanted[@]} == 0)) || docker/images '' "${wanted[@]}"
+((${#wanted[@]} == 0)) || BINARIES=source docker/images '' "${wanted[@]}"
 if [[ -z ${LOAD_IMAGE:-} ]]; then
-    make build
-    mkdir -p docker/prebuilt
-    strip --strip-debug -o docker/prebuilt/lockstep-drill \
-        "${CARGO_TARGET_DIR:-$HOME/.cache/lockstep/target}/release/lockstep-drill"
-    docker build --quiet --file e2e/compose/load.Dockerfile --tag lockstep-load:dev . >/dev/null
+    docker build --quiet --file e2e/compose/load.Dockerfile --build-arg BINARIES=source --tag lockstep-load:dev . >/dev/null
 fi
 export NODE_IMAGE=${NODE_IMAGE:-lockstep-node:dev} OPERATOR_IMAGE=${OPERATOR_IMAGE:-lockstep-operator:dev}
 export CLI_IMAGE=${CLI_IMAGE:-lockstep-cli:dev} LOAD_IMAGE=${LOAD_IMAGE:-lockstep-load:dev}
+export NEXT_IMAGE=lockstep-node:e2e-next
+docker tag "$NODE_IMAGE" "$NEXT_IMAGE"
 
 KUBECONFIG=$(mktemp)
 export KUBECONFIG
@@ -48,14 +40,6 @@ clean_up() {
     rm -f "$KUBECONFIG"
 }
 trap clean_up EXIT
-kind create cluster --name "$name" --wait 120s --config - <<'CONFIG'
-kind: Cluster
-apiVersion: kind.x-k8s.io/v1alpha4
-nodes:
-  - role: control-plane
-  - role: worker
-  - role: worker
-  - role: worker
-CONFIG
-kind load docker-image --name "$name" "$NODE_IMAGE" "$OPERATOR_IMAGE" "$CLI_IMAGE" "$LOAD_IMAGE"
+create_kind_cluster "$name"
+kind load docker-image --name "$name" "$NODE_IMAGE" "$NEXT_IMAGE" "$OPERATOR_IMAGE" "$CLI_IMAGE" "$LOAD_IMAGE"
 e2e/kube/run "$@"

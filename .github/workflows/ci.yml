@@ -22,7 +22,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
-      # The runner's own disk is too small for three workspaces and the images.
+      # The runner's own disk is too small for the build and the images.
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
       # RocksDB, dependencies, the programs of releases, and nextest.
       - uses: actions/cache@v4
@@ -67,7 +67,7 @@ jobs:
           BINARIES=prebuilt docker/images "$BIN"
           strip --strip-debug -o docker/prebuilt/lockstep-drill "$BIN/lockstep-drill"
           docker build --file e2e/compose/load.Dockerfile --tag lockstep-load:dev .
-          PATH=$PATH:$BIN e2e/kind.sh core
+          PATH=$PATH:$BIN PLUGIN=$BIN/kubectl-lockstep e2e/kind.sh core plugin roll_image drain
         env:
           NODE_IMAGE: lockstep-node:dev
           CLI_IMAGE: lockstep-cli:dev

@@ -1,7 +1,24 @@
-# The load and its checker, for the scenarios on Docker Compose. Its program is always built outside.
+# The load and its checker, for the scenarios on Docker Compose and kind. BINARIES is as in docker/node.Dockerfile.
+ARG BINARIES=prebuilt
+ARG RUST_VERSION=1.95
+
+FROM rust:${RUST_VERSION}-slim-bookworm AS source
+WORKDIR /src
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,target=/target,sharing=locked \
+    RUSTFLAGS="--remap-path-prefix=/usr/local/cargo=/cargo" CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=/target \
+        cargo build --release --locked --package lockstep-drill --bin lockstep-drill \
+    && strip --strip-debug -o /lockstep-drill /target/release/lockstep-drill
+
+FROM scratch AS prebuilt
+COPY docker/prebuilt/lockstep-drill /lockstep-drill
+
+FROM ${BINARIES} AS binaries
+
 FROM debian:bookworm-slim AS files
 COPY docker/runtime-root /runtime-root
-COPY docker/prebuilt/lockstep-drill /root-of-image/usr/local/bin/lockstep-drill
+COPY --from=binaries /lockstep-drill /root-of-image/usr/local/bin/lockstep-drill
 RUN /runtime-root /root-of-image lockstep-drill
 
 FROM scratch

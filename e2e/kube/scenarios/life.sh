@@ -7,13 +7,16 @@ scenario_install() {
         check "helm lint $chart" helm lint "$chart"
     done
     start=$(now)
-    helm install "$release-crds" charts/lockstep-crds -n "$operator_namespace" --create-namespace >/dev/null
-    helm install "$release" charts/lockstep -n "$operator_namespace" --set "$(helm_images)" --wait --timeout 120s >/dev/null
+    install_charts
     figure install "$(since "$start")" s
-    quietly kubectl create namespace "$namespace"
     check 'the definition explains itself' explains
     check 'helm template renders the definitions as installed' renders_as_installed "$release-crds" charts/lockstep-crds
     check 'helm template renders the operator as installed' renders_as_installed "$release" charts/lockstep --set "$(helm_images)"
+}
+install_charts() {
+    helm install "$release-crds" charts/lockstep-crds -n "$operator_namespace" --create-namespace >/dev/null
+    helm install "$release" charts/lockstep -n "$operator_namespace" --set "$(helm_images)" --wait --timeout 120s >/dev/null
+    quietly kubectl create namespace "$namespace"
 }
 # renders_as_installed RELEASE CHART [OPTION...]: as Argo CD and Flux render it, with no more than the version.
 renders_as_installed() {
@@ -28,7 +31,7 @@ unexplained() { [[ $(kubectl explain synccluster.spec.raft.heartbeatMs) == *mill
 scenario_create() {
     local start took
     start=$(now)
-    apply_cluster demo "{\"replaceLostNodesAfter\":\"20s\",$small}"
+    apply_demo
     await "$create_limit" 'demo is available' unlike demo Available 'True *'
     took=$(since "$start")
     judge create_to_available "$took" s "$create_goal"
@@ -36,6 +39,12 @@ scenario_create() {
     figure create_to_settled "$(since "$start")" s
     check 'create: it is ready' k wait --for condition=Ready synccluster/demo --timeout 30s
     k get synccluster demo
+}
+
+apply_demo() { apply_cluster demo "{\"replaceLostNodesAfter\":\"20s\",$small}"; }
+create_demo() {
+    apply_demo
+    await "$create_limit" 'demo is as wanted' unsettled demo 3
 }
 
 scenario_lock() {
