@@ -56,6 +56,9 @@ const NUDGE_BYTES: usize = 2 << 10;
 const MAX_SHARDS_ON_HUGE_PAGES: usize = 32;
 /// With less memory, huge pages waste over a twentieth of it.
 const MIN_BYTES_ON_HUGE_PAGES: u64 = 1 << 30;
+/// A node that has grown beyond this gets no more huge pages. The kernel would keep filling the holes that the allocator
+/// makes in them, so memory would never come back after a peak.
+const MAX_BYTES_IN_HUGE_PAGES: u64 = 128 << 20;
 
 /// See the module.
 #[derive(Debug)]
@@ -157,14 +160,19 @@ impl Memory {
 /// Turns huge pages off for this process if it may hold many shards, or has little memory. The allocator uses them,
 /// which makes locks a tenth faster, but also makes 2 MiB of Raft's untouched buffers resident for each replica.
 pub fn fit_pages_to(shards: usize, memory: &Memory) {
+    let is_small = memory
+        .limit
+        .is_some_and(|limit| limit < MIN_BYTES_ON_HUGE_PAGES);
+    if shards > MAX_SHARDS_ON_HUGE_PAGES || is_small {
+        stop_huge_pages();
+    }
+}
+
+/// Those that the process has stay, until the allocator returns a part of them.
+fn stop_huge_pages() {
     #[cfg(target_os = "linux")]
-    if (shards > MAX_SHARDS_ON_HUGE_PAGES
-        || memory
-            .limit
-            .is_some_and(|limit| limit < MIN_BYTES_ON_HUGE_PAGES))
-        && let Err(error) = nix::sys::prctl::set_thp_disable(true)
-    {
-        tracing::warn!(%error, "huge pages stay on: each replica takes 2 MiB more");
+    if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
+        tracing::warn!(%error, "huge pages stay on: the node uses more memory");
     }
 }
 
@@ -185,6 +193,7 @@ pub async fn watch(
     stop: CancellationToken,
 ) {
     let mut share = Share::default();
+    let mut has_grown = false;
     let mut looks = interval(LOOK);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for look in 0_u64.. {
@@ -194,6 +203,10 @@ pub async fn watch(
         }
         return_unused_pages();
         memory.look();
+        if !has_grown && memory.used() > MAX_BYTES_IN_HUGE_PAGES {
+            has_grown = true;
+            stop_huge_pages();
+        }
         let is_above = |limit: u64| memory.used() > limit / 100 * TARGET;
         if look.is_multiple_of(AGING_LOOKS) || memory.limit.is_some_and(is_above) {
             forget_old();
