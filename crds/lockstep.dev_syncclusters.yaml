@@ -1278,7 +1278,7 @@ spec:
                 description: Who may connect.
                 properties:
                   clients:
-                    description: "Who may reach the client port 7400, besides the nodes and the operator. Default: anybody."
+                    description: "Who may reach the client port 7400 and those of `protocols`, besides the nodes and the operator. Default: anybody."
                     items:
                       description: >-
                         NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain
@@ -1554,6 +1554,21 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              protocols:
+                description: |-
+                  Protocols of other systems that the nodes serve, with the same TLS, users and network policy as the client
+                  port. A change restarts the nodes, one at a time. Default none.
+                nullable: true
+                properties:
+                  redis:
+                    default: false
+                    description: Serves the cache to Redis clients on port 6379. Default `false`.
+                    type: boolean
+                  sqs:
+                    default: false
+                    description: Serves the queues to Amazon SQS clients on port 9324. Default `false`.
+                    type: boolean
+                type: object
               queue:
                 default: {}
                 description: Defaults and limits of queues. A change restarts the nodes, one at a time.
