@@ -117,9 +117,9 @@ pub use self::{
         watch::{Change, Position, Target, Watch, WatchEvent},
     },
     queues::{
-        Confirmation, Consumer, Delivery, Depth, Message, Origin, PartitionInfo, PeekedDetails,
-        PeekedMessage, PeekedState, Producer, PublishError, Published, Queue, QueueInfo,
-        QueueSettings, QueueTotals, Queues, Received, Redriven, SettleError,
+        Confirmation, Consumer, Delivery, Depth, ExtraSettings, Message, Origin, PartitionInfo,
+        PeekedDetails, PeekedMessage, PeekedState, Producer, PublishError, Published, Queue,
+        QueueInfo, QueueSettings, QueueTotals, Queues, Received, Redriven, SettleError,
     },
     security::SecurityError,
     session::{Session, SessionOptions, SessionState},

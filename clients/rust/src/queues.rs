@@ -7,6 +7,7 @@ mod consumer;
 mod dead_letters;
 mod delivery;
 mod error;
+mod extra;
 mod info;
 mod message;
 mod producer;
@@ -27,6 +28,7 @@ pub use self::{
     dead_letters::{PeekedDetails, Redriven},
     delivery::{Delivery, Received},
     error::{PublishError, SettleError},
+    extra::ExtraSettings,
     info::{Depth, PartitionInfo, PeekedMessage, PeekedState, Queue, QueueInfo, QueueTotals},
     message::{Message, Origin},
     producer::{Confirmation, Producer, Published},
@@ -280,6 +282,7 @@ impl Queues {
     pub async fn purge(&self, name: &str) -> Result<u64, RequestError> {
         let request = PurgeRequest {
             queue: name.to_owned(),
+            in_flight: false,
         };
         let purged = self
             .call_for(BULK_LIMIT, |mut service| {

@@ -258,16 +258,3 @@ pub(crate) fn put(out: &mut Vec<u8>, tag: u8, fields: &[&dyn Encode]) {
         field.encode_into(out);
     }
 }
-
-/// Appends two flags in one byte. Without the second, it is the encoding of the first.
-pub(crate) fn put_flags(out: &mut Vec<u8>, first: bool, second: bool) {
-    out.push(u8::from(first) | u8::from(second) << 1);
-}
-
-/// Reads what [`put_flags`] wrote.
-pub(crate) fn flags(input: &mut Reader<'_>) -> Result<(bool, bool), DecodeError> {
-    match input.byte()? {
-        bits @ 0..=3 => Ok((bits & 1 != 0, bits & 2 != 0)),
-        tag => Err(DecodeError::UnknownTag { what: "flags", tag }),
-    }
-}

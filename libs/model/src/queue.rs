@@ -25,6 +25,7 @@
 
 mod attach;
 mod bodies;
+mod by_sequence;
 pub mod command;
 mod dead;
 mod define;
@@ -36,6 +37,7 @@ mod failure;
 pub mod id;
 mod import;
 mod index;
+pub mod labels;
 mod lease;
 mod message;
 mod offer;
@@ -45,6 +47,7 @@ mod publish;
 mod purge;
 pub mod query;
 pub mod reply;
+mod retention;
 pub mod route;
 mod row;
 mod settle;
@@ -63,6 +66,7 @@ pub use command::{Head, QueueCommand};
 pub use definition::{Definition, Overflow};
 pub use effect::{Delivery, MoveOrder, Origin, QueueEffect};
 pub use failure::{ErrorText, MAX_ERROR_BYTES};
+pub use labels::Labels;
 pub use lease::{CONSUMER_LIFE, MAX_CONSUMERS};
 pub use partition::{Counts, Totals};
 pub use query::{QueueAnswer, QueueQuery};
@@ -193,12 +197,15 @@ impl Queues {
             }
             QueueCommand::Redrive { partition, below } => self.redrive(partition, below),
             QueueCommand::Purge { partition, below } => self.purge(partition, below),
+            QueueCommand::PurgeAll { partition, below } => self.purge_all(partition, below),
+            QueueCommand::SettleBySequence { partition, verdicts } => self.settle_by_sequence(partition, &verdicts),
         }
     }
 
     /// The entry is done: what the leader does now, in order.
     pub fn finish(&mut self) -> Vec<QueueEffect> {
         for partition in std::mem::take(&mut self.touched) {
+            self.time_retention(partition);
             match self.head(partition, self.entry.at) {
                 None => {}
                 Some(head) if head == Head::Plain || !self.is_advanced => {

@@ -257,6 +257,7 @@ impl Shard {
         sections::encode(CLOCK_SECTION, clock, out);
         queues.encode_failures(out);
         sections::encode(RESTORE_SECTION, restore, out);
+        queues.encode_id_sequences(out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -275,6 +276,7 @@ impl Shard {
         let mut queues = queues.resume_at(kernel.now().max(clock.time))?;
         queues.decode_failures(input)?;
         let restore = sections::decode(RESTORE_SECTION, input)?;
+        queues.decode_id_sequences(input)?;
         Ok(Self {
             kernel,
             locks,

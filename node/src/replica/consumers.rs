@@ -491,6 +491,7 @@ const fn publishes_to(command: &Command) -> Option<PartitionId> {
         | QueueCommand::RedriveEach { partition, .. }
         | QueueCommand::Settle { partition, .. }
         | QueueCommand::SettleWithErrors { partition, .. }
+        | QueueCommand::SettleBySequence { partition, .. }
         | QueueCommand::Detach { partition, .. } = command.unwrapped()
     {
         return Some(*partition);

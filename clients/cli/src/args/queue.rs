@@ -90,6 +90,9 @@ pub(crate) enum QueueAction {
         /// Drop the dead letters instead: messages that were given up, here or in another queue
         #[arg(long)]
         dead: bool,
+        /// Also drop the messages that are with consumers
+        #[arg(long, conflicts_with_all = ["dead", "partition"])]
+        in_flight: bool,
         #[command(flatten)]
         one: MessageAt,
     },
@@ -141,8 +144,8 @@ pub(crate) struct SettingOptions {
     /// the cluster's, usually 30s]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) visibility: Option<Duration>,
-    /// How often a message is tried before it is given up, 1 to 1000 [default: the cluster's, usually 16]
-    #[arg(long, value_name = "N")]
+    /// How often a message is tried before it is given up, 1 to 1000 or "unlimited" [default: the cluster's, usually 16]
+    #[arg(long, value_name = "N", value_parser = deliveries)]
     pub(crate) max_deliveries: Option<u32>,
     /// The queue for messages that are given up; "" keeps them here, as dead messages [default: ""]
     #[arg(long, value_name = "QUEUE")]
@@ -171,6 +174,22 @@ pub(crate) struct SettingOptions {
     /// Most messages of a partition that one consumer has at a time, 1 to 4096 [default: 4096]
     #[arg(long, value_name = "N")]
     pub(crate) max_in_flight: Option<u32>,
+    /// Drop messages that have waited for so long, 1s to a year; 0s keeps them [default: 0s]
+    #[arg(long, value_name = "SPAN", value_parser = span::parse)]
+    pub(crate) retention: Option<Duration>,
+    /// Count every lease that runs out as a try, and do not deliver its message alone afterwards [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) count_timeouts: Option<bool>,
+    /// Set a label, or remove it with an empty value; repeat it for more
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = header)]
+    pub(crate) labels: Vec<(String, String)>,
+}
+
+fn deliveries(text: &str) -> Result<u32, std::num::ParseIntError> {
+    match text {
+        "unlimited" => Ok(lockstep_model::queue::definition::UNLIMITED_DELIVERIES),
+        number => number.parse(),
+    }
 }
 
 /// What happens to a message for which there is no room.

@@ -8,7 +8,7 @@ mod exec;
 mod publish;
 mod show;
 
-use lockstep_client::{Client, Overflow, Queue, QueueSettings};
+use lockstep_client::{Client, Overflow, Queue, QueueSettings, Queues};
 
 use crate::{
     args::{Format, OverflowOption, QueueAction, SettingOptions},
@@ -37,6 +37,7 @@ pub(crate) async fn act(
             };
             options.apply(&mut settings);
             let queue = queues.create(&name, &settings).await?;
+            let queue = options.apply_extra(&queues, &name).await?.unwrap_or(queue);
             changed(&queue, "is there", output)?;
         }
         QueueAction::Update { name, settings } => {
@@ -57,8 +58,13 @@ pub(crate) async fn act(
             limit,
             dead,
         } => show::peek(client, &name, partition, (after, limit), dead, output).await?,
-        QueueAction::Purge { name, dead, one } => {
-            dead_letters::purge(&queues, &name, (dead, one.get()), output).await?;
+        QueueAction::Purge {
+            name,
+            dead,
+            in_flight,
+            one,
+        } => {
+            dead_letters::purge(&queues, &name, (dead, one.get()), in_flight, output).await?;
         }
         QueueAction::Redrive { name, one } => {
             dead_letters::redrive(&queues, &name, &one, output).await?;
@@ -109,6 +115,9 @@ async fn update(
     let queues = client.queues();
     let before = queues.get(name).await?.queue.settings;
     let queue = queues.change(name, |of| options.apply(of)).await?;
+    if let Some(queue) = options.apply_extra(&queues, name).await? {
+        return changed(&queue, "is updated", output);
+    }
     if queue.settings == before {
         return changed(&queue, "is unchanged", output);
     }
@@ -116,6 +125,30 @@ async fn update(
 }
 
 impl SettingOptions {
+    /// Applies the options that are not among [`QueueSettings`]. Returns the queue if that has changed it.
+    async fn apply_extra(&self, queues: &Queues, name: &str) -> Result<Option<Queue>, Failure> {
+        if self.retention.is_none() && self.count_timeouts.is_none() && self.labels.is_empty() {
+            return Ok(None);
+        }
+        let changing = queues.change_extra_settings(name, |extra| {
+            if let Some(retention) = self.retention {
+                extra.retention = (!retention.is_zero()).then_some(retention);
+            }
+            extra.count_timeouts = self.count_timeouts.unwrap_or(extra.count_timeouts);
+            for (key, value) in &self.labels {
+                if value.is_empty() {
+                    extra.labels.remove(key);
+                } else {
+                    extra.labels.insert(key.clone(), value.clone());
+                }
+            }
+        });
+        if !changing.await? {
+            return Ok(None);
+        }
+        Ok(Some(queues.get(name).await?.queue))
+    }
+
     fn apply(&self, settings: &mut QueueSettings) {
         fn set<T: Clone>(setting: &mut T, option: Option<&T>) {
             if let Some(option) = option {

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use lockstep_client::{
-    Delivery, Depth, Message, Origin, Overflow, PartitionInfo, PeekedDetails, PeekedState,
-    QueueInfo, QueueSettings,
+    Delivery, Depth, ExtraSettings, Message, Origin, Overflow, PartitionInfo, PeekedDetails,
+    PeekedState, QueueInfo, QueueSettings,
 };
 use serde::Serialize;
 
@@ -51,6 +51,13 @@ pub(crate) struct Settings {
     pub(crate) max_message_bytes: u32,
     pub(crate) id_window_ms: u64,
     pub(crate) max_in_flight: u32,
+    /// This and the next two: only of `describe`, and only if they are set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) retention_ms: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) count_timeouts: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 /// What a queue or a partition holds.
@@ -182,6 +189,13 @@ pub(crate) const fn peeked_state(state: PeekedState) -> &'static str {
 }
 
 impl Queue {
+    pub(crate) fn with_extra(mut self, extra: ExtraSettings) -> Self {
+        self.settings.retention_ms = extra.retention.map(millis);
+        self.settings.count_timeouts = extra.count_timeouts;
+        self.settings.labels = extra.labels;
+        self
+    }
+
     /// With what it holds.
     pub(crate) fn with_depth(info: &QueueInfo) -> Self {
         Self {
@@ -228,6 +242,9 @@ impl From<&QueueSettings> for Settings {
             max_message_bytes: settings.max_message_bytes,
             id_window_ms: millis(settings.id_window),
             max_in_flight: settings.max_in_flight,
+            retention_ms: None,
+            count_timeouts: false,
+            labels: BTreeMap::new(),
         }
     }
 }

@@ -226,7 +226,7 @@ impl FakeQueue {
         }
         let is_known = message.number != 0 && !self.numbers.insert(number);
         if is_known || (!message.id.is_empty() && !self.ids.insert(message.id.clone())) {
-            return Answer::Duplicate(wire::Duplicate {});
+            return Answer::Duplicate(wire::Duplicate::default());
         }
         self.last += 1;
         let message = FakeMessage {

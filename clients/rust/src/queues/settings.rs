@@ -89,6 +89,7 @@ impl From<&QueueSettings> for wire::QueueSettings {
             max_message_bytes: settings.max_message_bytes,
             id_window_ms: to_millis(settings.id_window),
             max_in_flight: settings.max_in_flight,
+            ..Self::default()
         }
     }
 }

@@ -433,6 +433,7 @@ async fn a_backlog_that_filled_the_disk_gives_the_space_back() -> anyhow::Result
             client
                 .purge(pb::PurgeRequest {
                     queue: "q".to_owned(),
+                    in_flight: false,
                 })
                 .await?;
             until(

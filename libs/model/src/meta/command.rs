@@ -190,6 +190,7 @@ impl MetaCommand {
         match self {
             Self::Found { version, .. } => *version,
             Self::DefineNamespace { definition, .. } => definition.min_cluster_version(),
+            Self::DefineQueue { definition, .. } => definition.min_cluster_version(),
             // Only sent once every node has shown that it reads the new version.
             Self::RaiseVersion { .. }
             | Self::DescribeNode { .. }
@@ -198,7 +199,6 @@ impl MetaCommand {
             | Self::RemoveNode { .. }
             | Self::SetReplicas { .. }
             | Self::Accounts(_)
-            | Self::DefineQueue { .. }
             | Self::DeleteQueue { .. }
             | Self::CloseQueue { .. }
             | Self::ConcludeQueue { .. }

@@ -197,6 +197,21 @@ pub enum QueueCommand {
         /// Only those with a lower sequence, so that what is published meanwhile stays.
         below: Sequence,
     },
+    /// As [`Self::Purge`], and leased messages go too.
+    PurgeAll {
+        /// The partition.
+        partition: PartitionId,
+        /// Only those with a lower sequence.
+        below: Sequence,
+    },
+    /// As [`Self::Settle`], but of messages and not of deliveries: it holds after the lease has run out, and while the
+    /// message is with another consumer.
+    SettleBySequence {
+        /// The partition.
+        partition: PartitionId,
+        /// 1..=[`MAX_VERDICTS`].
+        verdicts: Vec<MessageVerdict>,
+    },
 }
 
 impl QueueCommand {
@@ -204,9 +219,9 @@ impl QueueCommand {
     #[must_use]
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
+            Self::Set { definition, .. } => definition.min_cluster_version(),
             Self::Publish { .. }
             | Self::ReceiveMoved { .. }
-            | Self::Set { .. }
             | Self::Remove { .. }
             | Self::OpenProducer { .. }
             | Self::Attach { .. }
@@ -223,6 +238,8 @@ impl QueueCommand {
             | Self::SettleWithErrors { .. }
             | Self::RedriveEach { .. }
             | Self::DropEach { .. }
+            | Self::PurgeAll { .. }
+            | Self::SettleBySequence { .. }
             | Self::CloseProducer { .. }
             | Self::InOrder(_) => ClusterVersion::V3,
         }
@@ -247,6 +264,8 @@ impl QueueCommand {
             | Self::SettleWithErrors { .. }
             | Self::RedriveEach { .. }
             | Self::DropEach { .. }
+            | Self::PurgeAll { .. }
+            | Self::SettleBySequence { .. }
             | Self::ExpireDue
             | Self::ConfirmMoves { .. }
             | Self::AbandonMoves { .. }
@@ -277,6 +296,8 @@ impl QueueCommand {
             | Self::SettleWithErrors { .. }
             | Self::RedriveEach { .. }
             | Self::DropEach { .. }
+            | Self::PurgeAll { .. }
+            | Self::SettleBySequence { .. }
             | Self::ExpireDue
             | Self::ReceiveMoved { .. }
             | Self::ConfirmMoves { .. }
@@ -321,6 +342,7 @@ impl QueueCommand {
                 sequences.len() * 8
             }
             Self::Settle { verdicts, .. } => verdicts.len() * EACH,
+            Self::SettleBySequence { verdicts, .. } => verdicts.len() * EACH,
             Self::ConfirmMoves { moves, .. } | Self::AbandonMoves { moves, .. } => moves.len() * 8,
             Self::Remove { .. }
             | Self::OpenProducer { .. }
@@ -329,7 +351,8 @@ impl QueueCommand {
             | Self::Detach { .. }
             | Self::ExpireDue
             | Self::Redrive { .. }
-            | Self::Purge { .. } => 0,
+            | Self::Purge { .. }
+            | Self::PurgeAll { .. } => 0,
         }
     }
 
@@ -370,6 +393,8 @@ impl QueueCommand {
             | Self::SettleWithErrors { .. }
             | Self::RedriveEach { .. }
             | Self::DropEach { .. }
+            | Self::PurgeAll { .. }
+            | Self::SettleBySequence { .. }
             | Self::ExpireDue
             | Self::ConfirmMoves { .. }
             | Self::AbandonMoves { .. }
@@ -497,6 +522,19 @@ pub struct Verdict {
     pub from: DeliveryNumber,
     /// The last.
     pub to: DeliveryNumber,
+    /// What it says.
+    pub settlement: Settlement,
+}
+
+/// What a consumer says of a message that was delivered to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct MessageVerdict {
+    /// The message.
+    pub sequence: Sequence,
+    /// The consumer. Another one that has the message by now is told that its lease is over.
+    pub consumer: ConsumerEpoch,
+    /// Its delivery.
+    pub number: DeliveryNumber,
     /// What it says.
     pub settlement: Settlement,
 }

@@ -193,6 +193,10 @@ impl Queues {
         }
         row.attempts = 0;
         row.expires = None;
+        if self.definition(at.0).is_ok_and(|it| it.retention.is_some()) {
+            // It goes to the tail, where messages are the youngest.
+            row.since = self.entry.at;
+        }
         let at = (at.0, self.next_sequence(at.0));
         self.stand(Lifted { at, row }, Standing::Ready);
     }

@@ -52,8 +52,12 @@ impl Queues {
         if self.definitions.remove(&queue).is_some() {
             self.effects.push(QueueEffect::Removed { queue });
         }
-        if self.partitions_of(queue).next().is_some() {
+        let partitions: Vec<_> = self.partitions_of(queue).collect();
+        if !partitions.is_empty() {
             self.index.set_due(AT_ONCE, Due::Sweep(queue), true);
+        }
+        for id in partitions {
+            self.time_retention(id);
         }
         QueueReply::Done
     }

@@ -5,13 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use super::id::{PartitionNumber, QueueId};
+use super::{
+    id::{PartitionNumber, QueueId},
+    labels::Labels,
+};
 use crate::{
     codec::{
-        Decode, DecodeError, Encode, Reader, check_bounds, check_count, flags, put_count,
-        put_flags, tagged,
+        Decode, DecodeError, Encode, Reader, check_bounds, check_count, fields, put_count, tagged,
     },
-    types::id::Millis,
+    types::{cluster_version::ClusterVersion, id::Millis},
 };
 
 /// Most partitions of a queue: one for each data shard that there may be.
@@ -26,6 +28,12 @@ pub const MAX_VISIBILITY: Millis = Millis(43_200_000);
 pub const DEFAULT_VISIBILITY: Millis = Millis(30_000);
 /// Most attempts that a queue may give a message.
 pub const MAX_MAX_DELIVERIES: u32 = 1_000;
+/// As `max_deliveries`: a message is never given up for its number of tries.
+pub const UNLIMITED_DELIVERIES: u32 = u32::MAX;
+/// Shortest retention: a consumer needs time to get to a message.
+pub const MIN_RETENTION: Millis = Millis(1_000);
+/// Longest retention, short of none at all: a year, as for a message's own TTL.
+pub const MAX_RETENTION: Millis = Millis(31_536_000_000);
 /// How often a message is tried that no queue says more of.
 pub const DEFAULT_MAX_DELIVERIES: u32 = 16;
 /// Most deliveries that a consumer may have of a partition: what one resend sends, and one answer settles.
@@ -62,7 +70,7 @@ pub struct Definition {
     pub hosted: BTreeSet<PartitionNumber>,
     /// How long a delivery is leased: [`MIN_VISIBILITY`]..=[`MAX_VISIBILITY`].
     pub visibility: Millis,
-    /// How often a message is tried before it is given up: 1..=[`MAX_MAX_DELIVERIES`].
+    /// How often a message is tried before it is given up: 1..=[`MAX_MAX_DELIVERIES`], or [`UNLIMITED_DELIVERIES`].
     pub max_deliveries: u32,
     /// Where messages go that are given up; none: they stay as dead ones.
     pub dead_letter: Option<QueueId>,
@@ -86,6 +94,77 @@ pub struct Definition {
     pub id_window: Millis,
     /// It takes no messages: whether it is empty is being found out, and then it goes.
     pub closed: bool,
+    /// A message that waits is dropped so long after it came: [`MIN_RETENTION`]..=[`MAX_RETENTION`]. None: never.
+    pub retention: Option<Millis>,
+    /// Every lease that runs out counts as a try, and its message is not isolated afterwards.
+    pub count_timeouts: bool,
+    /// Only the meta shard has them.
+    pub labels: Labels,
+}
+
+/// The settings that cluster version 3 has brought. They are encoded only if one of them is used.
+#[derive(Default, PartialEq)]
+struct Extension {
+    retention: Option<Millis>,
+    count_timeouts: bool,
+    labels: Labels,
+}
+
+fields!(Extension {
+    retention,
+    count_timeouts,
+    labels
+});
+
+/// The bits of the byte that ends a definition of cluster version 2.
+const CLOSED: u8 = 1;
+const REQUIRE_ENCRYPTION: u8 = 2;
+const EXTENDED: u8 = 4;
+
+impl Definition {
+    /// See [`crate::Command::min_cluster_version`].
+    #[must_use]
+    pub const fn min_cluster_version(&self) -> ClusterVersion {
+        if self.is_extended() || self.max_deliveries == UNLIMITED_DELIVERIES {
+            ClusterVersion::V3
+        } else {
+            ClusterVersion::V2
+        }
+    }
+
+    const fn is_extended(&self) -> bool {
+        self.retention.is_some() || self.count_timeouts || !self.labels.is_empty()
+    }
+
+    fn decode_flags(&mut self, input: &mut Reader<'_>) -> Result<(), DecodeError> {
+        let bits = input.byte()?;
+        if bits > CLOSED | REQUIRE_ENCRYPTION | EXTENDED {
+            let (what, tag) = ("flags", bits);
+            return Err(DecodeError::UnknownTag { what, tag });
+        }
+        self.closed = bits & CLOSED != 0;
+        self.require_encryption = bits & REQUIRE_ENCRYPTION != 0;
+        if bits & EXTENDED == 0 {
+            return Ok(());
+        }
+        let extension = Extension::decode_from(input)?;
+        if extension == Extension::default() {
+            let what = "an empty extension of a queue's definition";
+            return Err(DecodeError::Inconsistent { what });
+        }
+        if let Some(Millis(retention)) = extension.retention {
+            check_bounds(
+                "retention in ms",
+                retention,
+                MIN_RETENTION.0,
+                MAX_RETENTION.0,
+            )?;
+        }
+        self.retention = extension.retention;
+        self.count_timeouts = extension.count_timeouts;
+        self.labels = extension.labels;
+        Ok(())
+    }
 }
 
 impl Default for Definition {
@@ -107,6 +186,9 @@ impl Default for Definition {
             max_message_bytes: DEFAULT_MESSAGE_BYTES,
             id_window: DEFAULT_ID_WINDOW,
             closed: false,
+            retention: None,
+            count_timeouts: false,
+            labels: Labels::default(),
         }
     }
 }
@@ -134,6 +216,9 @@ impl Encode for Definition {
             max_message_bytes,
             id_window,
             closed,
+            retention,
+            count_timeouts,
+            labels,
         } = self;
         partitions.encode_into(out);
         put_count(out, hosted.len());
@@ -149,7 +234,17 @@ impl Encode for Definition {
         overflow.encode_into(out);
         max_message_bytes.encode_into(out);
         id_window.encode_into(out);
-        put_flags(out, *closed, *require_encryption);
+        let bit = |is_set: bool, bit: u8| u8::from(is_set) * bit;
+        out.push(
+            bit(*closed, CLOSED)
+                | bit(*require_encryption, REQUIRE_ENCRYPTION)
+                | bit(self.is_extended(), EXTENDED),
+        );
+        if self.is_extended() {
+            retention.encode_into(out);
+            count_timeouts.encode_into(out);
+            labels.encode_into(out);
+        }
     }
 }
 
@@ -171,18 +266,19 @@ impl Decode for Definition {
             overflow: Decode::decode_from(input)?,
             max_message_bytes: u32::decode_from(input)?,
             id_window: Millis(bounded(input, "id window in ms", 0, MAX_ID_WINDOW.0)?),
-            closed: false,
-            require_encryption: false,
+            ..Self::default()
         };
-        (definition.closed, definition.require_encryption) = flags(input)?;
+        definition.decode_flags(input)?;
         let Self {
             max_deliveries,
             max_in_flight,
             max_message_bytes,
             ..
         } = definition;
-        let most = MAX_MAX_DELIVERIES.into();
-        check_bounds("most deliveries", max_deliveries.into(), 1, most)?;
+        if max_deliveries != UNLIMITED_DELIVERIES {
+            let most = MAX_MAX_DELIVERIES.into();
+            check_bounds("most deliveries", max_deliveries.into(), 1, most)?;
+        }
         let most = MAX_IN_FLIGHT.into();
         check_bounds("most in flight", max_in_flight.into(), 1, most)?;
         let most = MAX_MESSAGE_BYTES.into();

@@ -86,6 +86,7 @@ impl Queues {
             Due::Ttl(at) => {
                 self.drop_message(at, End::Expired);
             }
+            Due::Retention(id) => self.end_retention(id),
             Due::Id(id, message) => self.forget_id(id, message),
             Due::Window(id, of) => self.forget_window(id, of),
             Due::Consumer(id, consumer) => self.outlive(id, consumer),
@@ -98,7 +99,9 @@ impl Queues {
             return;
         };
         match self.definition(at.0) {
-            Ok(definition) if self.is_advanced => self.suspect(&definition, at),
+            Ok(definition) if self.is_advanced && !definition.count_timeouts => {
+                self.suspect(&definition, at);
+            }
             Ok(definition) => self.fail(&definition, at, Millis(0), 1),
             // It is being swept.
             Err(_) => {

@@ -54,6 +54,12 @@ pub(super) enum Saved {
         id: MessageId,
         until: ShardTime,
     },
+    /// An id with the sequence of the message that had it.
+    IdOf {
+        id: MessageId,
+        until: ShardTime,
+        sequence: Sequence,
+    },
     Plain {
         sequence: Sequence,
         since: ShardTime,
@@ -85,7 +91,9 @@ impl Item {
         match &self.saved {
             Saved::Plain { body, .. } => Some(*body),
             Saved::Row { row, .. } => Some(row.body),
-            Saved::Window { .. } | Saved::Id { .. } | Saved::Counters(_) => None,
+            Saved::Window { .. } | Saved::Id { .. } | Saved::IdOf { .. } | Saved::Counters(_) => {
+                None
+            }
         }
     }
 }
@@ -169,7 +177,18 @@ impl Queues {
         let own = ids.take_while(move |((partition, _), _)| *partition == id);
         own.map(|((_, id), remembered)| {
             let (id, until) = (id.clone(), remembered.until);
-            (Position::Id(id.clone()), Saved::Id { id, until })
+            let position = Position::Id(id.clone());
+            match remembered.sequence {
+                Some(sequence) => (
+                    position,
+                    Saved::IdOf {
+                        id,
+                        until,
+                        sequence,
+                    },
+                ),
+                None => (position, Saved::Id { id, until }),
+            }
         })
     }
 
@@ -234,4 +253,5 @@ tagged!(Saved, "saved part of a partition", {
     3 => Plain { sequence, since, body },
     4 => Row { sequence, row, error },
     5 => Counters(counters),
+    80 => IdOf { id, until, sequence },
 });

@@ -35,7 +35,7 @@ impl Queues {
                     Numberer::Producer(epoch) => window.id.is_some() && epoch.0 <= MAX_NUMBER,
                     Numberer::Source(_) => window.id.is_none(),
                 },
-                Saved::Id { .. } => true,
+                Saved::Id { .. } | Saved::IdOf { .. } => true,
                 Saved::Plain { sequence, .. } => follows(*sequence),
                 Saved::Row { sequence, row, .. } => {
                     let order = row.order((id, *sequence));
@@ -82,7 +82,14 @@ impl Queues {
         for item in items {
             match item.saved {
                 Saved::Window { of, window } => self.import_window(id, of, window),
-                Saved::Id { id: message, until } => self.import_id(id, message, convert(until)),
+                Saved::Id { id: message, until } => {
+                    self.import_id(id, message, convert(until), None)
+                }
+                Saved::IdOf {
+                    id: message,
+                    until,
+                    sequence,
+                } => self.import_id(id, message, convert(until), Some(sequence)),
                 Saved::Plain {
                     sequence,
                     since,
@@ -122,7 +129,9 @@ impl Queues {
             let limit = MAX_ROWS as u64;
             return Err(QueueRefusal::TooManyRows { limit });
         }
-        if self.ids.len() + count(|saved| matches!(saved, Saved::Id { .. })) > MAX_IDS {
+        if self.ids.len() + count(|saved| matches!(saved, Saved::Id { .. } | Saved::IdOf { .. }))
+            > MAX_IDS
+        {
             let limit = MAX_IDS as u64;
             return Err(QueueRefusal::TooManyIds { limit });
         }
@@ -146,13 +155,20 @@ impl Queues {
         self.windows.insert((id, of), window);
     }
 
-    fn import_id(&mut self, id: PartitionId, message: MessageId, until: ShardTime) {
+    fn import_id(
+        &mut self,
+        id: PartitionId,
+        message: MessageId,
+        until: ShardTime,
+        sequence: Option<Sequence>,
+    ) {
         self.forget_id(id, message.clone());
         if until > self.entry.at {
             self.partition(id);
             let due = Due::Id(id, message.clone());
             self.index.set_due(until, due, true);
-            self.ids.insert((id, message), RememberedId { until });
+            self.ids
+                .insert((id, message), RememberedId { until, sequence });
         }
     }
 

@@ -36,6 +36,8 @@ pub(crate) enum Due {
     Window(PartitionId, Numberer),
     /// A consumer is forgotten, if it has no lease.
     Consumer(PartitionId, ConsumerEpoch),
+    /// The oldest message that waits has been kept for as long as its queue allows.
+    Retention(PartitionId),
 }
 
 /// A delivery, by who has it.
@@ -48,6 +50,8 @@ pub(crate) struct Index {
     due: BTreeSet<(ShardTime, Due)>,
     /// The TTLs and delays of messages.
     pub(crate) timers: BTreeSet<(ShardTime, Due)>,
+    /// When each [`Due::Retention`] among them is due.
+    pub(crate) retention: BTreeMap<PartitionId, ShardTime>,
     pub(crate) deliveries: BTreeMap<DeliveryAt, Sequence>,
     pub(crate) consumers: BTreeMap<(PartitionId, ConsumerId), ConsumerEpoch>,
     pub(crate) producers: BTreeMap<(PartitionId, ProducerId), ProducerEpoch>,
@@ -92,7 +96,7 @@ fn change_map<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V, is_in: bool
 impl Index {
     /// Something is to be done at a time, or is not any more.
     pub(crate) fn set_due(&mut self, at: ShardTime, due: Due, is_in: bool) {
-        let is_timer = matches!(due, Due::Delay(_) | Due::Ttl(_));
+        let is_timer = matches!(due, Due::Delay(_) | Due::Ttl(_) | Due::Retention(_));
         let set = if is_timer {
             &mut self.timers
         } else {

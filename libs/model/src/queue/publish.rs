@@ -106,10 +106,10 @@ impl Queues {
         if let Some(message_id) = &message.id {
             self.forget_id_if_expired(id, message_id);
         }
-        let is_known = |message_id: &MessageId| self.ids.contains_key(&(id, message_id.clone()));
-        if message.id.as_ref().is_some_and(is_known) {
+        let known = |message_id: &MessageId| self.ids.get(&(id, message_id.clone())).copied();
+        if let Some(RememberedId { sequence, .. }) = message.id.as_ref().and_then(known) {
             self.remember_number(id, numbered);
-            return Ok(Published::Duplicate);
+            return Ok(sequence.map_or(Published::Duplicate, Published::DuplicateOf));
         }
         let length = message.body.length;
         let limit = storing.definition.max_message_bytes;
@@ -127,7 +127,9 @@ impl Queues {
             let until = self.entry.at.plus(storing.definition.id_window);
             let due = Due::Id(id, message_id.clone());
             self.index.set_due(until, due, true);
-            self.ids.insert((id, message_id), RememberedId { until });
+            let sequence = self.is_advanced.then_some(sequence);
+            self.ids
+                .insert((id, message_id), RememberedId { until, sequence });
         }
         Ok(Published::Stored(sequence))
     }

@@ -50,6 +50,8 @@ pub enum Published {
     Stored(Sequence),
     /// It was stored before, by an earlier try.
     Duplicate,
+    /// A message of its id was stored before, under this sequence. From cluster version 3 on.
+    DuplicateOf(Sequence),
     /// It is not stored.
     Refused(QueueRefusal),
 }

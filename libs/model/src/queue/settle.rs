@@ -40,7 +40,12 @@ impl Queues {
         Ok(QueueReply::Settled(counts.collect()))
     }
 
-    fn settle_one(&mut self, definition: &Definition, at: MessageAt, settlement: Settlement) {
+    pub(super) fn settle_one(
+        &mut self,
+        definition: &Definition,
+        at: MessageAt,
+        settlement: Settlement,
+    ) {
         match settlement {
             Settlement::Ack => {
                 self.drop_message(at, End::Acked);

@@ -15,9 +15,12 @@ use super::{
     window::Numberer,
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader},
+    codec::{Decode, DecodeError, Encode, Reader, sections},
     types::{id::ShardTime, number::LAST_COUNT},
 };
+
+/// The tag of the sequences of remembered ids in a snapshot.
+const ID_SEQUENCES_SECTION: u8 = 20;
 
 impl Encode for Known {
     fn encode_into(&self, out: &mut Vec<u8>) {
@@ -67,6 +70,7 @@ impl Decode for Queues {
         queues.restore_rows()?;
         queues.restore_plain()?;
         queues.restore_windows()?;
+        queues.restore_retention();
         Ok(queues)
     }
 }
@@ -92,6 +96,35 @@ impl Queues {
             failures: self.failures.freeze(),
             ..Self::default()
         }
+    }
+
+    /// Appends the optional section of a shard's snapshot that holds the sequences of remembered ids, in their order.
+    pub fn encode_id_sequences(&self, out: &mut Vec<u8>) {
+        let all: Vec<_> = self.ids.values().map(|id| id.sequence).collect();
+        if all.iter().any(Option::is_some) {
+            sections::encode(ID_SEQUENCES_SECTION, &all, out);
+        }
+    }
+
+    /// Reads what [`Self::encode_id_sequences`] wrote.
+    ///
+    /// # Errors
+    /// If it is malformed, or about other ids than these.
+    pub fn decode_id_sequences(&mut self, input: &mut Reader<'_>) -> Result<(), DecodeError> {
+        let all: Vec<Option<Sequence>> = sections::decode(ID_SEQUENCES_SECTION, input)?;
+        if all.is_empty() {
+            return Ok(());
+        }
+        if all.len() != self.ids.len() || all.iter().all(Option::is_none) {
+            return wrong("sequences of other ids than those that are remembered");
+        }
+        let keys: Vec<_> = self.ids.iter().map(|(key, _)| key.clone()).collect();
+        for (key, sequence) in keys.iter().zip(all) {
+            if let Some(remembered) = self.ids.get_mut(key) {
+                remembered.sequence = sequence;
+            }
+        }
+        Ok(())
     }
 
     /// Restored queues go on at the time of their shard. What comes next has to be the latest in its partition.

@@ -28,6 +28,7 @@ impl Queues {
             core.last_producer.0 += GAP;
             core.last_move.0 += GAP;
         }
+        next.restore_retention();
         // There is nobody yet whom an effect could concern.
         next.touched.clear();
         next.effects.clear();

@@ -7,9 +7,9 @@
 //! A partition that messages move from is a producer too, of its moves; its floor is the lowest move that
 //! it has not heard to be done.
 
-use super::id::{PartitionId, ProducerEpoch, ProducerId};
+use super::id::{PartitionId, ProducerEpoch, ProducerId, Sequence};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds, tagged},
     collections::sequence_set::SequenceSet,
     types::id::{Millis, ShardTime},
 };
@@ -131,6 +131,21 @@ tagged!(Numberer, "numberer", {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RememberedId {
     pub(crate) until: ShardTime,
+    /// Of the message that had it; none before cluster version 3. A snapshot has it in a section of its own.
+    pub(crate) sequence: Option<Sequence>,
 }
 
-fields!(RememberedId { until });
+impl Encode for RememberedId {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        self.until.encode_into(out);
+    }
+}
+
+impl Decode for RememberedId {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            until: Decode::decode_from(input)?,
+            sequence: None,
+        })
+    }
+}

@@ -73,6 +73,7 @@ impl Shard {
                 command,
                 QueueCommand::Attach { .. }
                     | QueueCommand::Purge { .. }
+                    | QueueCommand::PurgeAll { .. }
                     | QueueCommand::Redrive { .. }
                     | QueueCommand::RedriveEach { .. }
                     | QueueCommand::DropEach { .. }

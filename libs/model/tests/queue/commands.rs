@@ -68,7 +68,7 @@ pub(crate) fn definition() -> impl Strategy<Value = Definition> {
             },
             max_message_bytes,
             id_window: Millis(id_window),
-            closed: false,
+            ..Definition::default()
         }
     })
 }

@@ -14,6 +14,8 @@ use lockstep_model::{
 
 use crate::rules::{HERE, definition, plain};
 
+mod for_sqs;
+
 const CONSUMER: ConsumerEpoch = ConsumerEpoch(1);
 const VISIBILITY: Millis = Millis(1_000);
 
@@ -53,10 +55,12 @@ impl World {
         command.encode_into(&mut bytes);
         self.queues.encode_into(&mut bytes);
         self.queues.encode_failures(&mut bytes);
+        self.queues.encode_id_sequences(&mut bytes);
         let input = &mut Reader::new(&bytes);
         assert_eq!(QueueCommand::decode_from(input).unwrap(), command);
         self.queues = Queues::decode_from(input).unwrap();
         self.queues.decode_failures(input).unwrap();
+        self.queues.decode_id_sequences(input).unwrap();
         assert_eq!(input.remaining(), 0);
         self.index += 1;
         self.queues.begin(Entry {

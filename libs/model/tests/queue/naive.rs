@@ -322,6 +322,8 @@ impl Naive {
             | QueueCommand::MarkOldest { .. }
             | QueueCommand::SettleWithErrors { .. }
             | QueueCommand::RedriveEach { .. }
+            | QueueCommand::PurgeAll { .. }
+            | QueueCommand::SettleBySequence { .. }
             | QueueCommand::DropEach { .. } => panic!("histories are of cluster version 2"),
             QueueCommand::ExpireDue => Ok(self.expire()),
             QueueCommand::ReceiveMoved {

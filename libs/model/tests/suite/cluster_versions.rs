@@ -24,6 +24,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V3, 5, 18..=22),
     (ClusterVersion::V3, 7, 1..=2),
     (ClusterVersion::V3, 5, 25..=26),
+    (ClusterVersion::V3, 5, 80..=81),
     (ClusterVersion::V3, 8, 1..=3),
 ];
 

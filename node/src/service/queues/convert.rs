@@ -8,11 +8,12 @@ use lockstep_model::{
     meta::QueueRecord,
     page::MAX_PAGE,
     queue::{
-        Definition, ErrorText, Overflow,
+        Definition, ErrorText, Labels, Overflow,
         command::{MAX_SPAN, NewMessage, Settlement},
         definition::{
             DEFAULT_ID_WINDOW, DEFAULT_MESSAGE_BYTES, MAX_BYTES, MAX_ID_WINDOW, MAX_IN_FLIGHT,
-            MAX_LENGTH, MAX_MAX_DELIVERIES, MAX_PARTITIONS, MAX_VISIBILITY, MIN_VISIBILITY,
+            MAX_LENGTH, MAX_MAX_DELIVERIES, MAX_PARTITIONS, MAX_RETENTION, MAX_VISIBILITY,
+            MIN_RETENTION, MIN_VISIBILITY, UNLIMITED_DELIVERIES,
         },
         id::{
             MessageId, MessagePriority, OrderingKey, PartitionNumber, ProducerSequence, QueueId,
@@ -89,12 +90,15 @@ pub fn definition(
             MAX_PARTITIONS,
         )?,
         visibility: Millis(visibility),
-        max_deliveries: count(
-            "max_deliveries",
-            settings.max_deliveries,
-            defaults.max_deliveries,
-            MAX_MAX_DELIVERIES,
-        )?,
+        max_deliveries: match settings.max_deliveries {
+            UNLIMITED_DELIVERIES => UNLIMITED_DELIVERIES,
+            most => count(
+                "max_deliveries",
+                most,
+                defaults.max_deliveries,
+                MAX_MAX_DELIVERIES,
+            )?,
+        },
         dead_letter,
         single_active: settings.single_active_consumer,
         paused: settings.paused,
@@ -115,7 +119,43 @@ pub fn definition(
             defaults.max_message_bytes,
         )? + ENVELOPE_BYTES,
         id_window: Millis(id_window),
+        ..optional_settings(settings)?
+    })
+}
+
+/// A definition with the settings that a client may leave unset.
+fn optional_settings(settings: &pb::QueueSettings) -> Result<Definition, Fault> {
+    let (min, max) = (MIN_RETENTION.0, MAX_RETENTION.0);
+    let retention = settings.retention_ms.unwrap_or_default();
+    if retention != 0 && !(min..=max).contains(&retention) {
+        let words = format!("must be {min} to {max}, or 0 to keep messages for ever");
+        return Err(Fault::invalid("settings.retention_ms", words));
+    }
+    let labels = Labels::new(settings.labels.clone().unwrap_or_default().pairs);
+    Ok(Definition {
+        retention: (retention > 0).then_some(Millis(retention)),
+        count_timeouts: settings.count_timeouts.unwrap_or_default(),
+        labels: labels.map_err(|error| Fault::invalid("settings.labels", error.to_string()))?,
         ..Definition::default()
+    })
+}
+
+/// Fills in what is unset from the queue as it is: a client that does not know a setting must not reset it.
+pub fn keep_unset(settings: &mut pb::QueueSettings, present: &Definition) {
+    let retention = present.retention.map(|retention| retention.0);
+    settings.retention_ms = settings.retention_ms.or(retention);
+    settings
+        .count_timeouts
+        .get_or_insert(present.count_timeouts);
+    settings.labels = settings.labels.take().or_else(|| labels(&present.labels));
+}
+
+fn labels(labels: &Labels) -> Option<pb::Labels> {
+    let pairs = labels
+        .iter()
+        .map(|(key, value)| (key.to_owned(), value.to_owned()));
+    (!labels.is_empty()).then(|| pb::Labels {
+        pairs: pairs.collect(),
     })
 }
 
@@ -193,6 +233,9 @@ pub fn queue(record: &QueueRecord, dead_letter: Option<QueueName>) -> pb::Queue 
         max_message_bytes: max_data_bytes(definition),
         id_window_ms: definition.id_window.0,
         max_in_flight: definition.max_in_flight,
+        retention_ms: definition.retention.map(|retention| retention.0),
+        count_timeouts: definition.count_timeouts.then_some(true),
+        labels: labels(&definition.labels),
     };
     pb::Queue {
         name: record.name.as_str().to_owned(),

@@ -12,7 +12,7 @@ use lockstep_model::{
     ShardId,
     meta::{ENDED, QueueRecord, Untold},
     queue::{
-        Definition,
+        Definition, Labels,
         id::{PartitionNumber, QueueId},
         route::shard_of_partition,
     },
@@ -41,6 +41,7 @@ pub async fn tell_shard(
         revision: record.revision,
         definition: Definition {
             hosted,
+            labels: Labels::default(),
             ..record.definition.clone()
         },
     };

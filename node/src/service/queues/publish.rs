@@ -441,7 +441,11 @@ fn told(
             partition: partition.0,
             sequence: sequence.0,
         }),
-        Published::Duplicate => Told::Duplicate(pb::Duplicate {}),
+        Published::Duplicate => Told::Duplicate(pb::Duplicate::default()),
+        Published::DuplicateOf(sequence) => Told::Duplicate(pb::Duplicate {
+            partition: partition.0,
+            sequence: sequence.0,
+        }),
         Published::Refused(refusal) => refused(queue, refusal),
     }
 }

@@ -1,11 +1,12 @@
 //! What names a delivery when it is settled.
 //!
-//! Invariant: a receipt names one lease of one message, for ever: when the lease is over it names nothing.
+//! Invariant: a receipt names one lease of one message, for ever: when the lease is over it names nothing. Only one that
+//! a front end has extended by the sequence goes on naming the message.
 
 use bytes::Bytes;
 use lockstep_model::{
     codec::{Decode as _, Encode as _, Reader},
-    queue::id::{ConsumerEpoch, DeliveryNumber, PartitionId, QueueId},
+    queue::id::{ConsumerEpoch, DeliveryNumber, PartitionId, QueueId, Sequence},
 };
 
 use crate::error::fault::Fault;
@@ -37,6 +38,22 @@ impl Receipt {
     /// # Errors
     /// If it is no receipt.
     pub fn decode(field: &str, bytes: &[u8]) -> Result<Self, Fault> {
+        Self::decode_extended(field, bytes).map(|(receipt, _)| receipt)
+    }
+
+    /// A receipt that settles its message even after the lease is over.
+    #[must_use]
+    pub fn extended(receipt: &[u8], sequence: Sequence) -> Bytes {
+        let mut out = receipt.to_vec();
+        Some(sequence).encode_into(&mut out);
+        out.into()
+    }
+
+    /// As [`Self::decode`], with the sequence if it is [`Self::extended`].
+    ///
+    /// # Errors
+    /// If it is no receipt.
+    pub fn decode_extended(field: &str, bytes: &[u8]) -> Result<(Self, Option<Sequence>), Fault> {
         let mut input = Reader::new(bytes);
         let read = |input: &mut Reader<'_>| {
             let receipt = Self {
@@ -44,9 +61,16 @@ impl Receipt {
                 consumer: ConsumerEpoch::decode_from(input)?,
                 number: DeliveryNumber::decode_from(input)?,
             };
-            Ok::<_, lockstep_model::DecodeError>(receipt)
+            let sequence: Option<Option<Sequence>> = match input.remaining() {
+                0 => Some(None),
+                _ => Option::decode_from(input)?.map(Some),
+            };
+            Ok::<_, lockstep_model::DecodeError>(sequence.map(|sequence| (receipt, sequence)))
         };
-        let receipt = read(&mut input).ok().filter(|_| input.remaining() == 0);
+        let receipt = read(&mut input)
+            .ok()
+            .flatten()
+            .filter(|_| input.remaining() == 0);
         receipt.ok_or_else(|| Fault::invalid(field, "must be the receipt of a delivery, unchanged"))
     }
 }

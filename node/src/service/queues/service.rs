@@ -117,6 +117,7 @@ impl QueueServer {
         if expected.is_some() {
             let present = definitions::look_up(&router, &name).await?.definition;
             defaults = convert::defaults_of_update(defaults, &present, &settings);
+            convert::keep_unset(&mut settings, &present);
         } else if manager.is_empty()
             && let Ok(present) = definitions::look_up(&router, &name).await
         {
@@ -124,6 +125,7 @@ impl QueueServer {
             defaults = convert::defaults_of_repetition(&present.definition, &settings);
             // And while somebody has paused them.
             settings.paused = present.definition.paused;
+            convert::keep_unset(&mut settings, &present.definition);
         }
         let definition = convert::definition(&settings, defaults, dead_letter_id)?;
         if definition.require_encryption {
@@ -440,8 +442,15 @@ impl QueueService for QueueServer {
         &self,
         request: Request<pb::PurgeRequest>,
     ) -> Result<Response<pb::PurgeResponse>, Status> {
-        let (router, queue) = self.look_up(&request.into_inner().queue).await?;
-        let purge = |partition, below| QueueCommand::Purge { partition, below };
+        let request = request.into_inner();
+        let (router, queue) = self.look_up(&request.queue).await?;
+        let purge = |partition, below| {
+            if request.in_flight {
+                QueueCommand::PurgeAll { partition, below }
+            } else {
+                QueueCommand::Purge { partition, below }
+            }
+        };
         let messages = to_all(&router, &queue, purge).await?;
         Ok(Response::new(pb::PurgeResponse { messages }))
     }

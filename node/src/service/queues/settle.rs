@@ -9,8 +9,8 @@ use lockstep_model::{
     ClusterVersion, QueueCommand, QueueReply,
     queue::{
         ErrorText,
-        command::{DeliveryError, MAX_VERDICTS, Settlement, Verdict},
-        id::{ConsumerEpoch, PartitionId},
+        command::{DeliveryError, MAX_VERDICTS, MessageVerdict, Settlement, Verdict},
+        id::{ConsumerEpoch, PartitionId, Sequence},
     },
 };
 
@@ -24,7 +24,7 @@ use crate::{
 /// One for each settlement.
 pub type Settled = Vec<Result<(), Fault>>;
 
-/// Settlements of one consumer in one partition, with their places among all.
+/// Settlements in one partition, either of one consumer or by sequence, with their places among all.
 type Part<'a> = Vec<(usize, &'a Said)>;
 
 /// What a consumer says of a delivery.
@@ -32,6 +32,8 @@ type Part<'a> = Vec<(usize, &'a Said)>;
 pub struct Said {
     /// The delivery.
     pub receipt: Receipt,
+    /// Its message, if that is meant even after the lease is over.
+    pub sequence: Option<Sequence>,
     /// What becomes of it.
     pub settlement: Settlement,
     /// Why it failed.
@@ -44,6 +46,7 @@ impl Said {
     pub const fn give_back(receipt: Receipt) -> Self {
         Self {
             receipt,
+            sequence: None,
             settlement: Settlement::GiveBack,
             error: None,
         }
@@ -52,11 +55,10 @@ impl Said {
 
 /// Settles deliveries of a queue.
 pub async fn settle(router: &Router, queue: &Queue, all: &[Said]) -> Settled {
-    let mut parts: BTreeMap<(PartitionId, ConsumerEpoch), Part<'_>> = BTreeMap::new();
+    let mut parts: BTreeMap<(PartitionId, Option<ConsumerEpoch>), Part<'_>> = BTreeMap::new();
     for (place, said) in all.iter().enumerate() {
-        let part = parts
-            .entry((said.receipt.partition, said.receipt.consumer))
-            .or_default();
+        let consumer = said.sequence.is_none().then_some(said.receipt.consumer);
+        let part = parts.entry((said.receipt.partition, consumer)).or_default();
         part.push((place, said));
     }
     let pieces = parts.values().flat_map(|part| part.chunks(MAX_VERDICTS));
@@ -90,6 +92,32 @@ async fn settle_part(
         let words = "the receipt is of another queue, or of one of this name that was deleted";
         return Err(Fault::invalid("receipt", words));
     }
+    let command =
+        by_sequence(first.partition, part).unwrap_or_else(|| by_lease(router, first, part));
+    let reply = propagate::command(router, queue, first.partition.number, command).await?;
+    let QueueReply::Settled(counts) = queue_reply(reply)? else {
+        return Ok(Vec::new());
+    };
+    Ok(counts)
+}
+
+fn by_sequence(partition: PartitionId, part: &[(usize, &Said)]) -> Option<QueueCommand> {
+    let verdicts = part.iter().map(|(_, said)| {
+        Some(MessageVerdict {
+            sequence: said.sequence?,
+            consumer: said.receipt.consumer,
+            number: said.receipt.number,
+            settlement: said.settlement,
+        })
+    });
+    let verdicts = verdicts.collect::<Option<_>>()?;
+    Some(QueueCommand::SettleBySequence {
+        partition,
+        verdicts,
+    })
+}
+
+fn by_lease(router: &Router, first: Receipt, part: &[(usize, &Said)]) -> QueueCommand {
     let verdicts = part.iter().map(|(_, said)| Verdict {
         from: said.receipt.number,
         to: said.receipt.number,
@@ -102,7 +130,7 @@ async fn settle_part(
     let (verdicts, errors): (Vec<_>, Vec<_>) = (verdicts.collect(), errors.collect());
     let (partition, consumer) = (first.partition, first.consumer);
     // During an upgrade the try still has to fail, though without its text.
-    let command = if errors.is_empty() || router.directory().version() < ClusterVersion::V3 {
+    if errors.is_empty() || router.directory().version() < ClusterVersion::V3 {
         QueueCommand::Settle {
             partition,
             consumer,
@@ -115,12 +143,7 @@ async fn settle_part(
             verdicts,
             errors,
         }
-    };
-    let reply = propagate::command(router, queue, first.partition.number, command).await?;
-    let QueueReply::Settled(counts) = queue_reply(reply)? else {
-        return Ok(Vec::new());
-    };
-    Ok(counts)
+    }
 }
 
 fn lost() -> Fault {

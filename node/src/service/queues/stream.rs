@@ -342,10 +342,12 @@ pub fn settlements(
     visibility: lockstep_model::Millis,
 ) -> Result<Vec<Said>, Fault> {
     let all = all.into_iter().enumerate().map(|(at, one)| {
-        let receipt = Receipt::decode(&format!("settlements[{at}].receipt"), &one.receipt)?;
+        let (receipt, sequence) =
+            Receipt::decode_extended(&format!("settlements[{at}].receipt"), &one.receipt)?;
         let (settlement, error) = convert::settlement(at, one.verdict, visibility)?;
         Ok(Said {
             receipt,
+            sequence,
             settlement,
             error,
         })

@@ -148,6 +148,7 @@ fn settings(definition: &Definition) -> QueueSettings {
         max_message_bytes: u32::try_from(*max_message_bytes).unwrap_or(u32::MAX),
         id_window_ms: millis(id_window),
         max_in_flight: *max_in_flight,
+        ..QueueSettings::default()
     }
 }
 

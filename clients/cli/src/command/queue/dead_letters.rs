@@ -18,6 +18,7 @@ pub(super) async fn purge(
     queues: &Queues,
     name: &str,
     (dead, one): (bool, Option<(u32, u64)>),
+    in_flight: bool,
     output: &Output,
 ) -> Result<(), Failure> {
     let messages = match one {
@@ -26,6 +27,7 @@ pub(super) async fn purge(
             1
         }
         None if dead => timed("purging", queues.purge_dead_letters(name)).await?,
+        None if in_flight => timed("purging", queues.purge_with_in_flight(name)).await?,
         None => timed("purging", queues.purge(name)).await?,
     };
     let shown = printable(name);

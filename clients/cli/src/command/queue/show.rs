@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use lockstep_client::{
-    Client, Depth, PartitionInfo, PeekedDetails, PeekedState, Queue, QueueInfo, Reason,
-    RequestError,
+    Client, Depth, ExtraSettings, PartitionInfo, PeekedDetails, PeekedState, Queue, QueueInfo,
+    Reason, RequestError,
 };
 
 use crate::{
@@ -89,9 +89,10 @@ pub(super) async fn list(client: &Client, limit: u32, output: &Output) -> Result
 /// Shows a queue's settings, and what each partition holds.
 pub(super) async fn describe(client: &Client, name: &str, output: &Output) -> Result<(), Failure> {
     let found = client.queues().get(name).await?;
+    let extra = client.queues().extra_settings(name).await?;
     match output.format() {
-        Format::Json => output.json(&row::Queue::with_partitions(&found)),
-        Format::Table => output.write(&in_words(&found, output.has_colour())),
+        Format::Json => output.json(&row::Queue::with_partitions(&found).with_extra(extra)),
+        Format::Table => output.write(&in_words(&found, &extra, output.has_colour())),
     }
 }
 
@@ -134,13 +135,35 @@ const fn state(queue: &Queue) -> &'static str {
     }
 }
 
-fn in_words(info: &QueueInfo, colour: bool) -> String {
+fn deliveries(most: u32) -> String {
+    match most {
+        lockstep_model::queue::definition::UNLIMITED_DELIVERIES => "unlimited".to_owned(),
+        most => most.to_string(),
+    }
+}
+
+/// Only those that are set: most queues have none.
+fn extra_rows(extra: &ExtraSettings) -> Vec<(String, String)> {
+    let retention = extra
+        .retention
+        .map(|span| ("retention".to_owned(), show(span)));
+    let counts = extra
+        .count_timeouts
+        .then(|| ("count timeouts".to_owned(), "true".to_owned()));
+    let labels = extra
+        .labels
+        .iter()
+        .map(|(key, value)| (format!("label {}", printable(key)), printable(value)));
+    retention.into_iter().chain(counts).chain(labels).collect()
+}
+
+fn in_words(info: &QueueInfo, extra: &ExtraSettings, colour: bool) -> String {
     let settings = &info.queue.settings;
     let number = |bound: Option<u64>| bound.map_or("none".to_owned(), |bound| bound.to_string());
     let mut table = Table::new(["SETTING", "VALUE"]);
     for (name, value) in [
         ("visibility", show(settings.visibility)),
-        ("max deliveries", settings.max_deliveries.to_string()),
+        ("max deliveries", deliveries(settings.max_deliveries)),
         (
             "dead-letter queue",
             settings.dead_letter_queue.clone().unwrap_or("none".into()),
@@ -160,6 +183,9 @@ fn in_words(info: &QueueInfo, colour: bool) -> String {
         ("id window", show(settings.id_window)),
         ("max in flight", settings.max_in_flight.to_string()),
     ] {
+        table.row([name.into(), value.into()]);
+    }
+    for (name, value) in extra_rows(extra) {
         table.row([name.into(), value.into()]);
     }
     let mut text = format!(

@@ -86,6 +86,6 @@ pub(super) fn is_stored(step: &Step) -> bool {
     };
     matches!(
         all.as_slice(),
-        [Published::Stored(_) | Published::Duplicate]
+        [Published::Stored(_) | Published::Duplicate | Published::DuplicateOf(_)]
     )
 }

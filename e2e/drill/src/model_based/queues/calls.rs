@@ -38,7 +38,10 @@ pub(in crate::model_based) async fn call(
         QueueCall::Settle(verdict) => consume::settle_held(model, node, at, *verdict).await?,
         QueueCall::Crash { prefetch } => return consume::crash(model, node, at, *prefetch).await,
         QueueCall::Purge => {
-            let request = pb::PurgeRequest { queue: name(at) };
+            let request = pb::PurgeRequest {
+                queue: name(at),
+                in_flight: false,
+            };
             let expected = model.all.get_mut(&at).map(Queue::purge);
             let answer = expect(
                 "purge",

@@ -3,8 +3,9 @@
 //! Invariant: a tag keeps its meaning for ever.
 
 use super::{
-    DeathReason, DeliveryError, Head, MAX_MESSAGES, MAX_OFFERS, MAX_SPAN, MAX_VERDICTS, MoveCause,
-    MovedMessage, NewMessage, Numbering, Offer, QueueCommand, Received, Settlement, Verdict,
+    DeathReason, DeliveryError, Head, MAX_MESSAGES, MAX_OFFERS, MAX_SPAN, MAX_VERDICTS,
+    MessageVerdict, MoveCause, MovedMessage, NewMessage, Numbering, Offer, QueueCommand, Received,
+    Settlement, Verdict,
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields, put, tagged},
@@ -34,6 +35,8 @@ mod tag {
     pub(super) const SETTLE_WITH_ERRORS: u8 = 20;
     pub(super) const REDRIVE_EACH: u8 = 21;
     pub(super) const DROP_EACH: u8 = 22;
+    pub(super) const PURGE_ALL: u8 = 80;
+    pub(super) const SETTLE_BY_SEQUENCE: u8 = 81;
 }
 
 impl Encode for QueueCommand {
@@ -74,6 +77,8 @@ impl Encode for QueueCommand {
             }
             Self::Redrive { partition, below } => put(out, tag::REDRIVE, &[partition, below]),
             Self::Purge { partition, below } => put(out, tag::PURGE, &[partition, below]),
+            Self::PurgeAll { partition, below } => put(out, tag::PURGE_ALL, &[partition, below]),
+            Self::SettleBySequence { partition, verdicts } => put(out, tag::SETTLE_BY_SEQUENCE, &[partition, verdicts]),
         }
     }
 }
@@ -184,6 +189,14 @@ impl QueueCommand {
                 partition: Decode::decode_from(input)?,
                 sequences: bounded_list(input, "number of messages", 1, MAX_MESSAGES)?,
             },
+            tag::PURGE_ALL => Self::PurgeAll {
+                partition: Decode::decode_from(input)?,
+                below: Decode::decode_from(input)?,
+            },
+            tag::SETTLE_BY_SEQUENCE => Self::SettleBySequence {
+                partition: Decode::decode_from(input)?,
+                verdicts: bounded_list(input, "number of verdicts", 1, MAX_VERDICTS)?,
+            },
             tag::CLOSE_PRODUCER => Self::CloseProducer {
                 queue: Decode::decode_from(input)?,
                 producer: Decode::decode_from(input)?,
@@ -202,6 +215,12 @@ fields!(Numbering {
 });
 fields!(Received { consumer, last });
 fields!(DeliveryError { number, text });
+fields!(MessageVerdict {
+    sequence,
+    consumer,
+    number,
+    settlement
+});
 fields!(Offer {
     consumer,
     number,

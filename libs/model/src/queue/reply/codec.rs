@@ -19,6 +19,7 @@ tagged!(Published, "answer to a message", {
     1 => Stored(sequence),
     2 => Duplicate,
     3 => Refused(refusal),
+    80 => DuplicateOf(sequence),
 });
 
 tagged!(Offered, "answer to an offer", {

@@ -104,7 +104,7 @@ fn what_comes_while_a_request_is_under_way_goes_with_the_next_one() {
     assert_eq!(first.try_recv().unwrap(), Ok(place));
     assert_eq!(fixture.outbox.answered_below(), 1);
     assert_eq!(fixture.request(), (7, 2, named(&[(2, "b"), (3, "c")])));
-    let duplicate = Answer::Duplicate(Duplicate {});
+    let duplicate = Answer::Duplicate(Duplicate::default());
     let full = failure(Code::InvalidArgument, "MESSAGE_TOO_LARGE");
     assert_eq!(fixture.answer([duplicate, full]), None);
     assert_eq!(second.try_recv().unwrap(), Ok(Published::Duplicate));

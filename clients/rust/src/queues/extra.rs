@@ -1,0 +1,111 @@
+//! The settings that [`super::QueueSettings`] does not have, and purging messages that are with consumers. Both need
+//! cluster version 3.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use lockstep_proto::queue::v1 as wire;
+
+use super::{BULK_LIMIT, Queues, RequestError, millis, to_millis};
+
+/// More settings of a queue. Changing its [`super::QueueSettings`] leaves these as they are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExtraSettings {
+    /// A message is dropped so long after it came, unless it is with a consumer or dead: 1 s to a year. Default never.
+    pub retention: Option<Duration>,
+    /// Every lease that runs out counts as a try, and its message is not delivered alone afterwards.
+    pub count_timeouts: bool,
+    /// At most 80, with 10 KiB together. Clients of Amazon SQS see them as tags, except those that begin with `sqs.`.
+    pub labels: BTreeMap<String, String>,
+}
+
+impl From<&wire::QueueSettings> for ExtraSettings {
+    fn from(settings: &wire::QueueSettings) -> Self {
+        let labels = settings.labels.clone().unwrap_or_default();
+        Self {
+            retention: settings.retention_ms.filter(|ms| *ms > 0).map(millis),
+            count_timeouts: settings.count_timeouts.unwrap_or_default(),
+            labels: labels.pairs.into_iter().collect(),
+        }
+    }
+}
+
+impl Queues {
+    /// The extra settings of a queue.
+    ///
+    /// # Errors
+    /// If there is no such queue, or the cluster does not answer.
+    pub async fn extra_settings(&self, name: &str) -> Result<ExtraSettings, RequestError> {
+        let queue = self.read_wire(name).await?;
+        Ok((&queue.settings.unwrap_or_default()).into())
+    }
+
+    /// Changes the extra settings of a queue. True if they were others before.
+    ///
+    /// # Errors
+    /// If there is no such queue, if the settings are refused, if somebody else changes the queue at the same time
+    /// ([`crate::Reason::OtherRevision`]), or if the cluster does not answer.
+    pub async fn change_extra_settings(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut ExtraSettings),
+    ) -> Result<bool, RequestError> {
+        let queue = self.read_wire(name).await?;
+        let settings = queue.settings.unwrap_or_default();
+        let mut extra = ExtraSettings::from(&settings);
+        change(&mut extra);
+        if extra == ExtraSettings::from(&settings) {
+            return Ok(false);
+        }
+        let request = wire::UpdateQueueRequest {
+            name: name.to_owned(),
+            settings: Some(wire::QueueSettings {
+                retention_ms: Some(extra.retention.map_or(0, to_millis)),
+                count_timeouts: Some(extra.count_timeouts),
+                labels: Some(wire::Labels {
+                    pairs: extra.labels.into_iter().collect(),
+                }),
+                ..settings
+            }),
+            expected_revision: queue.revision,
+            manager: String::new(),
+        };
+        self.call(|mut service| {
+            let request = request.clone();
+            async move { service.update_queue(request).await }
+        })
+        .await?;
+        Ok(true)
+    }
+
+    /// As [`Self::purge`], and drops the messages that are with consumers too: their leases are lost.
+    ///
+    /// # Errors
+    /// As [`Self::purge`].
+    pub async fn purge_with_in_flight(&self, name: &str) -> Result<u64, RequestError> {
+        let request = wire::PurgeRequest {
+            queue: name.to_owned(),
+            in_flight: true,
+        };
+        let purged = self
+            .call_for(BULK_LIMIT, |mut service| {
+                let request = request.clone();
+                async move { service.purge(request).await }
+            })
+            .await?;
+        Ok(purged.messages)
+    }
+
+    async fn read_wire(&self, name: &str) -> Result<wire::Queue, RequestError> {
+        let request = wire::GetQueueRequest {
+            name: name.to_owned(),
+        };
+        let found = self
+            .call(|mut service| {
+                let request = request.clone();
+                async move { service.get_queue(request).await }
+            })
+            .await?;
+        Ok(found.queue.unwrap_or_default())
+    }
+}
