@@ -1,46 +1,40 @@
 //! Who may do what, and how much of it.
 //!
-//! Invariant: every call of every service passes [`Authorizer::admit`], which refuses what [`rpcs`] does not declare.
-//! Nothing is allowed that no rule allows, and no rule forbids. Without an `auth_dir`, everybody may do everything.
+//! Invariant: every operation runs inside a [`Call`], which exists only if its caller has the right that the operation
+//! declares. Nothing is allowed that no rule allows, and no rule forbids. Without an `auth_dir`, everybody may do everything.
 
-mod admitted;
 mod audit;
-mod bounded;
+mod call;
 mod caller;
-mod checked;
+mod declaration;
 mod gate;
 mod issuers;
 mod limits;
 mod redaction;
 mod rights;
-pub mod rpcs;
 mod rules;
-mod scan;
 mod tokens;
-mod unsent;
 
 use std::{io, path::PathBuf, sync::Arc};
 
-use http::HeaderMap;
+use http::{HeaderMap, header::AUTHORIZATION};
+use lockstep_model::accounts::Accounts;
 pub use lockstep_model::rule::{Service, Verb};
-use lockstep_model::{accounts::Accounts, rule::What};
 use tokio_util::sync::CancellationToken;
-use tonic::body::Body;
 
-pub use self::{
-    admitted::{Admitted, Audited},
-    caller::Access,
-    limits::{Charge, SessionSlot},
-    unsent::{LARGE_ANSWER_BYTES, answer_dropped, charged},
-};
 use self::{
     audit::Event,
-    caller::Caller,
-    gate::{Gate, Identity, Proof},
+    caller::Known,
+    gate::{Gate, Identity, Proof, bearer},
     rights::RightsError,
-    rpcs::{Rpcs, Undeclared},
     rules::{Files, Rules},
     tokens::TokensError,
+};
+pub use self::{
+    call::{AuthorizedStream, Call, Failure, Responses},
+    caller::{Access, AuditGuard, Caller},
+    declaration::{DESCRIPTORS, Declaration, Need, Scope, Shape},
+    limits::{Charge, LARGE_ANSWER_BYTES, SessionSlot, answer_dropped, charged},
 };
 use crate::{
     error::fault::Fault,
@@ -75,15 +69,11 @@ pub enum AccessError {
         "service_account_audience is set, but KUBERNETES_SERVICE_HOST or KUBERNETES_SERVICE_PORT is not: run the node in a pod"
     )]
     NoKubernetes,
-    /// A mistake in this program.
-    #[error(transparent)]
-    Undeclared(#[from] Undeclared),
 }
 
-/// Lets calls in. Cheap to clone.
+/// Identifies callers. Cheap to clone.
 #[derive(Clone)]
 pub struct Authorizer {
-    rpcs: Arc<Rpcs>,
     gate: Option<Arc<Gate>>,
 }
 
@@ -95,7 +85,6 @@ impl Authorizer {
     pub fn open(config: Option<&AuthConfig>) -> Result<Self, AccessError> {
         let open = |config: &AuthConfig| Gate::new(config, Rules::new(Files::read(&config.dir)?)?);
         Ok(Self {
-            rpcs: Arc::new(Rpcs::declared()?),
             gate: config.map(open).transpose()?.map(Arc::new),
         })
     }
@@ -186,30 +175,44 @@ impl Authorizer {
             proof: Proof::Certificate,
             until: rules::NEVER,
         };
-        let from = remote.address;
-        let caller = Caller::new(gate, identity, audit::Call { method, from });
-        if let Some(known) = caller.known() {
-            known.record(event);
-        }
+        Known::new(gate, identity, remote.address).record(method, event);
     }
 
-    /// Lets a call in, or refuses it.
+    /// Finds out who calls: by the token if there is one, else by the connection's certificate. A failure is audited as
+    /// one of `method`.
     ///
     /// # Errors
-    /// If the caller is not known, has no right to do this, or is over a limit.
-    pub async fn admit(
+    /// If the caller is not known, or speaks plain text on a TLS port.
+    pub async fn identify(
         &self,
         remote: &Remote,
-        request: http::Request<Body>,
-    ) -> Result<(http::Request<Body>, Admitted), Fault> {
-        let (head, body) = request.into_parts();
-        let Some(rpc) = self.rpcs.get(head.uri.path().trim_start_matches('/')) else {
-            // Health, reflection, and what does not exist: every method of our services is declared.
-            return Ok((http::Request::from_parts(head, body), Admitted::default()));
-        };
-        let caller = self.caller(remote, &head.headers, rpc.method).await?;
+        token: Option<&str>,
+        method: &'static str,
+    ) -> Result<Caller, Fault> {
+        remote.origin.is_private()?;
+        let (from, mut known) = (remote.address, None);
+        if let Some(gate) = &self.gate {
+            let call = audit::Call { method, from };
+            let identity = gate.identify(&remote.origin, token, call).await?;
+            known = Some(Known::new(gate, identity, from));
+        }
         remote.let_stay();
-        admitted::admit(caller, rpc, http::Request::from_parts(head, body)).await
+        Ok(Caller::new(known, remote))
+    }
+
+    /// The same, with the bearer token in the headers of an HTTP or gRPC request.
+    ///
+    /// # Errors
+    /// As [`Self::identify`].
+    pub async fn identify_bearer(
+        &self,
+        remote: &Remote,
+        headers: &HeaderMap,
+        method: &'static str,
+    ) -> Result<Caller, Fault> {
+        let header = headers.get(AUTHORIZATION);
+        let token = header.map(|header| bearer(header.to_str().unwrap_or_default()));
+        self.identify(remote, token, method).await
     }
 
     /// Checks only that a caller is known.
@@ -217,25 +220,8 @@ impl Authorizer {
     /// # Errors
     /// If not.
     pub async fn authenticate(&self, remote: &Remote, headers: &HeaderMap) -> Result<(), Fault> {
-        self.caller(remote, headers, "Login").await.map(drop)
-    }
-
-    /// Checks that a caller is known, and counts `bytes` against its `share` of the gateway while the result lives.
-    ///
-    /// # Errors
-    /// If it is not known, or has used its share up.
-    pub async fn enter_gateway(
-        &self,
-        remote: &Remote,
-        headers: &HeaderMap,
-        bytes: usize,
-        share: usize,
-    ) -> Result<Option<Charge>, Fault> {
-        let caller = self.caller(remote, headers, "Gateway").await?;
-        caller
-            .known()
-            .map(|known| known.allowance.gateway(bytes, share))
-            .transpose()
+        let caller = self.identify_bearer(remote, headers, "Login").await;
+        caller.map(drop)
     }
 
     /// Checks that a caller may read the cluster's status and metrics, which have the names of queues.
@@ -243,27 +229,11 @@ impl Authorizer {
     /// # Errors
     /// If the caller is not known, or may not.
     pub async fn may_observe(&self, remote: &Remote, headers: &HeaderMap) -> Result<(), Fault> {
-        let caller = self.caller(remote, headers, "Observe").await?;
-        caller.may(Service::Cluster, Verb::Read, &What::All)
-    }
-
-    async fn caller(
-        &self,
-        remote: &Remote,
-        headers: &HeaderMap,
-        method: &'static str,
-    ) -> Result<Caller, Fault> {
-        let Some(gate) = &self.gate else {
-            return Ok(Caller::Anybody);
-        };
-        let call = audit::Call {
-            method,
-            from: remote.address,
-        };
-        let identity = gate.identify(&remote.origin, headers, call).await?;
-        Ok(Caller::new(gate, identity, call))
+        let caller = self.identify_bearer(remote, headers, "Observe").await?;
+        let access = caller.access(Service::Cluster, "Observe");
+        access.may_with_all(Service::Cluster, Verb::Read)
     }
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

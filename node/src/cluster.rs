@@ -1,6 +1,5 @@
 //! Who leads what: routing, replication, founding a cluster, and moving its replicas.
 
-pub mod entry;
 pub mod fan_out;
 pub mod follow;
 pub mod formation;

@@ -9,30 +9,17 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::LocalBoxFuture;
 use lockstep_model::meta::{Untold, UntoldNamespace};
-use lockstep_proto::{
-    auth::v1::auth_service_server::AuthServiceServer,
-    cache::v1::cache_service_server::CacheServiceServer,
-    cluster::v1::cluster_service_server::ClusterServiceServer,
-    lock::v1::lock_service_server::LockServiceServer,
-    queue::v1::queue_service_server::QueueServiceServer,
-    raft::v1::peer_service_server::PeerServiceServer,
-    session::v1::session_service_server::SessionServiceServer,
-};
+use lockstep_proto::raft::v1::peer_service_server::PeerServiceServer;
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
-use tonic_health::pb::health_server::HealthServer;
-use tower::Layer as _;
 
 use crate::{
-    auth::Authorizer,
-    cluster::{entry::EntryPoint, follow, formation::Lobby, placement, router::Router},
+    cluster::{follow, formation::Lobby, placement, router::Router},
     frontend::{
-        grpc::{health::Readiness, layer::CallLayer},
-        http::{self, gateway::Calls},
+        grpc, http,
         peer::{MembersOnly, PeerServer, disconnect_removed},
     },
     net::{
@@ -49,12 +36,12 @@ use crate::{
     replica::handover::hand_over,
     server::replica_host::ReplicaHost,
     service::{
-        accounts::{following, service::AuthServer},
-        admin::cluster::ClusterServer,
-        cache::{coherence::Cache, renewal, service::CacheServer, uplink},
-        locks::{chase, owner::Owners, service::LockServer, session_ends::SessionEnds},
+        Services,
+        accounts::following,
+        cache::{coherence::Cache, renewal, uplink},
+        context::{EntryPoint, NodeContext},
+        locks::chase,
         propagate::keep_telling,
-        queues::service::QueueServer,
     },
     storage::{Storage, identity::Identity, recover::mark::Mark, watch_space},
     telemetry::traces,
@@ -143,19 +130,19 @@ async fn serve(
         return Ok(());
     }
     let tending = CancellationToken::new();
-    let (router, mut components) =
-        start(config, &identity, &storage, dialer, &entry, &tending).await;
-    let describing = describe_self(config.clone(), identity, Arc::clone(&router));
+    let (node, mut components) = start(config, &identity, &storage, dialer, &entry, &tending).await;
+    let router = &node.router;
+    let describing = describe_self(config.clone(), identity, Arc::clone(router));
     let describing = Box::pin(tending.clone().run_until_cancelled_owned(describing));
     let describing = async move { describing.await.unwrap_or_default() };
     components.spawn(component("the description of this node", describing));
     let following = following::follow(
-        Arc::clone(&router),
+        Arc::clone(router),
         security.authorizer.clone(),
         tending.clone(),
     );
     components.spawn(component("the follower of users and roles", following));
-    let closing = disconnect_removed(Arc::clone(&router), security.tls.clone(), tending.clone());
+    let closing = disconnect_removed(Arc::clone(router), security.tls.clone(), tending.clone());
     components.spawn(component("the watch over removed nodes", closing));
     let failure = tokio::select! {
         () = stop.cancelled() => None,
@@ -163,7 +150,7 @@ async fn serve(
         ended = components.join_next() => ended,
     };
     tracing::info!("stopping");
-    let halting = halt(&router, &listening, &tending, tasks, components);
+    let halting = halt(&node, &listening, &tending, tasks, components);
     if timeout(STOP_TIMEOUT, halting).await.is_err() {
         tracing::warn!("not everything stopped in time");
     }
@@ -188,26 +175,26 @@ async fn outwait_sessions(lobby: &Lobby, mark: Option<Mark>) {
 }
 
 async fn halt(
-    router: &Router,
+    node: &NodeContext,
     listening: &CancellationToken,
     tending: &CancellationToken,
     mut tasks: JoinSet<anyhow::Result<()>>,
     mut components: JoinSet<anyhow::Result<()>>,
 ) {
-    if let Err(error) = router.cache.agent.stop().await {
+    if let Err(error) = node.cache.agent.stop().await {
         tracing::warn!(
             ?error,
             "not all that the cache has acknowledged is committed"
         );
     }
-    let replicas = router.replicas();
+    let replicas = node.replicas();
     hand_over(&replicas, None).await;
     listening.cancel();
     while tasks.join_next().await.is_some() {}
     tending.cancel();
     while components.join_next().await.is_some() {}
-    renewal::leave(router).await;
-    for replica in router.replicas() {
+    renewal::leave(node).await;
+    for replica in node.replicas() {
         replica.shut_down().await;
     }
 }
@@ -223,6 +210,8 @@ async fn open_listeners(
     stop: &CancellationToken,
 ) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
     let tls = &security.tls;
+    let front_ends = [config.sqs_listen, config.redis_listen];
+    let shares = shares.with_front_ends(front_ends.iter().flatten().count());
     let (address, most) = (config.client_listen, shares.clients);
     let clients = transport::listen(address, transport::CLIENTS, most, tls).await?;
     let peers = transport::listen(config.peer_listen, transport::PEERS, shares.peers, tls).await?;
@@ -239,21 +228,10 @@ async fn open_listeners(
     ));
     let serving = serve_peers(peers, peer_server.clone(), stop.clone());
     tasks.spawn(listener("the listener for peers", serving));
-    let services = client_services(config, entry, &security.authorizer, stop)?;
-    let calls = CallLayer::new(entry.clone(), security.authorizer.clone());
-    let over_http = Calls::new(calls.layer(services.clone()))?;
-    let serving = serve_clients(clients, calls, services, stop.clone());
+    let services = Services::new(config, entry, &security.authorizer, stop);
+    let serving = grpc::serve(clients, services.clone(), stop.clone());
     tasks.spawn(listener("the listener for clients", serving));
-    let authorizer = security.authorizer.clone();
-    let storage = Arc::clone(storage);
-    let serving = http::serve(
-        health,
-        entry.clone(),
-        storage,
-        authorizer,
-        over_http,
-        stop.clone(),
-    );
+    let serving = http::serve(health, services, Arc::clone(storage), stop.clone());
     let serving = async { serving.await.map_err(anyhow::Error::new) };
     tasks.spawn(listener("the listener for HTTP", serving));
     tracing::info!(
@@ -285,84 +263,6 @@ async fn serve_peers(
     }
 }
 
-async fn serve_clients(
-    listener: transport::Acceptor,
-    calls: CallLayer,
-    services: Routes,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
-    let serving = transport::server()
-        .layer(calls)
-        .add_routes(services)
-        .serve_with_incoming_shutdown(transport::incoming(listener), stop.cancelled_owned());
-    serving.await.map_err(anyhow::Error::new)
-}
-
-/// What clients can call.
-fn client_services(
-    config: &Config,
-    entry: &EntryPoint,
-    authorizer: &Authorizer,
-    stop: &CancellationToken,
-) -> anyhow::Result<Routes> {
-    let open = transport::MAX_OPEN_MESSAGE_BYTES;
-    let health = HealthServer::new(Readiness {
-        entry: entry.clone(),
-        stop: stop.clone(),
-    });
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(lockstep_proto::FILE_DESCRIPTOR_SET)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    let locks = LockServer {
-        ends: SessionEnds::default(),
-        owners: Owners::default(),
-        elections_as_locks: config.elections_as_locks,
-        entry: entry.clone(),
-        stop: stop.clone(),
-    };
-    let sessions = SessionServiceServer::new(locks.clone())
-        .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
-    let locks = LockServiceServer::new(locks)
-        .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
-    let queues = QueueServer::new(entry.clone(), config.queue_defaults, stop.clone());
-    let queues = QueueServiceServer::new(queues)
-        .max_decoding_message_size(transport::MAX_PUBLISH_MESSAGE_BYTES)
-        .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES);
-    let cache = CacheServer::new(entry.clone(), config.cache_write_policy, stop.clone());
-    let cache = CacheServiceServer::new(cache)
-        .max_decoding_message_size(transport::MAX_CACHE_MESSAGE_BYTES)
-        .max_encoding_message_size(transport::MAX_PEER_MESSAGE_BYTES);
-    let cluster = ClusterServiceServer::new(ClusterServer {
-        entry: entry.clone(),
-        stop: stop.clone(),
-        turns: Arc::default(),
-        authorizer: authorizer.clone(),
-    })
-    .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
-    let auth = AuthServiceServer::new(AuthServer {
-        entry: entry.clone(),
-        authorizer: authorizer.clone(),
-        admitting: Arc::default(),
-    })
-    .max_decoding_message_size(transport::MAX_CLIENT_MESSAGE_BYTES);
-    let services = Routes::new(health.max_decoding_message_size(open))
-        .add_service(auth)
-        .add_service(reflection().build_v1()?.max_decoding_message_size(open))
-        .add_service(
-            reflection()
-                .build_v1alpha()?
-                .max_decoding_message_size(open),
-        )
-        .add_service(sessions)
-        .add_service(locks)
-        .add_service(queues)
-        .add_service(cache)
-        .add_service(cluster);
-    Ok(services)
-}
-
 /// How long a node whose storage has stopped goes on: whoever looks at its health learns why.
 const LINGER: Duration = Duration::from_secs(10);
 
@@ -389,7 +289,7 @@ async fn start(
     dialer: Dialer,
     entry: &EntryPoint,
     stop: &CancellationToken,
-) -> (Arc<Router>, JoinSet<anyhow::Result<()>>) {
+) -> (Arc<NodeContext>, JoinSet<anyhow::Result<()>>) {
     let directory = Arc::new(Directory::new(identity.node, identity.plan.clone()));
     let peers = Arc::new(Peers::new(
         Arc::clone(&directory),
@@ -399,23 +299,22 @@ async fn start(
     ));
     let memory = Arc::new(Memory::new(config.memory));
     memory::fit_pages_to(directory.data_shards().count(), &memory);
-    let (held, used) = (Arc::clone(storage), memory);
     let cache = Arc::new(Cache::new(
         identity.node,
         directory.data_shards(),
         config.timing.leader_lease(),
         config.cache_bytes,
     ));
-    let router = Arc::new(Router::new(directory, peers, held, used, cache));
-    let host = ReplicaHost::new(
-        config.clone(),
-        identity.clone(),
-        Arc::clone(storage),
-        Arc::clone(&router),
-        stop.clone(),
-    );
+    let router = Arc::new(Router::new(directory, peers));
+    let node = Arc::new(NodeContext {
+        router: Arc::clone(&router),
+        cache,
+        storage: Arc::clone(storage),
+        memory,
+    });
+    let host = ReplicaHost::new(config.clone(), identity.clone(), &node, stop.clone());
     // Those that are open serve while others are being opened.
-    entry.open(Arc::clone(&router));
+    entry.open(Arc::clone(&node));
     host.open_all().await;
     let mut components = JoinSet::new();
     components.spawn(component("the replica host", host.run()));
@@ -423,7 +322,7 @@ async fn start(
     components.spawn(component("the storage", lasting));
     let watching = watch_space(storage.space(), stop.clone());
     components.spawn(component("the watch over disk space", watching));
-    let watching = share_memory(Arc::clone(&router), stop.clone());
+    let watching = share_memory(Arc::clone(&node), stop.clone());
     components.spawn(component("the watch over memory", watching));
     let following = follow::follow(Arc::clone(&router), stop.clone());
     components.spawn(component("the follower of the tables", following));
@@ -433,20 +332,20 @@ async fn start(
     components.spawn(component("the spreading of queues' definitions", telling));
     let telling = keep_telling::<UntoldNamespace>(Arc::clone(&router), stop.clone());
     components.spawn(component("the spreading of namespaces", telling));
-    let linking = uplink::keep(Arc::clone(&router), stop.clone());
+    let linking = uplink::keep(Arc::clone(&node), stop.clone());
     components.spawn(component("the cache's agent", linking));
-    let driving = placement::drive(Arc::clone(&router), config.replace_lost_after, stop.clone());
+    let driving = placement::drive(router, config.replace_lost_after, stop.clone());
     components.spawn(component("the driver of the placement", driving));
-    (router, components)
+    (node, components)
 }
 
 /// Watches the node's memory, and has what only saves time give way, until cancelled.
-async fn share_memory(router: Arc<Router>, stop: CancellationToken) {
-    let fit = |memory: &Memory, share: &mut Share| router.cache.agent.fit(memory, share);
+async fn share_memory(node: Arc<NodeContext>, stop: CancellationToken) {
+    let fit = |memory: &Memory, share: &mut Share| node.cache.agent.fit(memory, share);
     let forget_old = || {
-        for replica in router.replicas() {
+        for replica in node.replicas() {
             replica.bodies.forget_old();
         }
     };
-    memory::watch(Arc::clone(&router.memory), fit, forget_old, stop).await;
+    memory::watch(Arc::clone(&node.memory), fit, forget_old, stop).await;
 }

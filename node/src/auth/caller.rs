@@ -2,31 +2,43 @@
 //!
 //! Invariant: rules are asked as they are now. A caller whose token has expired or was revoked may do nothing.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::{net::SocketAddr, ops::Deref, sync::Arc};
 
 use lockstep_model::{
     SessionId,
     rule::{Rule, Service, Verb, What},
 };
-use tonic::Request;
+use serde_json::Value;
+use tonic::Code;
 
 use super::{
     audit::{Call, Event, Right},
+    call::Failure,
+    declaration::Declaration,
     gate::{Gate, Identity, Proof, not_ready},
     limits::{Allowance, Charge, SessionSlot},
+    redaction::shorten,
     rules::Rules,
 };
-use crate::error::fault::Fault;
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    net::transport::origin::{Budget, Remote},
+};
 
-/// Whoever makes a call.
+/// A request that gives something back is never refused for its size if it is no larger.
+const FREE_BYTES: usize = 1 << 10;
+
+/// Whoever makes a call. It may live as long as its connection, and is cheap to clone.
+///
+/// Each method that returns a [`Charge`] fails if the caller is over that limit. What it counts stays counted while the
+/// charge lives. There is no charge if the node does not ask who calls.
 #[derive(Clone)]
-pub(super) enum Caller {
-    /// The node does not ask who calls.
-    Anybody,
-    Known(Arc<Known>),
+pub struct Caller {
+    /// None if the node does not ask who calls.
+    known: Option<Arc<Known>>,
+    budget: Arc<Budget>,
+    is_audited: bool,
+    is_unversioned: bool,
 }
 
 /// A caller that has proven who it is.
@@ -34,12 +46,21 @@ pub(super) struct Known {
     pub(super) identity: Identity,
     pub(super) gate: Arc<Gate>,
     pub(super) allowance: Arc<Allowance>,
-    call: Call,
+    from: Option<SocketAddr>,
 }
 
 impl Known {
+    pub(super) fn new(gate: &Arc<Gate>, identity: Identity, from: Option<SocketAddr>) -> Self {
+        Self {
+            allowance: gate.limits.of(&identity.name),
+            identity,
+            gate: Arc::clone(gate),
+            from,
+        }
+    }
+
     /// Fails once the proof has expired or was revoked. The client may have a newer one, so it is told to come again.
-    pub(super) fn check_proof(&self, rules: &Rules) -> Result<(), Fault> {
+    fn check_proof(&self, rules: &Rules) -> Result<(), Fault> {
         let is_revoked = match &self.identity.proof {
             Proof::Token(hash) => {
                 rules.expiry(&self.identity.name, hash) != Some(self.identity.until)
@@ -49,17 +70,26 @@ impl Known {
         if is_revoked || self.identity.has_expired() {
             let words =
                 "the token of this call has expired or was revoked: call again with a valid one";
-            return Err(Fault::unavailable("REAUTHENTICATE", words));
+            return Err(Fault::unavailable(Reason::Reauthenticate, words));
         }
         Ok(())
     }
 
-    pub(super) fn record(&self, event: Event<'_>) {
+    pub(super) fn record(&self, method: &'static str, event: Event<'_>) {
+        let from = self.from;
         let (identity, share) = (Some(&self.identity), &self.allowance.audit);
-        self.gate.audit.record(self.call, identity, share, event);
+        self.gate
+            .audit
+            .record(Call { method, from }, identity, share, event);
     }
 
-    pub(super) fn may(&self, service: Service, verb: Verb, what: &What<'_>) -> Result<(), Fault> {
+    fn may(
+        &self,
+        method: &'static str,
+        service: Service,
+        verb: Verb,
+        what: &What<'_>,
+    ) -> Result<(), Fault> {
         let (name, rules) = (&self.identity.name, self.gate.rules.borrow());
         self.check_proof(&rules)?;
         let right = || Right {
@@ -69,14 +99,14 @@ impl Known {
         };
         if rules.of(name).any(|rule| rule.allows(service, verb, what)) {
             if self.gate.audit.follows(service, what) {
-                self.record(Event::Allowed(right()));
+                self.record(method, Event::Allowed(right()));
             }
             return Ok(());
         }
         if rules.accounts.is_none() {
             return Err(not_ready());
         }
-        self.record(Event::Denied(right()));
+        self.record(method, Event::Denied(right()));
         let Right {
             service,
             verb,
@@ -90,67 +120,199 @@ impl Known {
 }
 
 impl Caller {
-    pub(super) fn new(gate: &Arc<Gate>, identity: Identity, call: Call) -> Self {
-        let allowance = gate.limits.of(&identity.name);
-        Self::Known(Arc::new(Known {
-            identity,
-            gate: Arc::clone(gate),
-            allowance,
-            call,
-        }))
-    }
-
-    pub(super) const fn known(&self) -> Option<&Arc<Known>> {
-        match self {
-            Self::Anybody => None,
-            Self::Known(known) => Some(known),
+    pub(super) fn new(known: Option<Known>, remote: &Remote) -> Self {
+        Self {
+            known: known.map(Arc::new),
+            budget: Arc::clone(&remote.budget),
+            is_audited: false,
+            is_unversioned: false,
         }
     }
 
-    pub(super) fn may(&self, service: Service, verb: Verb, what: &What<'_>) -> Result<(), Fault> {
-        self.known()
-            .map_or(Ok(()), |known| known.may(service, verb, what))
-    }
-}
-
-/// The rights and limits of a caller, for a handler that checks what the message alone does not tell.
-#[derive(Clone)]
-pub struct Access {
-    pub(super) caller: Caller,
-    pub(super) service: Service,
-    pub(super) taken: Arc<AtomicBool>,
-}
-
-impl Access {
-    /// Whoever makes this call. A call whose handler does not ask is refused.
-    ///
-    /// # Errors
-    /// If the call did not come through [`super::Authorizer::admit`].
-    pub fn of<T>(request: &Request<T>) -> Result<Self, Fault> {
-        let access = request.extensions().get::<Self>().cloned();
-        let access = access.ok_or_else(unguarded)?;
-        access.taken.store(true, Ordering::Relaxed);
-        Ok(access)
+    pub(super) fn known(&self) -> Option<&Known> {
+        self.known.as_deref()
     }
 
-    /// The caller's name; none if the node does not ask.
+    /// Has all its calls audited like administration.
+    #[must_use]
+    pub const fn audited(mut self) -> Self {
+        self.is_audited = true;
+        self
+    }
+
+    pub(super) const fn is_audited(&self) -> bool {
+        self.is_audited
+    }
+
+    /// Marks a gRPC client that sends no API version: one of the first two releases.
+    #[must_use]
+    pub const fn unversioned(mut self) -> Self {
+        self.is_unversioned = true;
+        self
+    }
+
+    /// See [`Self::unversioned`].
+    #[must_use]
+    pub const fn is_unversioned(&self) -> bool {
+        self.is_unversioned
+    }
+
+    /// What its connection has left for streams inside of streams.
+    #[must_use]
+    pub const fn budget(&self) -> &Arc<Budget> {
+        &self.budget
+    }
+
+    /// Its name; none if the node does not ask.
     #[must_use]
     pub fn name(&self) -> Option<&Arc<str>> {
-        self.caller.known().map(|known| &known.identity.name)
+        self.known().map(|known| &known.identity.name)
     }
 
     /// How the node knows the caller, and the caller's rules.
     #[must_use]
     pub fn describe(&self) -> (&'static str, Vec<Rule>) {
-        self.caller.known().map_or(("none", Vec::new()), |known| {
-            let rules = known
-                .gate
-                .rules
-                .borrow()
-                .of(&known.identity.name)
-                .cloned()
-                .collect();
-            (known.identity.proof.as_str(), rules)
+        self.known().map_or(("none", Vec::new()), |known| {
+            let rules = known.gate.rules.borrow();
+            let own = rules.of(&known.identity.name).cloned().collect();
+            (known.identity.proof.as_str(), own)
+        })
+    }
+
+    /// Checks that its token is still valid.
+    ///
+    /// # Errors
+    /// If it has expired or was revoked.
+    pub fn check_proof(&self) -> Result<(), Fault> {
+        self.known().map_or(Ok(()), |known| {
+            known.check_proof(&known.gate.rules.borrow())
+        })
+    }
+
+    /// Its rights in one service. The audit log shows them as used by `method`.
+    #[must_use]
+    pub fn access(&self, service: Service, method: &'static str) -> Access {
+        Access {
+            caller: self.clone(),
+            service,
+            method,
+        }
+    }
+
+    fn take(
+        &self,
+        charge: impl FnOnce(&Allowance) -> Result<Charge, Fault>,
+    ) -> Result<Option<Charge>, Fault> {
+        let known = self.known();
+        known.map(|known| charge(&known.allowance)).transpose()
+    }
+
+    /// Counts a call against the rate, and among the open calls or streams. It needs no request, so a front end can
+    /// refuse a call before it reads one.
+    pub fn admit(&self, declaration: &Declaration) -> Result<Option<Charge>, Fault> {
+        self.take(|allowance| {
+            if declaration.is_paced {
+                allowance.request()?;
+            }
+            match (declaration.shape.streams_responses, declaration.is_paced) {
+                (true, _) => allowance.stream(),
+                (false, true) => allowance.call(),
+                (false, false) => allowance.unpaced_call(),
+            }
+        })
+    }
+
+    /// Counts the bytes of an operation's only request.
+    pub fn hold_request(
+        &self,
+        declaration: &Declaration,
+        bytes: usize,
+    ) -> Result<Option<Charge>, Fault> {
+        if !declaration.is_paced && bytes <= FREE_BYTES {
+            return Ok(None);
+        }
+        self.hold_bytes(bytes)
+    }
+
+    /// Counts a request on a stream against the rate, and its bytes.
+    pub fn charge(&self, request: &impl prost::Message) -> Result<Option<Charge>, Fault> {
+        match self.known {
+            Some(_) => self.charge_bytes(request.encoded_len()),
+            None => Ok(None),
+        }
+    }
+
+    /// Counts a request of this size against the rate, and its bytes.
+    pub fn charge_bytes(&self, bytes: usize) -> Result<Option<Charge>, Fault> {
+        self.take(|allowance| allowance.request().and_then(|()| allowance.bytes(bytes)))
+    }
+
+    /// Counts bytes of requests in flight.
+    pub fn hold_bytes(&self, bytes: usize) -> Result<Option<Charge>, Fault> {
+        self.take(|allowance| allowance.bytes(bytes))
+    }
+
+    /// Counts a message on a stream while it arrives.
+    pub fn hold_arriving(&self, bytes: usize) -> Result<Option<Charge>, Fault> {
+        self.take(|allowance| allowance.arriving(bytes))
+    }
+
+    /// Counts a response that the connection has not taken yet.
+    pub fn hold_unsent(&self, bytes: usize) -> Result<Option<Charge>, Fault> {
+        self.take(|allowance| allowance.unsent(bytes))
+    }
+
+    /// Counts bytes against its `share` of the gateway.
+    pub fn hold_in_gateway(&self, bytes: usize, share: usize) -> Result<Option<Charge>, Fault> {
+        self.take(|allowance| allowance.gateway(bytes, share))
+    }
+
+    /// Counts one more stream.
+    pub fn stream(&self) -> Result<Option<Charge>, Fault> {
+        self.take(Allowance::stream)
+    }
+
+    /// Counts one more watch of the cache, of which it may have `most`.
+    pub fn cache_watch(&self, most: usize) -> Result<Option<Charge>, Fault> {
+        self.take(|allowance| allowance.cache_watch(most))
+    }
+
+    /// Takes a place for a new session. If the caller has none left, `is_over` is asked about older ones.
+    ///
+    /// # Errors
+    /// If the caller has too many.
+    pub async fn session_slot<F: Future<Output = bool>>(
+        &self,
+        session: SessionId,
+        is_over: impl Fn(SessionId) -> F,
+    ) -> Result<Option<SessionSlot>, Fault> {
+        match self.known() {
+            Some(known) => known.allowance.session(session, is_over).await.map(Some),
+            None => Ok(None),
+        }
+    }
+}
+
+/// A caller's rights in one service.
+#[derive(Clone)]
+pub struct Access {
+    caller: Caller,
+    service: Service,
+    method: &'static str,
+}
+
+impl Deref for Access {
+    type Target = Caller;
+
+    fn deref(&self) -> &Caller {
+        &self.caller
+    }
+}
+
+impl Access {
+    pub(super) fn check(&self, verb: Verb, what: &What<'_>) -> Result<(), Fault> {
+        self.known().map_or(Ok(()), |known| {
+            known.may(self.method, self.service, verb, what)
         })
     }
 
@@ -163,16 +325,14 @@ impl Access {
         verb: Verb,
         names: impl IntoIterator<Item = &'a str>,
     ) -> Result<(), Fault> {
-        names.into_iter().try_for_each(|name| {
-            self.caller
-                .may(self.service, verb, &What::Name(name.as_bytes()))
-        })
+        let mut names = names.into_iter();
+        names.try_for_each(|name| self.check(verb, &What::Name(name.as_bytes())))
     }
 
     /// Whether the caller may be shown this. Nothing is audited: it has not asked for it.
     #[must_use]
     pub fn may_see(&self, what: &What<'_>) -> bool {
-        self.caller.known().is_none_or(|known| {
+        self.known().is_none_or(|known| {
             let rules = known.gate.rules.borrow();
             let mut own = rules.of(&known.identity.name);
             own.any(|rule| rule.allows(self.service, Verb::Read, what))
@@ -184,77 +344,64 @@ impl Access {
     /// # Errors
     /// If not.
     pub fn may_administer(&self) -> Result<(), Fault> {
-        self.caller.may(self.service, Verb::Admin, &What::All)
+        self.check(Verb::Admin, &What::All)
     }
 
-    /// Checks that the caller may do so with everything that another service has.
+    /// Checks that the caller may do so with everything that a service has.
     ///
     /// # Errors
     /// If not.
     pub fn may_with_all(&self, service: Service, verb: Verb) -> Result<(), Fault> {
-        self.caller.may(service, verb, &What::All)
+        self.access(service, self.method).check(verb, &What::All)
     }
 
     /// Audits an attempt to use or close another client's session.
     pub fn record_foreign_session(&self, allowed: bool, owner: &str) {
-        if let Some(known) = self.caller.known() {
-            known.record(Event::ForeignSession { allowed, owner });
+        if let Some(known) = self.known() {
+            known.record(self.method, Event::ForeignSession { allowed, owner });
         }
     }
 
-    /// Counts a request on a stream against the caller's rate, and its bytes for as long as the result lives.
-    ///
-    /// # Errors
-    /// If the caller is over either limit.
-    pub fn charge(&self, request: &impl prost::Message) -> Result<Option<Charge>, Fault> {
-        let charge = |known: &Arc<Known>| {
-            known.allowance.request()?;
-            known.allowance.bytes(request.encoded_len())
-        };
-        self.caller.known().map(charge).transpose()
+    /// Audits administration once it ends. The `request` must hold no value, message or secret.
+    pub fn audit(&self, request: impl FnOnce() -> Value) -> AuditGuard {
+        AuditGuard(self.caller.known.clone().map(|known| {
+            Box::new(Administration {
+                known,
+                method: self.method,
+                request: request(),
+                outcome: Code::Unknown,
+            })
+        }))
     }
+}
 
-    /// Counts one more stream for as long as the result lives.
-    ///
-    /// # Errors
-    /// If the caller has too many.
-    pub fn stream(&self) -> Result<Option<Charge>, Fault> {
-        self.caller
-            .known()
-            .map(|known| known.allowance.stream())
-            .transpose()
-    }
+/// Writes a line of the audit log when it is dropped. Without [`Self::finish`], the outcome is `Unknown`.
+#[must_use]
+pub struct AuditGuard(Option<Box<Administration>>);
 
-    /// Counts one more watch of the cache for as long as the result lives.
-    ///
-    /// # Errors
-    /// If the caller has `most` of them.
-    pub fn cache_watch(&self, most: usize) -> Result<Option<Charge>, Fault> {
-        self.caller
-            .known()
-            .map(|known| known.allowance.cache_watch(most))
-            .transpose()
-    }
+struct Administration {
+    known: Arc<Known>,
+    method: &'static str,
+    request: Value,
+    outcome: Code,
+}
 
-    /// Takes a place for a new session. If the caller has none left, `is_over` is asked about older ones.
-    ///
-    /// # Errors
-    /// If the caller has too many.
-    pub async fn session_slot<F: Future<Output = bool>>(
-        &self,
-        session: SessionId,
-        is_over: impl Fn(SessionId) -> F,
-    ) -> Result<Option<SessionSlot>, Fault> {
-        match self.caller.known() {
-            Some(known) => known.allowance.session(session, is_over).await.map(Some),
-            None => Ok(None),
+impl AuditGuard {
+    pub(super) const NONE: Self = Self(None);
+
+    /// Writes the line with this outcome.
+    pub fn finish<T, E: Failure>(self, result: &Result<T, E>) {
+        if let Some(mut administration) = self.0 {
+            administration.outcome = result.as_ref().err().map_or(Code::Ok, Failure::code);
         }
     }
 }
 
-/// The call's handler has not checked what it should have.
-pub(super) fn unguarded() -> Fault {
-    Fault::permission_denied(
-        "nobody has checked whether you may do this: that is a mistake in this node",
-    )
+impl Drop for Administration {
+    fn drop(&mut self) {
+        let (mut request, outcome) = (self.request.take(), format!("{:?}", self.outcome));
+        shorten(&mut request);
+        let event = Event::Administered { request, outcome };
+        self.known.record(self.method, event);
+    }
 }

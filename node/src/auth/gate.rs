@@ -6,7 +6,6 @@
 use std::{path::PathBuf, sync::Arc};
 
 use governor::{DefaultDirectRateLimiter, RateLimiter};
-use http::{HeaderMap, header::AUTHORIZATION};
 use lockstep_model::{Timestamp, accounts::TokenHash, subject::Role};
 use tokio::sync::watch;
 use tonic::Code;
@@ -20,7 +19,7 @@ use super::{
     tokens,
 };
 use crate::{
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     net::transport::origin::Origin,
     process::{clock, config::AuthConfig},
     telemetry::metrics,
@@ -89,14 +88,11 @@ impl Gate {
     pub(super) async fn identify(
         &self,
         origin: &Origin,
-        headers: &HeaderMap,
+        token: Option<&str>,
         call: Call,
     ) -> Result<Identity, Fault> {
-        let found = match headers.get(AUTHORIZATION) {
-            Some(shown) => {
-                self.by_token(bearer(shown.to_str().unwrap_or_default()), call)
-                    .await
-            }
+        let found = match token {
+            Some(token) => self.by_token(token, call).await,
             None => by_certificate(origin),
         };
         if let Err(fault) = &found
@@ -156,7 +152,7 @@ impl Gate {
 }
 
 /// The token in a header; empty if there is none.
-fn bearer(header: &str) -> &str {
+pub(super) fn bearer(header: &str) -> &str {
     match header.split_once(' ') {
         Some((kind, token)) if kind.eq_ignore_ascii_case("bearer") => token.trim(),
         Some(_) | None => "",
@@ -187,5 +183,5 @@ fn by_certificate(origin: &Origin) -> Result<Identity, Fault> {
 /// A refusal would be premature: the users that the cluster has may allow it.
 pub(super) fn not_ready() -> Fault {
     let words = "this node has not read the cluster's users yet, and its auth_dir does not allow this: try again, or another node";
-    Fault::unavailable("RIGHTS_NOT_READY", words)
+    Fault::unavailable(Reason::RightsNotReady, words)
 }

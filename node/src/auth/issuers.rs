@@ -25,7 +25,10 @@ use tonic::Code;
 
 use self::{jwt::Jwt, oidc::Oidc, service_accounts::ServiceAccounts};
 use super::{AccessError, gate::Identity, limits::pace};
-use crate::{error::fault::Fault, process::config::AuthConfig};
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    process::config::AuthConfig,
+};
 
 /// How long a valid token is not verified again: for so long a deleted pod's token still opens calls.
 const VALID_FOR: Duration = Duration::from_secs(60);
@@ -152,7 +155,7 @@ impl Issuers {
 fn unreachable(cause: &std::io::Error) -> Fault {
     tracing::warn!(%cause, "the issuer of a token cannot be asked");
     Fault::unavailable(
-        "ISSUER_UNREACHABLE",
+        Reason::IssuerUnreachable,
         "the token's issuer cannot be asked: try again; the node's log says why",
     )
 }

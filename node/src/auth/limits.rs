@@ -11,6 +11,7 @@ use std::{
     },
 };
 
+use bytes::Bytes;
 use futures::future::join_all;
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter, clock::Clock as _};
 use lockstep_model::SessionId;
@@ -18,7 +19,10 @@ use parking_lot::Mutex;
 use tonic::Code;
 
 use super::audit::Share;
-use crate::{error::fault::Fault, process::config::CallerLimits};
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    process::config::CallerLimits,
+};
 
 /// Callers that are remembered while they have no call open: a few hundred bytes each.
 const MAX_IDLE_CALLERS: usize = 16_384;
@@ -250,6 +254,33 @@ impl Drop for SessionSlot {
     }
 }
 
+/// Smaller answers are never dropped: they take less than their call does.
+pub const LARGE_ANSWER_BYTES: usize = 8 << 10;
+
+/// An answer that keeps `charge` for as long as any part of it lives.
+pub fn charged(answer: Bytes, charge: impl Send + 'static) -> Bytes {
+    struct Charged<T> {
+        answer: Bytes,
+        _charge: T,
+    }
+    impl<T> AsRef<[u8]> for Charged<T> {
+        fn as_ref(&self) -> &[u8] {
+            &self.answer
+        }
+    }
+    Bytes::from_owner(Charged {
+        answer,
+        _charge: charge,
+    })
+}
+
+/// Takes the place of an answer that has no room.
+#[must_use]
+pub fn answer_dropped() -> Fault {
+    let words = "the answer was dropped, because too many are unread; the call may have taken effect: read answers, and ask for less at a time";
+    Fault::new(Code::Unknown, Reason::UnknownOutcome, words)
+}
+
 /// Takes one from a rate.
 pub(super) fn pace(rate: &DefaultDirectRateLimiter, limit: &str) -> Result<(), Fault> {
     rate.check().map_err(|not_until| {
@@ -261,7 +292,7 @@ fn exceeded(limit: &str) -> Fault {
     let words = format!(
         "a limit of this node is reached ({limit}): nothing was done; slow down, and try again"
     );
-    Fault::new(Code::ResourceExhausted, "LIMIT_EXCEEDED", words)
+    Fault::new(Code::ResourceExhausted, Reason::LimitExceeded, words)
         .with("limit", limit)
         .retriable()
 }

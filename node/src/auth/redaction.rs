@@ -24,12 +24,11 @@ pub(super) fn redacted(kind: &MessageDescriptor, request: &[u8]) -> Value {
         return Value::Null;
     }
     redact(&mut message);
-    let mut shown = serde_json::to_value(message).unwrap_or_default();
-    shorten(&mut shown);
-    shown
+    serde_json::to_value(message).unwrap_or_default()
 }
 
-fn shorten(value: &mut Value) {
+/// Cuts long texts and lists.
+pub(super) fn shorten(value: &mut Value) {
     match value {
         Value::String(text) if text.len() > MAX_TEXT_BYTES => {
             let start = text

@@ -1,15 +1,18 @@
-//! What the authorizer lets in, without a node.
+//! What callers may do, without a node.
 
+use futures::{StreamExt as _, stream};
+use lockstep_model::rule::What;
 use lockstep_proto::{lock::v1 as lock, queue::v1 as queue};
-use prost::Message as _;
-use prost_types::{FileDescriptorSet, MethodDescriptorProto};
 
-use super::{
-    admitted::admit,
-    gate::{Identity, Proof},
-    rights::Rights,
-    tokens::Tokens,
-    *,
+use super::{rights::Rights, tokens::Tokens, *};
+use crate::{
+    error::reason::Reason,
+    process::config::CallerLimits,
+    service::{
+        locks::entry::Locks,
+        operation::{Operation, Payload},
+        queues::entry::Queues,
+    },
 };
 
 fn rules(rights: &str, tokens: &str) -> Rules {
@@ -19,10 +22,10 @@ fn rules(rights: &str, tokens: &str) -> Rules {
     rules
 }
 
-fn proven(name: &str, proof: Proof, rules: Rules) -> Caller {
+fn proven(name: &str, proof: Proof, rules: Rules, config: AuthConfig) -> Caller {
     let config = AuthConfig {
-        audit_file: Some("/dev/null".into()),
-        ..AuthConfig::default()
+        audit_file: config.audit_file.clone().or(Some("/dev/null".into())),
+        ..config
     };
     let gate = Arc::new(Gate::new(&config, rules).unwrap());
     let identity = Identity {
@@ -30,181 +33,116 @@ fn proven(name: &str, proof: Proof, rules: Rules) -> Caller {
         proof,
         until: rules::NEVER,
     };
-    Caller::new(
-        &gate,
-        identity,
-        audit::Call {
-            method: "Test",
-            from: None,
-        },
-    )
+    let remote = Remote::of(&http::Extensions::new());
+    Caller::new(Some(Known::new(&gate, identity, None)), &remote)
 }
 
 fn caller(name: &str, rights: &str) -> Caller {
-    proven(name, Proof::Certificate, rules(rights, ""))
+    proven(
+        name,
+        Proof::Certificate,
+        rules(rights, ""),
+        AuthConfig::default(),
+    )
 }
 
-/// A call with one message, byte by byte: as slowly as it can come.
-fn call(message: &impl prost::Message) -> http::Request<Body> {
-    let bytes = message.encode_to_vec();
-    let mut framed = vec![0];
-    framed.extend(u32::try_from(bytes.len()).unwrap().to_be_bytes());
-    framed.extend(bytes);
-    http::Request::new(Body::new(Parts::of(framed.iter().map(|byte| vec![*byte]))))
+/// A caller without rights, and with these limits.
+pub(crate) fn limited(limits: CallerLimits) -> Caller {
+    let config = AuthConfig {
+        limits,
+        ..AuthConfig::default()
+    };
+    proven("greedy", Proof::Certificate, rules("", ""), config)
 }
 
-/// The next part of a body; none after the last.
-async fn next(body: &mut Body) -> Option<Result<http_body::Frame<bytes::Bytes>, tonic::Status>> {
-    let mut body = std::pin::Pin::new(body);
-    std::future::poll_fn(|cx| http_body::Body::poll_frame(body.as_mut(), cx)).await
-}
-
-/// What is left of a call's body when its handler reads it.
-async fn passes(
+fn begin<S, M: Payload, In, Out, E>(
     caller: &Caller,
-    path: &str,
-    message: &impl prost::Message,
-) -> Result<usize, Fault> {
-    let rpcs = Rpcs::declared().unwrap();
-    let (request, _) = admit(caller.clone(), rpcs.get(path).unwrap(), call(message)).await?;
-    let mut body = request.into_body();
-    let mut read = 0;
-    while let Some(frame) = next(&mut body).await {
-        match frame {
-            Ok(frame) => read += frame.into_data().unwrap().len(),
-            Err(status) => return Err(Fault::permission_denied(status.message())),
-        }
-    }
-    assert_eq!(
-        read,
-        message.encoded_len() + 5,
-        "a message is handed on whole"
-    );
-    Ok(read)
-}
-
-struct Parts(std::collections::VecDeque<Result<http_body::Frame<bytes::Bytes>, tonic::Status>>);
-
-impl Parts {
-    fn of(parts: impl Iterator<Item = Vec<u8>>) -> Self {
-        let parts = parts.map(|part| Ok(http_body::Frame::data(part.into())));
-        Self(parts.collect())
-    }
-}
-
-impl http_body::Body for Parts {
-    type Data = bytes::Bytes;
-    type Error = tonic::Status;
-
-    fn poll_frame(
-        mut self: std::pin::Pin<&mut Self>,
-        _: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Option<Result<http_body::Frame<bytes::Bytes>, tonic::Status>>> {
-        std::task::Poll::Ready(self.0.pop_front())
-    }
+    operation: &Operation<S, M, In, Out, E>,
+    request: &M,
+) -> Result<Call, Fault> {
+    Call::begin(caller, &operation.declaration, operation.scope, request)
 }
 
 #[test]
-fn every_method_is_declared_and_a_new_one_is_noticed() {
-    let mut files = FileDescriptorSet::decode(lockstep_proto::FILE_DESCRIPTOR_SET).unwrap();
-    let rpcs = Rpcs::declared().unwrap_or_else(|missing| panic!("{missing}"));
-    assert!(rpcs.iter().count() > 50);
-    let mut services = files.file.iter_mut().flat_map(|file| &mut file.service);
-    let locks = services.find(|one| one.name() == "LockService").unwrap();
-    locks.method.push(MethodDescriptorProto {
-        name: Some("Steal".to_owned()),
-        ..locks.method[0].clone()
-    });
-    let files = prost_reflect::DescriptorPool::from_file_descriptor_set(files).unwrap();
-    let missing = Rpcs::of(&files).unwrap_err().to_string();
-    assert!(missing.contains("LockService/Steal"), "{missing}");
-}
-
-/// Their handlers have to ask whose it is: a session's id is in listings.
-#[tokio::test]
-async fn whoever_acts_for_a_session_must_show_that_it_is_his() {
-    let rpcs = Rpcs::declared().unwrap();
-    let asked = rpcs.iter().filter(|(_, rpc)| rpc.is_checked_by_handler());
-    let asked: std::collections::BTreeSet<_> = asked.map(|(path, _)| path).collect();
-    for method in [
-        "KeepAlive",
-        "CloseSession",
-        "Session",
-        "Acquire",
-        "Abandon",
-        "Release",
-        "Renew",
-        "Upgrade",
-        "Downgrade",
-        "Proclaim",
-    ] {
-        let path = asked
-            .iter()
-            .find(|path| path.ends_with(&format!("/{method}")))
-            .expect(method);
-        let message = lockstep_proto::session::v1::KeepAliveRequest {
-            session_id: 7,
-            session_secret: Vec::new(),
-        };
-        let rpc = rpcs.get(path).unwrap();
-        let (request, admitted) = admit(Caller::Anybody, rpc, call(&message)).await.unwrap();
-        assert!(admitted.was_checked().is_err(), "{path}");
-        Access::of(&tonic::Request::from_http(request)).unwrap();
-        assert!(admitted.was_checked().is_ok(), "{path}");
-    }
+fn the_result_of_a_body_that_has_skipped_its_checks_is_withheld() {
+    let anybody = Caller::new(None, &Remote::of(&http::Extensions::new()));
+    let release = lock::ReleaseRequest::default();
+    let mut call = begin(&anybody, Locks::Release, &release).unwrap();
+    assert!(call.finish(Ok::<_, Fault>(())).is_err());
+    let _asked = call.access();
+    assert!(call.finish(Ok::<_, Fault>(())).is_ok());
 }
 
 #[tokio::test]
 async fn a_stream_ends_with_the_right_to_it() {
     use lock::watch_request::Target;
     const HELD: &str = "orders lock read orders/*";
-    let rpcs = Rpcs::declared().unwrap();
-    let rpc = rpcs.get("lockstep.lock.v1.LockService/Watch").unwrap();
     let watch = lock::WatchRequest {
         target: Some(Target::Prefix("orders/".to_owned())),
         ..lock::WatchRequest::default()
     };
-    let token = lockstep_model::accounts::TokenHash([7; 32]);
+    let token = Proof::Token(lockstep_model::accounts::TokenHash([7; 32]));
     let hash = format!("orders {}", "07".repeat(32));
     for (new_rights, new_tokens) in [("orders lock read others/*", &*hash), (HELD, "")] {
-        let caller = proven("orders", Proof::Token(token), rules(HELD, &hash));
+        let caller = proven("orders", token, rules(HELD, &hash), AuthConfig::default());
         let current = caller.known().unwrap().gate.rules.clone();
-        let (request, admitted) = admit(caller, rpc, call(&watch)).await.unwrap();
-        let mut asked = request.into_body();
-        while let Some(frame) = next(&mut asked).await {
-            frame.unwrap();
-        }
-        let news = Parts::of((0..9).map(|part| vec![part]));
-        let answer = admitted.watch_over(http::Response::new(Body::new(news)));
-        let mut heard = answer.into_body();
-        assert!(next(&mut heard).await.unwrap().unwrap().is_data());
+        let call = begin(&caller, Locks::Watch, &watch).unwrap();
+        let mut heard = call.authorize(Responses::new(stream::iter(0..9).map(Ok)));
+        assert_eq!(heard.next().await.unwrap().unwrap(), 0);
         current.send_replace(rules(&format!("{HELD}\nothers * read *"), &hash));
-        assert!(next(&mut heard).await.unwrap().unwrap().is_data());
+        assert_eq!(heard.next().await.unwrap().unwrap(), 1);
         current.send_replace(rules(new_rights, new_tokens));
-        let last = next(&mut heard).await.unwrap().unwrap();
-        let status = tonic::Status::from_header_map(last.trailers_ref().unwrap()).unwrap();
-        assert_ne!(status.code(), tonic::Code::Ok);
-        assert!(next(&mut heard).await.is_none());
+        let last = heard.next().await.unwrap().unwrap_err();
+        assert_eq!(last.code(), tonic::Code::Unavailable);
+        assert!(heard.next().await.is_none());
     }
 }
 
-/// Else gRPC's own libraries tell of a broken stream, and not of the refusal.
-#[tokio::test]
-async fn a_refusal_before_a_stream_begins_ends_with_its_head() {
-    let rpcs = Rpcs::declared().unwrap();
-    let rpc = rpcs.get("lockstep.lock.v1.LockService/Watch").unwrap();
-    let caller = caller("orders", "orders lock read *");
-    let (_, admitted) = admit(caller, rpc, call(&lock::WatchRequest::default()))
-        .await
-        .unwrap();
-    let refusal = tonic::Status::unavailable("not ready").into_http();
-    let answer = admitted.watch_over(refusal);
-    assert!(http_body::Body::is_end_stream(answer.body()));
+#[test]
+fn a_caller_that_outlives_its_token_may_do_nothing() {
+    const HELD: &str = "app cache use *";
+    let token = Proof::Token(lockstep_model::accounts::TokenHash([7; 32]));
+    let tokens = format!("app {}", "07".repeat(32));
+    let caller = proven("app", token, rules(HELD, &tokens), AuthConfig::default());
+    let access = caller.access(Service::Cache, "SET");
+    assert_eq!(access.may(Verb::Use, ["redis-0"]), Ok(()));
+    let gate = &caller.known().unwrap().gate;
+    gate.rules.send_replace(rules(HELD, ""));
+    let refused = access.may(Verb::Use, ["redis-0"]).unwrap_err();
+    assert_eq!(refused.reason, Reason::Reauthenticate);
 }
 
 #[tokio::test]
-async fn every_name_in_a_message_must_be_allowed() {
-    const ACQUIRE: &str = "lockstep.lock.v1.LockService/Acquire";
+async fn administration_is_audited_also_if_its_caller_goes_away() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = AuthConfig {
+        audit_file: Some(dir.path().join("audit")),
+        ..AuthConfig::default()
+    };
+    let admin = proven(
+        "ops",
+        Proof::Certificate,
+        rules("ops * admin *", ""),
+        config,
+    );
+    let purge = queue::PurgeRequest::default();
+    let mut call = begin(&admin, Queues::Purge, &purge).unwrap();
+    call.finish(Ok::<_, Fault>(())).unwrap();
+    drop(begin(&admin, Queues::Purge, &purge).unwrap());
+    let lines = loop {
+        admin.known().unwrap().gate.audit.flush().await;
+        let lines = std::fs::read_to_string(dir.path().join("audit")).unwrap();
+        if lines.ends_with('\n') && lines.lines().count() > 1 {
+            break lines;
+        }
+    };
+    let outcome = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["outcome"].take();
+    let outcomes: Vec<_> = lines.lines().map(outcome).collect();
+    assert_eq!(outcomes, ["Ok", "Unknown"]);
+}
+
+#[test]
+fn every_name_in_a_message_must_be_allowed() {
     let of = |names: &[&str]| {
         let spec = |name: &&str| lock::LockSpec {
             name: (*name).to_owned(),
@@ -220,11 +158,9 @@ async fn every_name_in_a_message_must_be_allowed() {
         }
     };
     let caller = caller("orders", "orders lock use orders/*\norders lock use one\n");
+    let passes = |names: &[&str]| begin(&caller, Locks::Acquire, &of(names)).is_ok();
     for names in [&["orders/1", "orders/2", "one"][..], &["orders/"]] {
-        assert!(
-            passes(&caller, ACQUIRE, &of(names)).await.is_ok(),
-            "{names:?}"
-        );
+        assert!(passes(names), "{names:?}");
     }
     for names in [
         &["orders/1", "others/1"][..],
@@ -234,16 +170,12 @@ async fn every_name_in_a_message_must_be_allowed() {
         &["one\0"],
         &[],
     ] {
-        assert!(
-            passes(&caller, ACQUIRE, &of(names)).await.is_err(),
-            "{names:?}"
-        );
+        assert!(!passes(names), "{names:?}");
     }
 }
 
-#[tokio::test]
-async fn a_listing_needs_all_that_it_shows() {
-    const LIST: &str = "lockstep.lock.v1.LockService/ListLocks";
+#[test]
+fn a_listing_needs_all_that_it_shows() {
     let of = |prefix: &str| lock::ListLocksRequest {
         prefix: prefix.to_owned(),
         ..lock::ListLocksRequest::default()
@@ -252,18 +184,15 @@ async fn a_listing_needs_all_that_it_shows() {
         "orders",
         "orders lock read orders/*\norders lock read one\n",
     );
-    assert!(passes(&caller, LIST, &of("orders/4")).await.is_ok());
+    assert!(begin(&caller, Locks::ListLocks, &of("orders/4")).is_ok());
     for prefix in ["", "orders", "one"] {
-        assert!(
-            passes(&caller, LIST, &of(prefix)).await.is_err(),
-            "{prefix:?}"
-        );
+        let begun = begin(&caller, Locks::ListLocks, &of(prefix));
+        assert!(begun.is_err(), "{prefix:?}");
     }
 }
 
-#[tokio::test]
-async fn where_messages_go_that_are_given_up_counts_too() {
-    const CREATE: &str = "lockstep.queue.v1.QueueService/CreateQueue";
+#[test]
+fn where_messages_go_that_are_given_up_counts_too() {
     let of = |dead_letter: &str| queue::CreateQueueRequest {
         name: "mine".to_owned(),
         settings: Some(queue::QueueSettings {
@@ -274,8 +203,8 @@ async fn where_messages_go_that_are_given_up_counts_too() {
     };
     let caller = caller("me", "me queue admin mine*");
     for (dead_letter, allowed) in [("", true), ("mine-too", true), ("yours", false)] {
-        let passed = passes(&caller, CREATE, &of(dead_letter)).await;
-        assert_eq!(passed.is_ok(), allowed, "{dead_letter:?}");
+        let begun = begin(&caller, Queues::CreateQueue, &of(dead_letter));
+        assert_eq!(begun.is_ok(), allowed, "{dead_letter:?}");
     }
 }
 
@@ -344,35 +273,27 @@ fn a_token_is_known_by_its_hash_and_its_name() {
 }
 
 /// The audit log would not show it.
-#[tokio::test]
-async fn an_act_of_administration_cannot_be_padded() {
+#[test]
+fn an_act_of_administration_cannot_be_padded() {
     let admin = caller("admin", "admin * admin *");
-    let path = "lockstep.queue.v1.QueueService/CreateQueue";
     let create = |manager: usize| queue::CreateQueueRequest {
         name: "orders".to_owned(),
         manager: " ".repeat(manager),
         settings: None,
     };
-    assert!(passes(&admin, path, &create(10)).await.is_ok());
-    assert!(
-        passes(&admin, path, &create(redaction::MAX_SHOWN_BYTES))
-            .await
-            .is_err()
-    );
+    assert!(begin(&admin, Queues::CreateQueue, &create(10)).is_ok());
+    let padded = create(redaction::MAX_SHOWN_BYTES);
+    assert!(begin(&admin, Queues::CreateQueue, &padded).is_err());
 }
 
-#[tokio::test]
-async fn a_caller_with_too_many_waiting_calls_can_still_release() {
-    let rpcs = Rpcs::declared().unwrap();
+#[test]
+fn a_caller_with_too_many_waiting_calls_can_still_release() {
     let greedy = caller("greedy", "greedy lock use *");
-    let begin = async |method: &str| {
-        let rpc = rpcs.get(&format!("lockstep.lock.v1.LockService/{method}"));
-        admit(greedy.clone(), rpc.unwrap(), call(&())).await
-    };
+    let (acquire, release) = (&Locks::Acquire.declaration, &Locks::Release.declaration);
     // The limit is 0 here, and one call always fits.
-    let waiting = begin("Acquire").await.unwrap();
-    assert!(begin("Acquire").await.is_err());
-    assert!(begin("Release").await.is_ok());
+    let waiting = greedy.admit(acquire).unwrap();
+    assert!(greedy.admit(acquire).is_err());
+    assert!(greedy.admit(release).is_ok());
     drop(waiting);
-    assert!(begin("Acquire").await.is_ok());
+    assert!(greedy.admit(acquire).is_ok());
 }

@@ -32,10 +32,7 @@ use crate::{
         peer::Peers,
         request::{Request, RequestError, Response},
     },
-    process::memory::Memory,
     replica::{Replica, Replicas, closed::Closed, state_turns::Turns},
-    service::cache::coherence::Cache,
-    storage::Storage,
 };
 use tries::{Next, Tries};
 
@@ -67,12 +64,6 @@ pub struct Router {
     pub states: Turns,
     /// Replicas that should be open here and are not.
     pub closed: Closed,
-    /// What this node keeps on disk.
-    pub storage: Arc<Storage>,
-    /// What it uses of its memory.
-    pub memory: Arc<Memory>,
-    /// Its lines, and the homes of keys that are here.
-    pub cache: Arc<Cache>,
     /// Why the cluster's tables were not reached since the start, in words, if they were not.
     pub unheard: Mutex<Option<String>>,
 }
@@ -80,13 +71,7 @@ pub struct Router {
 impl Router {
     /// A router without local replicas; they are added as they are opened.
     #[must_use]
-    pub fn new(
-        directory: Arc<Directory>,
-        peers: Arc<Peers>,
-        storage: Arc<Storage>,
-        memory: Arc<Memory>,
-        cache: Arc<Cache>,
-    ) -> Self {
+    pub fn new(directory: Arc<Directory>, peers: Arc<Peers>) -> Self {
         Self {
             directory,
             peers,
@@ -95,9 +80,6 @@ impl Router {
             placement: Progress::default(),
             states: Turns::default(),
             closed: Closed::default(),
-            storage,
-            memory,
-            cache,
             unheard: Mutex::default(),
         }
     }
@@ -458,7 +440,7 @@ mod tests {
             version: ClusterVersion::V3,
         }));
         let refused = Fault::from(check_version(&request, || ClusterVersion::V2).unwrap_err());
-        assert_eq!(refused.reason, "CLUSTER_VERSION_TOO_LOW");
+        assert_eq!(refused.reason.as_str(), "CLUSTER_VERSION_TOO_LOW");
         assert!(refused.message.contains("upgrade finalize"), "{refused:?}");
         assert_eq!(check_version(&request, || ClusterVersion::V3), Ok(()));
         let old = Request::Command(Command::Expire);

@@ -18,7 +18,7 @@ use crate::{
     cluster::router::Router,
     process::version,
     replica::{Replica, members::newest_voters},
-    storage::identity::PLANNED,
+    storage::{Space, identity::PLANNED},
 };
 
 /// How long a peer may take to describe its replicas.
@@ -34,9 +34,6 @@ pub type NotReady = String;
 /// # Errors
 /// With what is missing.
 pub fn ready(router: &Router) -> Result<(), NotReady> {
-    if let Some(why) = router.storage.not_writing() {
-        return Err(why);
-    }
     version::check_own(router.directory().version()).map_err(|error| error.to_string())?;
     if !router.is_opened() {
         return Err("this node's replicas are being opened".to_owned());
@@ -136,6 +133,8 @@ pub struct Own {
     pub ready: Result<(), NotReady>,
     /// How it is protected.
     pub security: pb::NodeSecurity,
+    /// How full its disk is.
+    pub space: Arc<Space>,
 }
 
 /// One node's answer.
@@ -243,9 +242,9 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
             ready: own.ready.clone(),
             security: Some(own.security.clone()),
             supported: Some(VersionRange::SUPPORTED),
-            disk_free_bytes: router.storage.space().free(),
-            disk_total_bytes: router.storage.space().total(),
-            disk_low: router.storage.space().problem().unwrap_or_default(),
+            disk_free_bytes: own.space.free(),
+            disk_total_bytes: own.space.total(),
+            disk_low: own.space.problem().unwrap_or_default(),
             replicas: Some(local(router)),
             placement: router.placement.present(),
         };

@@ -15,7 +15,7 @@ use lockstep_proto::lock::v1 as pb;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use crate::error::route_error::RouteError;
+use crate::error::{reason::Reason, route_error::RouteError};
 
 /// The domain of all reasons.
 pub const DOMAIN: &str = "lockstep.dev";
@@ -28,7 +28,7 @@ pub struct Fault {
     /// The gRPC code.
     pub code: Code,
     /// The stable reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// What happened and what to do.
     pub message: String,
     /// Facts.
@@ -41,7 +41,7 @@ pub struct Fault {
 
 impl Fault {
     /// A failure with its stable reason, and words that say what to do.
-    pub fn new(code: Code, reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn new(code: Code, reason: impl Into<Reason>, message: impl Into<String>) -> Self {
         let mut message = message.into();
         // The words quote what other users wrote, and end up on terminals and in logs.
         if message.contains(text::is_control) {
@@ -49,7 +49,7 @@ impl Fault {
         }
         Self {
             code,
-            reason,
+            reason: reason.into(),
             message,
             metadata: HashMap::new(),
             field: None,
@@ -83,7 +83,7 @@ impl Fault {
         let (field, remedy) = (field.into(), remedy.into());
         let mut fault = Self::new(
             Code::InvalidArgument,
-            "INVALID_ARGUMENT",
+            Reason::InvalidArgument,
             format!("{field}: {remedy}"),
         )
         .with("field", &field);
@@ -96,26 +96,26 @@ impl Fault {
     pub fn tls_required() -> Self {
         let words = "this port speaks TLS, and the call came in plain text: give the client the cluster's CA \
                      certificate (for lockstepctl: --ca), or use https";
-        Self::new(Code::FailedPrecondition, "TLS_REQUIRED", words)
+        Self::new(Code::FailedPrecondition, Reason::TlsRequired, words)
     }
 
     /// Nobody knows who calls.
     #[must_use]
     pub fn unauthenticated(words: impl Into<String>) -> Self {
-        Self::new(Code::Unauthenticated, "UNAUTHENTICATED", words)
+        Self::new(Code::Unauthenticated, Reason::Unauthenticated, words)
     }
 
     /// The caller is known, and may not do this.
     #[must_use]
     pub fn permission_denied(words: impl Into<String>) -> Self {
-        Self::new(Code::PermissionDenied, "PERMISSION_DENIED", words)
+        Self::new(Code::PermissionDenied, Reason::PermissionDenied, words)
     }
 
     /// The request's bytes are no message of its kind, or too many. gRPC libraries give no reason for either, and call
     /// the first an internal error, which is wrong: the caller can do something about it.
     #[must_use]
     pub fn undecodable(words: &str) -> Option<Self> {
-        /// What tonic or `access/bounded.rs` says, and the remedy.
+        /// What tonic or `frontend/grpc/bounded.rs` says, and the remedy.
         const SIGNS: [(&str, &str); 3] = [
             (
                 "failed to decode Protobuf message",
@@ -126,12 +126,16 @@ impl Fault {
         ];
         let (_, remedy) = SIGNS.iter().find(|(sign, _)| words.contains(sign))?;
         let words = format!("{words}: {remedy}");
-        Some(Self::new(Code::InvalidArgument, "INVALID_ARGUMENT", words))
+        Some(Self::new(
+            Code::InvalidArgument,
+            Reason::InvalidArgument,
+            words,
+        ))
     }
 
     /// This node is not part of a cluster yet, or is stopping.
     #[must_use]
-    pub fn unavailable(reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn unavailable(reason: impl Into<Reason>, message: impl Into<String>) -> Self {
         Self::new(Code::Unavailable, reason, message).retriable()
     }
 
@@ -140,7 +144,7 @@ impl Fault {
     pub fn too_many_in_flight(limit: usize) -> Self {
         Self::new(
             Code::ResourceExhausted,
-            "TOO_MANY_IN_FLIGHT",
+            Reason::TooManyInFlight,
             format!("{limit} operations are unanswered: read their answers first"),
         )
         .retriable()
@@ -151,7 +155,7 @@ impl Fault {
     pub fn into_operation_error(self) -> pb::OperationError {
         pb::OperationError {
             code: self.code.into(),
-            reason: self.reason.to_owned(),
+            reason: self.reason.to_string(),
             message: self.message,
             metadata: self.metadata,
             retry_after_ms: self.retry_ms.into(),
@@ -161,9 +165,9 @@ impl Fault {
 
 impl From<Fault> for Status {
     fn from(fault: Fault) -> Self {
-        crate::telemetry::metrics::get().refused(fault.reason);
+        crate::telemetry::metrics::get().refused(fault.reason.as_str());
         let mut details = ErrorDetails::new();
-        details.set_error_info(fault.reason, DOMAIN, fault.metadata);
+        details.set_error_info(fault.reason.as_str(), DOMAIN, fault.metadata);
         if let Some(field) = fault.field {
             details.add_bad_request_violation(field, fault.message.clone());
         }
@@ -178,31 +182,33 @@ impl From<RouteError> for Fault {
     fn from(error: RouteError) -> Self {
         let words = error.to_string();
         match error {
-            RouteError::NoLeader { shard } => Self::new(Code::Unavailable, "NO_LEADER", words)
+            RouteError::NoLeader { shard } => Self::new(Code::Unavailable, Reason::NoLeader, words)
                 .with("shard", shard)
                 .retriable(),
             RouteError::UnknownOutcome { shard } => {
-                Self::new(Code::Unknown, "UNKNOWN_OUTCOME", words).with("shard", shard)
+                Self::new(Code::Unknown, Reason::UnknownOutcome, words).with("shard", shard)
             }
             RouteError::Overloaded { shard } => {
-                Self::new(Code::ResourceExhausted, "OVERLOADED", words)
+                Self::new(Code::ResourceExhausted, Reason::Overloaded, words)
                     .with("shard", shard)
                     .retriable()
             }
-            RouteError::DiskLow { shard } => Self::new(Code::ResourceExhausted, "DISK_LOW", words)
-                .with("shard", shard)
-                .retriable(),
+            RouteError::DiskLow { shard } => {
+                Self::new(Code::ResourceExhausted, Reason::DiskLow, words)
+                    .with("shard", shard)
+                    .retriable()
+            }
             RouteError::MemoryLow { shard } => {
-                Self::new(Code::ResourceExhausted, "MEMORY_LOW", words)
+                Self::new(Code::ResourceExhausted, Reason::MemoryLow, words)
                     .with("shard", shard)
                     .retriable()
             }
-            RouteError::NoSession => Self::new(Code::NotFound, "SESSION_NOT_FOUND", words),
+            RouteError::NoSession => Self::new(Code::NotFound, Reason::SessionNotFound, words),
             RouteError::VersionTooLow { needed, .. } => {
-                Self::failed("CLUSTER_VERSION_TOO_LOW", words).with("needed", needed)
+                Self::failed(Reason::ClusterVersionTooLow, words).with("needed", needed)
             }
             RouteError::Incompatible { .. } => {
-                Self::new(Code::Internal, "INCOMPATIBLE_VERSIONS", words)
+                Self::new(Code::Internal, Reason::IncompatibleVersions, words)
             }
         }
     }
@@ -218,7 +224,7 @@ impl From<Refusal> for Fault {
             Refusal::Cache(refusal) => refusal.into(),
             Refusal::Malformed { .. } | Refusal::WrongShard => {
                 let words = refusal.to_string();
-                Self::new(Code::Internal, "INCOMPATIBLE_VERSIONS", words)
+                Self::new(Code::Internal, Reason::IncompatibleVersions, words)
             }
         }
     }
@@ -235,20 +241,23 @@ impl From<SessionRefusal> for Fault {
                 Self::new(Code::NotFound, ended(reason), words).with("session", session)
             }
             SessionRefusal::SessionExists { session } => {
-                Self::new(Code::AlreadyExists, "SESSION_EXISTS", words).with("session", session)
+                Self::new(Code::AlreadyExists, Reason::SessionExists, words)
+                    .with("session", session)
             }
             SessionRefusal::SerialForgotten { serial, .. } => {
-                Self::failed("SERIAL_FORGOTTEN", words).with("serial", serial)
+                Self::failed(Reason::SerialForgotten, words).with("serial", serial)
             }
             SessionRefusal::SerialReused { serial } => {
-                Self::failed("SERIAL_REUSED", words).with("serial", serial)
+                Self::failed(Reason::SerialReused, words).with("serial", serial)
             }
             SessionRefusal::TooManyInFlight { limit } => {
-                Self::new(Code::ResourceExhausted, "TOO_MANY_IN_FLIGHT", words)
+                Self::new(Code::ResourceExhausted, Reason::TooManyInFlight, words)
                     .with("limit", limit)
                     .retriable()
             }
-            SessionRefusal::Abandoned { .. } => Self::new(Code::Cancelled, "CANCELLED", words),
+            SessionRefusal::Abandoned { .. } => {
+                Self::new(Code::Cancelled, Reason::Cancelled, words)
+            }
         }
     }
 }
@@ -258,55 +267,57 @@ impl From<LockRefusal> for Fault {
         let words = refusal.to_string();
         match refusal {
             LockRefusal::Unavailable { name } => {
-                Self::failed("LOCK_UNAVAILABLE", words).with("lock", name)
+                Self::failed(Reason::LockUnavailable, words).with("lock", name)
             }
             LockRefusal::WaitTimedOut { name } => {
-                Self::new(Code::DeadlineExceeded, "WAIT_TIMEOUT", words).with("lock", name)
+                Self::new(Code::DeadlineExceeded, Reason::WaitTimeout, words).with("lock", name)
             }
             LockRefusal::WaitCancelled { name } => {
-                Self::new(Code::Cancelled, "CANCELLED", words).with("lock", name)
+                Self::new(Code::Cancelled, Reason::Cancelled, words).with("lock", name)
             }
-            LockRefusal::NoSuchWait => Self::new(Code::NotFound, "NO_SUCH_WAIT", words),
+            LockRefusal::NoSuchWait => Self::new(Code::NotFound, Reason::NoSuchWait, words),
             LockRefusal::TooManyWaiters { name, limit } => {
-                Self::new(Code::ResourceExhausted, "TOO_MANY_WAITERS", words)
+                Self::new(Code::ResourceExhausted, Reason::TooManyWaiters, words)
                     .with("lock", name)
                     .with("limit", limit)
                     .retriable()
             }
             LockRefusal::UpgradeDeadlock { name } => {
-                Self::new(Code::Aborted, "UPGRADE_DEADLOCK", words).with("lock", name)
+                Self::new(Code::Aborted, Reason::UpgradeDeadlock, words).with("lock", name)
             }
-            LockRefusal::Deadlock { name, cycle } => Self::new(Code::Aborted, "DEADLOCK", words)
-                .with("lock", name)
-                .with("cycle", cycle),
-            LockRefusal::OtherUsage { name, present } => Self::failed("OTHER_USAGE", words)
+            LockRefusal::Deadlock { name, cycle } => {
+                Self::new(Code::Aborted, Reason::Deadlock, words)
+                    .with("lock", name)
+                    .with("cycle", cycle)
+            }
+            LockRefusal::OtherUsage { name, present } => Self::failed(Reason::OtherUsage, words)
                 .with("lock", name)
                 .with("present", present),
             LockRefusal::OtherPermits { name } => {
-                Self::failed("OTHER_PERMITS", words).with("lock", name)
+                Self::failed(Reason::OtherPermits, words).with("lock", name)
             }
             LockRefusal::UpgradeRequired { name } => {
-                Self::failed("UPGRADE_REQUIRED", words).with("lock", name)
+                Self::failed(Reason::UpgradeRequired, words).with("lock", name)
             }
-            LockRefusal::StaleToken { name, token } => Self::failed("STALE_TOKEN", words)
+            LockRefusal::StaleToken { name, token } => Self::failed(Reason::StaleToken, words)
                 .with("lock", name)
                 .with("token", token),
             LockRefusal::WrongMode { name, .. } => {
-                Self::failed("WRONG_MODE", words).with("lock", name)
+                Self::failed(Reason::WrongMode, words).with("lock", name)
             }
-            LockRefusal::HeldAgain { name, holds } => Self::failed("HELD_AGAIN", words)
+            LockRefusal::HeldAgain { name, holds } => Self::failed(Reason::HeldAgain, words)
                 .with("lock", name)
                 .with("holds", holds),
             LockRefusal::UpgradePending { name } => {
-                Self::failed("UPGRADE_PENDING", words).with("lock", name)
+                Self::failed(Reason::UpgradePending, words).with("lock", name)
             }
             LockRefusal::TooManyHolds { name, limit } => {
-                Self::new(Code::ResourceExhausted, "TOO_MANY_HOLDS", words)
+                Self::new(Code::ResourceExhausted, Reason::TooManyHolds, words)
                     .with("lock", name)
                     .with("limit", limit)
             }
             LockRefusal::NotEmpty { shard } => {
-                Self::failed("NOT_EMPTY", words).with("shard", shard)
+                Self::failed(Reason::NotEmpty, words).with("shard", shard)
             }
         }
     }
@@ -318,67 +329,79 @@ impl From<MetaRefusal> for Fault {
         match refusal {
             MetaRefusal::Accounts(refusal) => refusal.into(),
             MetaRefusal::NoSuchNode { node } => {
-                Self::new(Code::NotFound, "NODE_NOT_FOUND", words).with("node", node)
+                Self::new(Code::NotFound, Reason::NodeNotFound, words).with("node", node)
             }
             MetaRefusal::OtherRevision { actual, .. } => {
-                Self::failed("OTHER_REVISION", words).with("revision", actual)
+                Self::failed(Reason::OtherRevision, words).with("revision", actual)
             }
             MetaRefusal::TooManyNodes { limit } => {
-                Self::new(Code::ResourceExhausted, "TOO_MANY_NODES", words).with("limit", limit)
+                Self::new(Code::ResourceExhausted, Reason::TooManyNodes, words).with("limit", limit)
             }
-            MetaRefusal::TooFewNodes { node, .. } => Self::of_node("TOO_FEW_NODES", words, node),
+            MetaRefusal::TooFewNodes { node, .. } => {
+                Self::of_node(Reason::TooFewNodes, words, node)
+            }
             MetaRefusal::NoMajorityWithout { node, shard } => {
-                Self::failed("NO_MAJORITY_WITHOUT", words)
+                Self::failed(Reason::NoMajorityWithout, words)
                     .with("node", node)
                     .with("shard", shard)
             }
-            MetaRefusal::NodeNotEmpty { node, replicas } => Self::failed("NODE_NOT_EMPTY", words)
-                .with("node", node)
-                .with("replicas", replicas),
-            MetaRefusal::NodeActive { node } => Self::of_node("NODE_ACTIVE", words, node),
-            MetaRefusal::NodeNotPrepared { node } => Self::of_node("OTHER_REVISION", words, node),
-            MetaRefusal::NodeReplaced { node, by } => Self::failed("NODE_REPLACED", words)
+            MetaRefusal::NodeNotEmpty { node, replicas } => {
+                Self::failed(Reason::NodeNotEmpty, words)
+                    .with("node", node)
+                    .with("replicas", replicas)
+            }
+            MetaRefusal::NodeActive { node } => Self::of_node(Reason::NodeActive, words, node),
+            MetaRefusal::NodeNotPrepared { node } => {
+                Self::of_node(Reason::OtherRevision, words, node)
+            }
+            MetaRefusal::NodeReplaced { node, by } => Self::failed(Reason::NodeReplaced, words)
                 .with("node", node)
                 .with("by", by),
             MetaRefusal::NoSuchQueue { name } => Self::no_queue(&name),
             MetaRefusal::NoSuchDeadLetter { queue } => {
-                Self::failed("NO_DEAD_LETTER_QUEUE", words).with("queue_id", queue)
+                Self::failed(Reason::NoDeadLetterQueue, words).with("queue_id", queue)
             }
             MetaRefusal::QueueExists { name } => {
-                Self::new(Code::AlreadyExists, "QUEUE_EXISTS", words).with("queue", name)
+                Self::new(Code::AlreadyExists, Reason::QueueExists, words).with("queue", name)
             }
             MetaRefusal::TooManyQueues { limit } => {
-                Self::new(Code::ResourceExhausted, "TOO_MANY_QUEUES", words).with("limit", limit)
+                Self::new(Code::ResourceExhausted, Reason::TooManyQueues, words)
+                    .with("limit", limit)
             }
             MetaRefusal::QueueLeaving { name } => {
-                Self::unavailable("QUEUE_BEING_DELETED", words).with("queue", name)
+                Self::unavailable(Reason::QueueBeingDeleted, words).with("queue", name)
             }
-            MetaRefusal::QueueManaged { name, by } => Self::failed("QUEUE_MANAGED", words)
+            MetaRefusal::QueueManaged { name, by } => Self::failed(Reason::QueueManaged, words)
                 .with("queue", name)
                 .with("manager", by),
             MetaRefusal::FixedPartitions { partitions } => {
-                Self::failed("FIXED_PARTITIONS", words).with("partitions", partitions)
+                Self::failed(Reason::FixedPartitions, words).with("partitions", partitions)
             }
-            MetaRefusal::NotEmpty => Self::failed("NOT_EMPTY", words).with("shard", 0),
-            MetaRefusal::RestoreUnfinished => Self::failed("RESTORE_UNFINISHED", words),
-            MetaRefusal::DeadLetterCycle => Self::failed("DEAD_LETTER_CYCLE", words),
-            MetaRefusal::IsDeadLetter { name, of } => Self::failed("IS_DEAD_LETTER_QUEUE", words)
-                .with("queue", name)
-                .with("of", of),
+            MetaRefusal::NotEmpty => Self::failed(Reason::NotEmpty, words).with("shard", 0),
+            MetaRefusal::RestoreUnfinished => Self::failed(Reason::RestoreUnfinished, words),
+            MetaRefusal::DeadLetterCycle => Self::failed(Reason::DeadLetterCycle, words),
+            MetaRefusal::IsDeadLetter { name, of } => {
+                Self::failed(Reason::IsDeadLetterQueue, words)
+                    .with("queue", name)
+                    .with("of", of)
+            }
             MetaRefusal::NoSuchNamespace { name } => Self::no_namespace(&name),
             MetaRefusal::NamespaceExists { name } => {
-                Self::new(Code::AlreadyExists, "NAMESPACE_EXISTS", words).with("namespace", name)
+                Self::new(Code::AlreadyExists, Reason::NamespaceExists, words)
+                    .with("namespace", name)
             }
             MetaRefusal::TooManyNamespaces { limit } => {
-                Self::new(Code::ResourceExhausted, "TOO_MANY_NAMESPACES", words)
+                Self::new(Code::ResourceExhausted, Reason::TooManyNamespaces, words)
                     .with("limit", limit)
             }
             MetaRefusal::NamespaceLeaving { name } => {
-                Self::unavailable("NAMESPACE_BEING_DELETED", words).with("namespace", name)
+                Self::unavailable(Reason::NamespaceBeingDeleted, words).with("namespace", name)
             }
-            MetaRefusal::NamespaceManaged { name, by } => Self::failed("NAMESPACE_MANAGED", words)
-                .with("namespace", name)
-                .with("manager", by),
+            MetaRefusal::NamespaceManaged { name, by } => {
+                Self::failed(Reason::NamespaceManaged, words)
+                    .with("namespace", name)
+                    .with("manager", by)
+            }
         }
     }
 }
@@ -387,14 +410,16 @@ impl From<AccountRefusal> for Fault {
     fn from(refusal: AccountRefusal) -> Self {
         let words = refusal.to_string();
         match refusal {
-            AccountRefusal::NoSuchUser { .. } => Self::new(Code::NotFound, "NO_SUCH_USER", words),
-            AccountRefusal::NoSuchRole { .. } => Self::failed("NO_SUCH_ROLE", words),
-            AccountRefusal::RoleInUse { .. } => Self::failed("ROLE_IN_USE", words),
+            AccountRefusal::NoSuchUser { .. } => {
+                Self::new(Code::NotFound, Reason::NoSuchUser, words)
+            }
+            AccountRefusal::NoSuchRole { .. } => Self::failed(Reason::NoSuchRole, words),
+            AccountRefusal::RoleInUse { .. } => Self::failed(Reason::RoleInUse, words),
             AccountRefusal::Managed { by, .. } => {
-                Self::failed("MANAGED", words).with("manager", by)
+                Self::failed(Reason::Managed, words).with("manager", by)
             }
             AccountRefusal::TooManyTokens { .. } | AccountRefusal::Full => {
-                Self::new(Code::ResourceExhausted, "ACCOUNTS_FULL", words)
+                Self::new(Code::ResourceExhausted, Reason::AccountsFull, words)
             }
         }
     }
@@ -403,50 +428,51 @@ impl From<AccountRefusal> for Fault {
 impl From<QueueRefusal> for Fault {
     fn from(refusal: QueueRefusal) -> Self {
         let words = refusal.to_string();
-        let full = |reason, limit: u64| {
+        let full = |reason: Reason, limit: u64| {
             Self::new(Code::ResourceExhausted, reason, words.clone())
                 .with("limit", limit)
                 .retriable()
         };
         match refusal {
             QueueRefusal::NoQueue { .. } | QueueRefusal::NotHosted { .. } => {
-                Self::new(Code::Unavailable, "QUEUE_NOT_READY", words).retriable()
+                Self::new(Code::Unavailable, Reason::QueueNotReady, words).retriable()
             }
             QueueRefusal::QueueGone { queue } => {
-                Self::new(Code::NotFound, "QUEUE_GONE", words).with("queue_id", queue)
+                Self::new(Code::NotFound, Reason::QueueGone, words).with("queue_id", queue)
             }
             QueueRefusal::QueueClosed { queue } => {
-                Self::unavailable("QUEUE_BEING_DELETED", words).with("queue_id", queue)
+                Self::unavailable(Reason::QueueBeingDeleted, words).with("queue_id", queue)
             }
             QueueRefusal::FixedPartitions { partitions } => {
-                Self::failed("FIXED_PARTITIONS", words).with("partitions", partitions)
+                Self::failed(Reason::FixedPartitions, words).with("partitions", partitions)
             }
             QueueRefusal::TooLarge { limit, .. } => {
-                Self::new(Code::InvalidArgument, "MESSAGE_TOO_LARGE", words).with("limit", limit)
+                Self::new(Code::InvalidArgument, Reason::MessageTooLarge, words)
+                    .with("limit", limit)
             }
             QueueRefusal::TooManyMessages { limit } | QueueRefusal::TooManyBytes { limit } => {
-                full("QUEUE_FULL", limit)
+                full(Reason::QueueFull, limit)
             }
-            QueueRefusal::TooManyRows { limit } => full("TOO_MANY_KEYED_MESSAGES", limit),
-            QueueRefusal::TooManyIds { limit } => full("TOO_MANY_MESSAGE_IDS", limit),
-            QueueRefusal::TooManyProducers { limit } => full("TOO_MANY_PRODUCERS", limit),
-            QueueRefusal::TooManyConsumers { limit } => full("TOO_MANY_CONSUMERS", limit),
-            QueueRefusal::WindowFull { limit } => full("TOO_MANY_IN_FLIGHT", limit),
+            QueueRefusal::TooManyRows { limit } => full(Reason::TooManyKeyedMessages, limit),
+            QueueRefusal::TooManyIds { limit } => full(Reason::TooManyMessageIds, limit),
+            QueueRefusal::TooManyProducers { limit } => full(Reason::TooManyProducers, limit),
+            QueueRefusal::TooManyConsumers { limit } => full(Reason::TooManyConsumers, limit),
+            QueueRefusal::WindowFull { limit } => full(Reason::TooManyInFlight, limit),
             QueueRefusal::DedupForgotten { number } => {
-                Self::failed("DEDUP_FORGOTTEN", words).with("number", number)
+                Self::failed(Reason::DedupForgotten, words).with("number", number)
             }
             QueueRefusal::NoProducer { .. } | QueueRefusal::NoNumbering => {
-                Self::failed("PRODUCER_FORGOTTEN", words)
+                Self::failed(Reason::ProducerForgotten, words)
             }
-            QueueRefusal::NoConsumer { .. } => Self::failed("LEASE_LOST", words),
+            QueueRefusal::NoConsumer { .. } => Self::failed(Reason::LeaseLost, words),
         }
     }
 }
 
-const fn ended(reason: EndReason) -> &'static str {
+const fn ended(reason: EndReason) -> Reason {
     match reason {
-        EndReason::Closed => "SESSION_CLOSED",
-        EndReason::Expired => "SESSION_EXPIRED",
+        EndReason::Closed => Reason::SessionClosed,
+        EndReason::Expired => Reason::SessionExpired,
     }
 }
 
@@ -455,14 +481,14 @@ impl Fault {
     #[must_use]
     pub fn no_queue(name: &QueueName) -> Self {
         let words = format!("there is no queue {name}: create it first");
-        Self::new(Code::NotFound, "QUEUE_NOT_FOUND", words).with("queue", name)
+        Self::new(Code::NotFound, Reason::QueueNotFound, words).with("queue", name)
     }
 
     /// There is no namespace of this name.
     #[must_use]
     pub fn no_namespace(name: &NamespaceName) -> Self {
         let words = format!("there is no namespace {name}: create it first");
-        Self::new(Code::NotFound, "NAMESPACE_NOT_FOUND", words).with("namespace", name)
+        Self::new(Code::NotFound, Reason::NamespaceNotFound, words).with("namespace", name)
     }
 
     /// For a deletion: whoever deletes what is not there is not advised to create it.
@@ -478,18 +504,18 @@ impl Fault {
     #[must_use]
     pub fn no_session(session: SessionId) -> Self {
         let words = Refusal::Session(SessionRefusal::NoSession { session }).to_string();
-        Self::new(Code::NotFound, "SESSION_NOT_FOUND", words).with("session", session)
+        Self::new(Code::NotFound, Reason::SessionNotFound, words).with("session", session)
     }
 
     /// What the state of one node does not allow.
     #[must_use]
-    pub fn of_node(reason: &'static str, words: String, node: NodeId) -> Self {
+    pub fn of_node(reason: impl Into<Reason>, words: String, node: NodeId) -> Self {
         Self::failed(reason, words).with("node", node)
     }
 
     /// What the state of things does not allow.
     #[must_use]
-    pub fn failed(reason: &'static str, words: String) -> Self {
+    pub fn failed(reason: impl Into<Reason>, words: String) -> Self {
         Self::new(Code::FailedPrecondition, reason, words)
     }
 }

@@ -25,8 +25,8 @@ use tonic::Code;
 use self::{console::Console, gateway::Calls};
 use crate::{
     auth::Authorizer,
-    cluster::entry::EntryPoint,
     net::transport::{Acceptor, origin::Remote},
+    service::{Services, context::EntryPoint},
     storage::{STORAGE_STOPPED, Storage},
     telemetry::metrics,
 };
@@ -44,13 +44,12 @@ struct Sources {
 /// If the listener fails.
 pub async fn serve(
     listener: Acceptor,
-    entry: EntryPoint,
+    services: Services,
     storage: Arc<Storage>,
-    authorizer: Authorizer,
-    calls: Calls,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    let calls = Arc::new(calls);
+    let (entry, authorizer) = (services.entry.clone(), services.authorizer.clone());
+    let calls = Arc::new(Calls::new(services));
     let console = Console::new(
         entry.clone(),
         Arc::clone(&calls),
@@ -165,8 +164,8 @@ async fn measured(
         .security
         .certificate_expires_at_ms;
     metrics::get().certificate_expiry.set(expires / 1_000);
-    let router = sources.entry.router().ok();
-    let text = scrape::render(router.as_deref(), &sources.storage).await;
+    let node = sources.entry.context().ok();
+    let text = scrape::render(node.as_deref(), &sources.storage).await;
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([(header::CONTENT_TYPE, kind)], text).into_response()
 }

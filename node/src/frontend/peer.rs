@@ -23,7 +23,6 @@ use self::{append::append, replicate::Replicating};
 use crate::{
     auth::Authorizer,
     cluster::{
-        entry::EntryPoint,
         follow,
         formation::{Lobby, joining},
         replication::kept_entries,
@@ -45,6 +44,7 @@ use crate::{
         accounts::following,
         admin::{cluster_version, nodes},
         cache::{coherence::downlink, convert, inspect, renewal, through},
+        context::{EntryPoint, NodeContext},
         locks::changes::{relay, target::Target},
         queues::partition,
     },
@@ -82,6 +82,10 @@ impl PeerServer {
 
     fn router(&self) -> Result<Arc<Router>, Status> {
         Ok(self.entry.router()?)
+    }
+
+    fn context(&self) -> Result<Arc<NodeContext>, Status> {
+        Ok(self.entry.context()?)
     }
 
     /// Checks whom a message is for.
@@ -241,7 +245,7 @@ impl PeerService for PeerServer {
                 vote: Some(wire::vote(&known)),
             }));
         }
-        snapshot_receive::fits(&head, self.router()?.memory.limit())?;
+        snapshot_receive::fits(&head, self.context()?.memory.limit())?;
         let (from, bytes) = (head.offset, head.total_bytes);
         let receiving = self.partials.begin(replica.shard, &head)?;
         let data = snapshot_receive::chunks(&mut parts, receiving).await?;
@@ -262,7 +266,7 @@ impl PeerService for PeerServer {
         request: Request<pb::GetKeptEntryRequest>,
     ) -> Result<Response<pb::GetKeptEntryResponse>, Status> {
         let replica = self.replica(request.into_inner().to)?;
-        let storage = Arc::clone(&self.router()?.storage);
+        let storage = Arc::clone(&self.context()?.storage);
         let last = storage.last_kept_entry(replica.shard).await;
         let index = last.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(pb::GetKeptEntryResponse { index }))
@@ -277,7 +281,7 @@ impl PeerService for PeerServer {
             return Ok(Response::new(pb::KeepEntriesResponse {}));
         };
         let replica = self.replica(first.to.take())?;
-        let storage = Arc::clone(&self.router()?.storage);
+        let storage = Arc::clone(&self.context()?.storage);
         kept_entries::receive(&storage, replica.shard, first, messages).await?;
         Ok(Response::new(pb::KeepEntriesResponse {}))
     }
@@ -322,10 +326,10 @@ impl PeerService for PeerServer {
                     return Ok(());
                 };
                 server.addressed(first.to.take())?;
-                let router = server.router()?;
+                let node = server.context()?;
                 let agent = first.agent.unwrap_or_default();
-                sender.is(agent.node_id, router.directory())?;
-                let cache = Arc::clone(&router.cache);
+                sender.is(agent.node_id, node.directory())?;
+                let cache = Arc::clone(&node.cache);
                 downlink::serve(cache, first, requests, answers.clone()).await
             };
             if let Err(status) = served.await {
@@ -342,10 +346,10 @@ impl PeerService for PeerServer {
         let sender = Sender::of(&request);
         let mut request = request.into_inner();
         self.addressed(request.to.take())?;
-        let router = self.router()?;
+        let node = self.context()?;
         let agent = request.agent.unwrap_or_default();
-        sender.is(agent.node_id, router.directory())?;
-        let answers = renewal::serve(&router, request).await?;
+        sender.is(agent.node_id, node.directory())?;
+        let answers = renewal::serve(&node, request).await?;
         Ok(Response::new(answers))
     }
 
@@ -357,7 +361,7 @@ impl PeerService for PeerServer {
         self.addressed(request.to)?;
         let execute = request.execute.unwrap_or_default();
         let waited = Millis(request.waited_ms);
-        let executed = Some(through::serve(&self.router()?, execute, waited).await?);
+        let executed = Some(through::serve(&self.context()?, execute, waited).await?);
         Ok(Response::new(pb::ExecuteInCacheResponse { executed }))
     }
 
@@ -367,7 +371,7 @@ impl PeerService for PeerServer {
     ) -> Result<Response<pb::RunCacheProgramsResponse>, Status> {
         let mut request = request.into_inner();
         self.addressed(request.to.take())?;
-        let served = crate::service::cache::program::serve(&self.router()?, request).await?;
+        let served = crate::service::cache::program::serve(&self.context()?, request).await?;
         Ok(Response::new(served))
     }
 
@@ -377,7 +381,7 @@ impl PeerService for PeerServer {
     ) -> Result<Response<pb::WriteCacheBackResponse>, Status> {
         let request = request.into_inner();
         self.addressed(request.to)?;
-        let agent = Arc::clone(&self.router()?.cache.agent);
+        let agent = Arc::clone(&self.context()?.cache.agent);
         let written = agent.write_back(Some(NamespaceId(request.namespace_id)));
         written.await.map_err(Fault::from)?;
         Ok(Response::new(pb::WriteCacheBackResponse {}))
@@ -390,7 +394,7 @@ impl PeerService for PeerServer {
         let request = request.into_inner();
         self.addressed(request.to)?;
         let key = convert::key("", NamespaceId(request.namespace_id), &request.key)?;
-        let seen = inspect::look_here(&*self.router()?, &key);
+        let seen = inspect::look_here(&*self.context()?, &key);
         Ok(Response::new(seen))
     }
 
@@ -443,7 +447,7 @@ impl PeerService for PeerServer {
     ) -> Result<Response<pb::PrepareClusterVersionResponse>, Status> {
         let request = request.into_inner();
         self.addressed(request.to)?;
-        cluster_version::prepare_here(&*self.router()?, ClusterVersion(request.version)).await?;
+        cluster_version::prepare_here(&*self.context()?, ClusterVersion(request.version)).await?;
         Ok(Response::new(pb::PrepareClusterVersionResponse {}))
     }
 
@@ -468,7 +472,7 @@ impl PeerService for PeerServer {
         let request = request.into_inner();
         remote.origin.is_node(Some(&request.name))?;
         let (name, address) = (request.name.clone(), request.peer_address.clone());
-        let joined = joining::admit(&router, request).await?;
+        let joined = joining::admit(&router, self.lobby.storage(), request).await?;
         self.authorizer.record_join(&remote, &name, &address);
         Ok(Response::new(joined))
     }

@@ -25,7 +25,7 @@ use tonic::transport::Server;
 
 use self::tls::{Port, Tls};
 pub use self::{
-    acceptor::{Acceptor, Manners, incoming},
+    acceptor::{Acceptor, ListenerPolicy, incoming},
     connection::Connection,
     dialer::{DialError, Dialer},
     gathered::{Gathered, wake_behind_others},
@@ -69,21 +69,21 @@ const FIRST_REQUEST: Duration = Duration::from_secs(10);
 const HTTP_IDLE: Duration = Duration::from_secs(120);
 
 /// Connections of clients. Once they speak HTTP/2, pings show whether they live.
-pub const CLIENTS: Manners = Manners {
+pub const CLIENTS: ListenerPolicy = ListenerPolicy {
     name: "clients",
     port: Port::Clients,
     first: FIRST_REQUEST,
     idle: None,
 };
 /// Connections of peers.
-pub const PEERS: Manners = Manners {
+pub const PEERS: ListenerPolicy = ListenerPolicy {
     name: "peers",
     port: Port::Peers,
     first: FIRST_REQUEST,
     idle: None,
 };
 /// Connections for health checks and metrics.
-pub const HTTP: Manners = Manners {
+pub const HTTP: ListenerPolicy = ListenerPolicy {
     name: "http",
     port: Port::Http,
     first: FIRST_REQUEST,
@@ -105,7 +105,7 @@ pub struct ListenError {
 /// If the address cannot be bound.
 pub async fn listen(
     address: SocketAddr,
-    manners: Manners,
+    policy: ListenerPolicy,
     most: usize,
     tls: &Tls,
 ) -> Result<Acceptor, ListenError> {
@@ -113,10 +113,10 @@ pub async fn listen(
         .await
         .map_err(|source| ListenError {
             address,
-            what: manners.name,
+            what: policy.name,
             source,
         })?;
-    Ok(Acceptor::new(listener, manners, most, tls.clone()))
+    Ok(Acceptor::new(listener, policy, most, tls.clone()))
 }
 
 /// A connection with a server of another kind.

@@ -35,7 +35,11 @@ use crate::{
     process::config::Config,
     raft::types::PeerAddress,
     replica::Replica,
-    service::{cache::coherence::home, queues::chores},
+    service::{
+        cache::coherence::{Cache, home},
+        context::NodeContext,
+        queues::chores,
+    },
     storage::{DropShardError, Storage, identity::Identity},
     telemetry::metrics,
 };
@@ -56,6 +60,7 @@ pub struct ReplicaHost {
     identity: Identity,
     storage: Arc<Storage>,
     router: Arc<Router>,
+    cache: Arc<Cache>,
     stop: CancellationToken,
     /// Stops what looks after each replica.
     tending: Mutex<BTreeMap<ShardId, CancellationToken>>,
@@ -72,10 +77,10 @@ impl ReplicaHost {
     pub fn new(
         config: Config,
         identity: Identity,
-        storage: Arc<Storage>,
-        router: Arc<Router>,
+        node: &NodeContext,
         stop: CancellationToken,
     ) -> Self {
+        let (storage, router) = (Arc::clone(&node.storage), Arc::clone(&node.router));
         let shards = router.directory().shards();
         let elsewhere = shards.filter(|shard| !identity.holds(*shard));
         let left_over = elsewhere.map(|shard| (shard, String::new())).collect();
@@ -84,12 +89,14 @@ impl ReplicaHost {
             node: identity.node,
             storage: Arc::clone(&storage),
             router: Arc::clone(&router),
+            memory: Arc::clone(&node.memory),
         };
         Self {
             opener: Arc::new(opener),
             identity,
             storage,
             router,
+            cache: Arc::clone(&node.cache),
             stop,
             tending: Mutex::default(),
             left_over: Mutex::new(left_over),
@@ -256,12 +263,13 @@ impl ReplicaHost {
         let queues = chores::run(Arc::clone(&replica), Arc::clone(&self.router), one.clone());
         let home = home::run(
             Arc::clone(&replica),
-            Arc::clone(&self.router.cache),
+            Arc::clone(&self.cache),
             Arc::clone(self.router.directory()),
             one.clone(),
         );
         let clock = clock_sync::run(Arc::clone(&replica), Arc::clone(&self.router), one.clone());
-        let tending = tend::tend(replica, Arc::clone(&self.router), one.clone());
+        let (router, storage) = (Arc::clone(&self.router), Arc::clone(&self.storage));
+        let tending = tend::tend(replica, router, storage, one.clone());
         tokio::spawn(async move {
             // If one of them panics, the replica is opened anew.
             tokio::join!(tending, queues, home, clock);

@@ -1,6 +1,7 @@
 //! The cache service: it takes calls to the agents and homes of [`crate::service::cache::coherence`].
 //!
-//! `service` is what gRPC calls. `execute` hands operations to this node's agent (`here`), or to the agent where the home
+//! `entry` lists the operations, and `service` has their bodies.
+//! `execute` hands operations to this node's agent (`here`), or to the agent where the home
 //! is (`through`). An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
 //! caches `borrow` lines. A `program` changes several keys at once; `transact` is the native one.
 //!
@@ -10,6 +11,7 @@ pub mod borrow;
 pub mod coherence;
 pub mod convert;
 pub mod definitions;
+pub mod entry;
 pub mod execute;
 pub mod here;
 pub mod inspect;

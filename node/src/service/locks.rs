@@ -1,6 +1,7 @@
 //! The lock service of a node, and the search for deadlocks that span shards.
 //!
-//! `service` is the gRPC service, `operation` handles locks on the session stream, and `convert` is
+//! `entry` lists the operations, and `service` and `sessions` have their bodies.
+//! `operation` handles locks on the session stream, and `convert` is
 //! the one place that translates between wire types and the model's. `legacy` and
 //! `legacy_sessions` are what clients of the first release need beyond that.
 
@@ -10,6 +11,7 @@ pub mod chase;
 pub mod convert;
 mod cycle;
 pub mod detached;
+pub mod entry;
 pub mod lanes;
 pub mod legacy;
 mod legacy_sessions;

@@ -1,6 +1,7 @@
 //! The queue service.
 //!
-//! `service` is what gRPC calls, `convert` turns wire types into the model's and back. `publish` stores messages,
+//! `entry` lists the operations, and `service` has their bodies.
+//! `convert` turns wire types into the model's and back. `publish` stores messages,
 //! `consumer` gathers a client's deliveries from all partitions, and `partition` serves them where a partition is led.
 //! `definitions` knows queues by name, `telling` tells shards of them, and `deletion` has them go; `chores` does what is
 //! due, `absent` detaches consumers that have died, and `moves` brings dead letters to their queues.
@@ -16,12 +17,14 @@ pub mod credit;
 mod dead_letters;
 pub mod definitions;
 pub mod deletion;
+pub mod entry;
 pub mod moves;
 mod oldest;
 pub mod partition;
 mod peek;
 pub mod propagate;
 pub mod publish;
+mod readable;
 pub mod receipt;
 pub mod receive;
 pub mod service;

@@ -15,10 +15,13 @@ use tonic::Status;
 use super::{ANSWER, FormationError, Lobby};
 use crate::{
     cluster::router::{Router, unexpected},
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     net::peer::PeerClient,
     process::version,
-    storage::identity::{Founding, Identity},
+    storage::{
+        Storage,
+        identity::{Founding, Identity},
+    },
 };
 
 /// Under which key the number is kept among the storage's own records.
@@ -90,8 +93,12 @@ impl Lobby {
 ///
 /// # Errors
 /// If another living node has its name or address, the meta shard refuses, or has no leader.
-pub async fn admit(router: &Router, request: pb::JoinRequest) -> Result<pb::JoinResponse, Status> {
-    if router.storage.key_id().is_some() && !request.encrypts {
+pub async fn admit(
+    router: &Router,
+    storage: &Storage,
+    request: pb::JoinRequest,
+) -> Result<pb::JoinResponse, Status> {
+    if storage.key_id().is_some() && !request.encrypts {
         return Err(Status::failed_precondition(
             "this cluster encrypts its disks: set encryption_key_file, and empty the data directory",
         ));
@@ -170,7 +177,7 @@ pub async fn tables(router: &Router) -> Result<ClusterView, Fault> {
     {
         Answer::Meta(MetaAnswer::Cluster(Some(view))) => Ok(view),
         _ => Err(Fault::unavailable(
-            "NOT_IN_CLUSTER",
+            Reason::NotInCluster,
             "the cluster's tables are being written",
         )),
     }

@@ -21,7 +21,7 @@ use tonic_health::pb::{
     health_server::Health,
 };
 
-use crate::cluster::entry::EntryPoint;
+use crate::service::context::EntryPoint;
 
 /// How often a watch looks at readiness.
 const PERIOD: Duration = Duration::from_millis(250);
@@ -39,11 +39,11 @@ const SERVICES: [&str; 7] = [
 
 /// See the module.
 #[derive(Clone)]
-pub struct Readiness {
+pub(super) struct Readiness {
     /// Knows whether the node is ready.
-    pub entry: EntryPoint,
+    pub(super) entry: EntryPoint,
     /// Cancelled when the node stops.
-    pub stop: CancellationToken,
+    pub(super) stop: CancellationToken,
 }
 
 impl Readiness {

@@ -31,15 +31,15 @@ use self::{
     queues::Holdings,
 };
 use crate::{
-    auth::{Audited, Authorizer},
-    cluster::entry::EntryPoint,
-    error::fault::Fault,
+    auth::Authorizer,
+    error::{fault::Fault, reason::Reason},
     frontend::http::gateway::{
-        Calls,
+        Audited, Calls,
         host_check::{self, HostCheck},
         is_json, json,
         refusal::{Refusal, excerpt},
     },
+    service::context::EntryPoint,
 };
 
 /// Largest request: names and prefixes.
@@ -104,18 +104,18 @@ impl Console {
     ) -> Result<Vec<u8>, Refusal> {
         let Ok(_permit) = self.room.try_acquire() else {
             let words = format!("the console has {MAX_CALLS} calls under way: try again");
-            return Err(Fault::unavailable("OVERLOADED", words).into());
+            return Err(Fault::unavailable(Reason::Overloaded, words).into());
         };
         timeout(PATIENCE, asked).await.unwrap_or_else(|_| {
             let words = "the cluster did not answer in time: see its health in the overview";
-            Err(Fault::unavailable("NO_ANSWER", words).into())
+            Err(Fault::unavailable(Reason::NoAnswer, words).into())
         })
     }
 }
 
 /// The pages of a node that cannot start yet. Each call is refused with the reason.
 pub fn waiting(reason: &str) -> Routes {
-    let refusal = Refusal::from(Fault::unavailable("NOT_STARTED", reason));
+    let refusal = Refusal::from(Fault::unavailable(Reason::NotStarted, reason));
     let refuse = move || async move { refusal.into_response() };
     Routes::new()
         .route("/api/{*call}", any(refuse))

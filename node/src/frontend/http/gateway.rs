@@ -4,7 +4,6 @@
 //! in number, bytes and time.
 
 mod call;
-mod codec;
 mod encoding;
 pub(crate) mod host_check;
 mod openapi;
@@ -29,13 +28,13 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-pub use self::call::Calls;
+pub use self::call::{Audited, Calls};
 use self::{encoding::Encoding, host_check::HostCheck, refusal::Refusal};
 use crate::{
     auth::{Authorizer, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
-    cluster::entry::EntryPoint,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
+    service::context::EntryPoint,
 };
 
 /// Largest request: two of the largest messages, in base64. Larger values need gRPC.
@@ -69,15 +68,15 @@ impl Gateway {
             bytes.clamp(MIN_REQUEST_BYTES, SHARE_BYTES),
             Remote::of(&head.extensions),
         );
-        let share = self
+        let identifying = self
             .authorizer
-            .enter_gateway(&remote, &head.headers, bytes, SHARE_BYTES)
-            .await?;
+            .identify_bearer(&remote, &head.headers, "Gateway");
+        let share = identifying.await?.hold_in_gateway(bytes, SHARE_BYTES)?;
         let room =
             Arc::clone(&self.room).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
         let full = |_| {
             Fault::unavailable(
-                "OVERLOADED",
+                Reason::Overloaded,
                 "the gateway has too many calls under way: try again",
             )
         };
@@ -171,17 +170,17 @@ async fn call(
             let words = format!(
                 "no answer within {patience:?}; the call may have taken effect: repeat it with the same serial, or look first"
             );
-            Err(Fault::new(Code::DeadlineExceeded, "NO_ANSWER", words).into())
+            Err(Fault::new(Code::DeadlineExceeded, Reason::NoAnswer, words).into())
         }
-        None => {
-            Err(Fault::unavailable("SHUTTING_DOWN", "this node is stopping: use another").into())
-        }
+        None => Err(
+            Fault::unavailable(Reason::ShuttingDown, "this node is stopping: use another").into(),
+        ),
     }
 }
 
 async fn not_offered() -> Refusal {
     let words = "a call is POST /package.Service/Method: see /openapi.json";
-    Fault::new(Code::Unimplemented, "NOT_OFFERED", words).into()
+    Fault::new(Code::Unimplemented, Reason::NotOffered, words).into()
 }
 
 fn patience(headers: &HeaderMap) -> Result<Duration, Fault> {

@@ -21,6 +21,7 @@ use prometheus_client::{
 
 use crate::{
     cluster::router::Router,
+    service::context::NodeContext,
     storage::{CorruptRecord, Storage},
     telemetry::metrics::{self, Shard, ShardGauge},
 };
@@ -69,13 +70,13 @@ fn figures() -> &'static Figures {
     FIGURES.get_or_init(Figures::new)
 }
 
-/// The text that Prometheus reads. `router` is none before the node is in a cluster.
-pub async fn render(router: Option<&Router>, storage: &Storage) -> String {
+/// The text that Prometheus reads. `node` is none before the node is in a cluster.
+pub async fn render(node: Option<&NodeContext>, storage: &Storage) -> String {
     let figures = figures();
-    if let Some(router) = router {
-        figures.queues.learn_names(router).await;
+    if let Some(node) = node {
+        figures.queues.learn_names(node).await;
     }
-    figures.render(router, storage)
+    figures.render(node, storage)
 }
 
 impl Figures {
@@ -105,7 +106,8 @@ impl Figures {
         }
     }
 
-    fn render(&self, router: Option<&Router>, storage: &Storage) -> String {
+    fn render(&self, node: Option<&NodeContext>, storage: &Storage) -> String {
+        let router = node.map(|node| &*node.router);
         let _alone = self.rendering.lock();
         if let Some(router) = router {
             self.shards.look_up(router);
@@ -120,8 +122,8 @@ impl Figures {
         }
         self.storage.look_up(storage);
         self.disk.look_up(router, storage);
-        self.memory.look_up(router);
-        self.cache.look_up(router);
+        self.memory.look_up(node);
+        self.cache.look_up(node);
         let mut text = String::new();
         // Writing to a String cannot fail.
         let _infallible = metrics::get()

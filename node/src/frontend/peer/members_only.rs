@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures::future::{BoxFuture, join_all};
+use lockstep_proto::raft::v1::peer_service_server::SERVICE_NAME as PEERS;
 use prost_reflect::DescriptorPool;
 use tokio::{
     sync::Mutex,
@@ -23,7 +24,6 @@ use tower::Service;
 
 use super::PeerServer;
 use crate::{
-    auth::rpcs::PEERS,
     cluster::{
         formation::{Lobby, joining},
         router::Router,

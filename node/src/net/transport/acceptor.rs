@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    connection::{Connection, Order, Seat, Wire},
+    connection::{Connection, ConnectionSlot, Order, Wire},
     gathered::Gathered,
     handshake::greet,
     origin::Origin,
@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// What a listener is for, and how long its connections may be silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Manners {
+pub struct ListenerPolicy {
     /// In metrics and logs.
     pub name: &'static str,
     /// What is spoken in TLS.
@@ -57,7 +57,7 @@ pub struct Acceptor {
 /// The connections of a listener.
 #[derive(Debug)]
 pub(super) struct Room {
-    pub(super) manners: Manners,
+    pub(super) policy: ListenerPolicy,
     most: usize,
     present: Mutex<Present>,
     full: Throttle,
@@ -87,10 +87,10 @@ impl Present {
 }
 
 impl Room {
-    pub(super) fn new(manners: Manners, most: usize) -> Arc<Self> {
-        metrics::get().connections.most(manners.name, most);
+    pub(super) fn new(policy: ListenerPolicy, most: usize) -> Arc<Self> {
+        metrics::get().connections.most(policy.name, most);
         Arc::new(Self {
-            manners,
+            policy,
             most,
             present: Mutex::default(),
             full: Throttle::new(),
@@ -110,19 +110,19 @@ impl Room {
             let mut oldest = std::iter::from_fn(|| present.silent.pop_first());
             let (_, silent) = oldest.find(|(_, order)| !order.stays())?;
             silent.go();
-            metrics::get().connections.crowded_out(self.manners.name);
+            metrics::get().connections.crowded_out(self.policy.name);
         }
         present.count += 1;
         metrics::get()
             .connections
-            .present(self.manners.name, present.count);
+            .present(self.policy.name, present.count);
         Some(present.place(Arc::clone(order)))
     }
 
     fn say_full(&self) {
         if let Some(times) = self.full.happened() {
             tracing::warn!(
-                listener = self.manners.name,
+                listener = self.policy.name,
                 most = self.most,
                 times,
                 "as many connections are open as this listener may have: one that is silent makes room for each new one, or else the new one is turned away; raise the limit of open files for more"
@@ -151,7 +151,7 @@ impl Room {
         present.count -= 1;
         metrics::get()
             .connections
-            .present(self.manners.name, present.count);
+            .present(self.policy.name, present.count);
     }
 
     #[cfg(test)]
@@ -163,10 +163,15 @@ impl Room {
 impl Acceptor {
     /// Accepts at most `most` connections at a time.
     #[must_use]
-    pub(super) fn new(listener: TcpListener, manners: Manners, most: usize, tls: Tls) -> Self {
+    pub(super) fn new(
+        listener: TcpListener,
+        policy: ListenerPolicy,
+        most: usize,
+        tls: Tls,
+    ) -> Self {
         Self {
             listener,
-            room: Room::new(manners, most),
+            room: Room::new(policy, most),
             failing: Throttle::new(),
             tls,
             greeted: JoinSet::new(),
@@ -199,10 +204,10 @@ impl Acceptor {
     fn admit(&mut self, stream: TcpStream, from: SocketAddr) -> Option<Connection> {
         // A socket that is closed already fails at the first read.
         let _ = stream.set_nodelay(true);
-        let Some(seat) = Seat::take(&self.room) else {
+        let Some(slot) = ConnectionSlot::take(&self.room) else {
             metrics::get()
                 .connections
-                .turned_away(self.room.manners.name);
+                .turned_away(self.room.policy.name);
             return None;
         };
         let Some(credentials) = self.tls.now() else {
@@ -210,12 +215,12 @@ impl Acceptor {
                 Wire::Plain(stream),
                 Origin::Unasked,
                 from,
-                seat,
+                slot,
             ));
         };
         let tls = self.tls.clone();
         self.greeted.spawn(async move {
-            let connection = greet(stream, from, seat, &tls, &credentials).await?;
+            let connection = greet(stream, from, slot, &tls, &credentials).await?;
             Some((connection, from))
         });
         None
@@ -224,7 +229,7 @@ impl Acceptor {
 
 /// The system refused to accept a connection.
 async fn pause(room: &Room, failing: &Throttle, error: &std::io::Error) {
-    let name = room.manners.name;
+    let name = room.policy.name;
     metrics::get().connections.accept_failed(name);
     if let Some(times) = failing.happened() {
         tracing::error!(

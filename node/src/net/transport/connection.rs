@@ -68,7 +68,7 @@ impl Order {
 pub struct Connection {
     stream: Wire,
     remote: Remote,
-    seat: Seat,
+    slot: ConnectionSlot,
 }
 
 /// What its bytes go through.
@@ -78,7 +78,7 @@ pub(super) enum Wire {
 }
 
 /// Its place among the listener's connections, which it gives back at its end.
-pub(super) struct Seat {
+pub(super) struct ConnectionSlot {
     pub(super) room: Arc<Room>,
     place: Place,
     /// `None` once it may stay indefinitely.
@@ -119,7 +119,7 @@ impl Head {
     }
 }
 
-impl Seat {
+impl ConnectionSlot {
     /// None if there is no place.
     pub(super) fn take(room: &Arc<Room>) -> Option<Self> {
         let order = Arc::<Order>::default();
@@ -129,7 +129,7 @@ impl Seat {
             place,
             silence: Some(Silence {
                 order,
-                deadline: Some(Box::pin(sleep(room.manners.first))),
+                deadline: Some(Box::pin(sleep(room.policy.first))),
                 is_stranger: true,
                 head: Head::default(),
             }),
@@ -167,7 +167,7 @@ impl Seat {
         if !silence.head.is_whole() {
             return;
         }
-        match self.room.manners.idle {
+        match self.room.policy.idle {
             None if silence.is_stranger && !silence.order.stays() => silence.deadline = None,
             None => {
                 self.room.stays(self.place);
@@ -189,7 +189,7 @@ impl Seat {
             return Poll::Pending;
         };
         std::task::ready!(deadline.as_mut().poll(cx));
-        metrics::get().connections.timed_out(self.room.manners.name);
+        metrics::get().connections.timed_out(self.room.policy.name);
         Poll::Ready(io::Error::new(
             io::ErrorKind::TimedOut,
             "nothing was asked in time",
@@ -197,7 +197,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.room.left(self.place);
     }
@@ -208,10 +208,10 @@ impl Connection {
         stream: Wire,
         origin: Origin,
         from: std::net::SocketAddr,
-        mut seat: Seat,
+        mut slot: ConnectionSlot,
     ) -> Self {
-        let is_pinged = seat.room.manners.idle.is_none();
-        let order = seat.silence.as_mut().filter(|_| is_pinged).map(|silence| {
+        let is_pinged = slot.room.policy.idle.is_none();
+        let order = slot.silence.as_mut().filter(|_| is_pinged).map(|silence| {
             silence.is_stranger = !matches!(origin, Origin::Unasked | Origin::Certified(_));
             Arc::clone(&silence.order)
         });
@@ -223,7 +223,7 @@ impl Connection {
                 budget: Arc::default(),
                 order,
             },
-            seat,
+            slot,
         }
     }
 
@@ -248,7 +248,7 @@ impl AsyncRead for Connection {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.seat.obey(cx)?;
+        self.slot.obey(cx)?;
         let before = buffer.filled().len();
         let read = match &mut self.stream {
             Wire::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
@@ -257,11 +257,11 @@ impl AsyncRead for Connection {
         match read {
             Poll::Ready(Ok(())) => {
                 let read = buffer.filled().get(before..).unwrap_or_default();
-                self.seat.heard(read);
+                self.slot.heard(read);
                 Poll::Ready(Ok(()))
             }
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-            Poll::Pending => self.seat.late(cx).map(Err),
+            Poll::Pending => self.slot.late(cx).map(Err),
         }
     }
 }
@@ -272,7 +272,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.seat.obey(cx)?;
+        self.slot.obey(cx)?;
         match &mut self.stream {
             Wire::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
             Wire::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
@@ -298,7 +298,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.seat.obey(cx)?;
+        self.slot.obey(cx)?;
         match &mut self.stream {
             Wire::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
             Wire::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
@@ -323,7 +323,7 @@ mod tests {
     };
 
     use super::{
-        super::{acceptor::Manners, tls::Port},
+        super::{acceptor::ListenerPolicy, tls::Port},
         *,
     };
 
@@ -336,7 +336,7 @@ mod tests {
 
     impl Stage {
         async fn new(first: Duration, idle: Option<Duration>, most: usize) -> Self {
-            let manners = Manners {
+            let policy = ListenerPolicy {
                 name: "test",
                 port: Port::Clients,
                 first,
@@ -344,7 +344,7 @@ mod tests {
             };
             Self {
                 listener: TcpListener::bind("127.0.0.1:0").await.unwrap(),
-                room: Room::new(manners, most),
+                room: Room::new(policy, most),
             }
         }
 
@@ -357,9 +357,9 @@ mod tests {
             let address = self.listener.local_addr().unwrap();
             let (theirs, ours) = tokio::join!(TcpStream::connect(address), self.listener.accept());
             let (ours, _) = ours.unwrap();
-            let seat = Seat::take(&self.room);
-            let ours = seat.map(|seat| {
-                Connection::new(Wire::Plain(ours), origin, ([127, 0, 0, 1], 1).into(), seat)
+            let slot = ConnectionSlot::take(&self.room);
+            let ours = slot.map(|slot| {
+                Connection::new(Wire::Plain(ours), origin, ([127, 0, 0, 1], 1).into(), slot)
             });
             (theirs.unwrap(), ours)
         }

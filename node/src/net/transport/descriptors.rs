@@ -31,6 +31,18 @@ pub struct Shares {
     pub peers: usize,
     /// For health checks, metrics, the console and the gateway.
     pub http: usize,
+    /// Of each front end for another protocol, such as SQS.
+    pub front_end: usize,
+}
+
+impl Shares {
+    /// Divides the clients' share evenly between gRPC and so many other front ends.
+    #[must_use]
+    pub const fn with_front_ends(mut self, count: usize) -> Self {
+        self.clients /= 1 + count;
+        self.front_end = self.clients;
+        self
+    }
 }
 
 /// Why a node cannot start with its limit.
@@ -85,6 +97,7 @@ fn share(limit: u64) -> Result<Shares, TooFew> {
         clients: count(clients),
         peers: count(peers),
         http: count(http),
+        front_end: 0,
     })
 }
 

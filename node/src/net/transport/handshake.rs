@@ -13,7 +13,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use super::{
-    connection::{Connection, Seat, Wire},
+    connection::{Connection, ConnectionSlot, Wire},
     origin::Origin,
     tls::{Credentials, Shown, Tls},
 };
@@ -30,17 +30,17 @@ const MOST_READ: u64 = 64 << 10;
 pub(super) async fn greet(
     stream: TcpStream,
     from: SocketAddr,
-    seat: Seat,
+    slot: ConnectionSlot,
     tls: &Tls,
     credentials: &Arc<Credentials>,
 ) -> Option<Connection> {
-    let room = Arc::clone(&seat.room);
-    match shake_hands(stream, from, seat, tls, credentials).await {
+    let room = Arc::clone(&slot.room);
+    match shake_hands(stream, from, slot, tls, credentials).await {
         Ok(connection) => Some(connection),
         // Who only looks whether the port is open.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
         Err(error) => {
-            let listener = room.manners.name;
+            let listener = room.policy.name;
             metrics::get().connections.handshake_failed(listener);
             if let Some(times) = room.failed.happened() {
                 tracing::warn!(listener, %from, times, "a TLS handshake failed: {error}");
@@ -60,12 +60,12 @@ async fn part(mut stream: TcpStream) {
 async fn shake_hands(
     stream: TcpStream,
     from: SocketAddr,
-    mut seat: Seat,
+    mut slot: ConnectionSlot,
     tls: &Tls,
     credentials: &Arc<Credentials>,
 ) -> io::Result<Connection> {
     let mut first = [0];
-    if seat.before_first(stream.peek(&mut first)).await? == 0 {
+    if slot.before_first(stream.peek(&mut first)).await? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     if first != [HANDSHAKE] {
@@ -74,9 +74,9 @@ async fn shake_hands(
         } else {
             Origin::Unasked
         };
-        return Ok(Connection::new(Wire::Plain(stream), origin, from, seat));
+        return Ok(Connection::new(Wire::Plain(stream), origin, from, slot));
     }
-    let config = credentials.server(seat.room.manners.port);
+    let config = credentials.server(slot.room.policy.port);
     let shaking = async {
         let shaken = TlsAcceptor::from(config).accept(stream).into_fallible();
         match shaken.await {
@@ -87,7 +87,7 @@ async fn shake_hands(
             }
         }
     };
-    let stream = seat.before_first(shaking).await?;
+    let stream = slot.before_first(shaking).await?;
     let (_, session) = stream.get_ref();
     let shown = session.peer_certificates().map(<[_]>::to_vec);
     let origin = Origin::of(shown.as_deref(), &credentials.subject.realm);
@@ -96,6 +96,6 @@ async fn shake_hands(
         Wire::Tls(Box::new(stream)),
         origin,
         from,
-        seat,
+        slot,
     ))
 }

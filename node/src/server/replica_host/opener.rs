@@ -9,7 +9,7 @@ use openraft::{Raft, RaftLogReader as _, storage::RaftLogStorage as _};
 
 use crate::{
     cluster::{replication::network::Network, router::Router},
-    process::config::Config,
+    process::{config::Config, memory::Memory},
     raft::{config as raft_config, log_floor::LogFloor},
     replica::{
         Effects, Leading, Replica, Storing,
@@ -26,6 +26,7 @@ pub(super) struct Opener {
     pub(super) node: NodeId,
     pub(super) storage: Arc<Storage>,
     pub(super) router: Arc<Router>,
+    pub(super) memory: Arc<Memory>,
 }
 
 impl Opener {
@@ -81,7 +82,7 @@ impl Opener {
             space: self.storage.space(),
             beat: self.storage.beat(),
             bodies,
-            memory: Arc::clone(&self.router.memory),
+            memory: Arc::clone(&self.memory),
             inert,
         };
         let replica = Replica::new(shard, raft, storing, &leading, eligibility, lease);

@@ -28,13 +28,19 @@ use crate::{
     process::{boot_time::BootTime, crash},
     raft::types::LeaderId,
     replica::{Replica, clock},
+    storage::Storage,
 };
 
 /// How often deadlines are looked at: an expiry is late by this at most.
 const TICK: Duration = Duration::from_millis(200);
 
 /// Looks after a replica until cancelled.
-pub async fn tend(replica: Arc<Replica>, router: Arc<Router>, stop: CancellationToken) {
+pub async fn tend(
+    replica: Arc<Replica>,
+    router: Arc<Router>,
+    storage: Arc<Storage>,
+    stop: CancellationToken,
+) {
     // If it goes without being told to, by a panic too, the replica is of no use.
     let ended = replica.untended.clone().drop_guard();
     crash::part("what looks after a replica");
@@ -74,15 +80,12 @@ pub async fn tend(replica: Arc<Replica>, router: Arc<Router>, stop: Cancellation
         }
         if wake == Wake::Tick {
             if directory.version() >= ClusterVersion::V3 {
-                router.storage.allow_trimming();
+                storage.allow_trimming();
             }
             let replicas = router.replicas().len();
-            replica.keeper.look(
-                &replica.raft,
-                &replica.machine,
-                &router.storage.space(),
-                replicas,
-            );
+            replica
+                .keeper
+                .look(&replica.raft, &replica.machine, &storage.space(), replicas);
         }
         if lead.is_over(leads) {
             tracing::info!(shard = %replica.shard, "lost leadership");

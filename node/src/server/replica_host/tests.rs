@@ -92,22 +92,14 @@ fn host_at(storage: &Arc<Storage>, node: u64, holders: usize, revision: u64) -> 
     let dialer = Dialer::new(BTreeMap::new(), Tls::OFF);
     let peers = Peers::new(Arc::clone(&directory), dialer, pace, stop.clone());
     let memory = Arc::new(Memory::new(None));
-    let cache = crate::service::cache::coherence::Cache::new(
-        identity.node,
-        directory.data_shards(),
-        Duration::ZERO,
-        0,
-    );
-    let cache = Arc::new(cache);
-    let router = Router::new(
-        directory,
-        Arc::new(peers),
-        Arc::clone(storage),
+    let cache = Cache::new(identity.node, directory.data_shards(), Duration::ZERO, 0);
+    let node = NodeContext {
+        router: Arc::new(Router::new(directory, Arc::new(peers))),
+        cache: Arc::new(cache),
+        storage: Arc::clone(storage),
         memory,
-        cache,
-    );
-    let router = Arc::new(router);
-    ReplicaHost::new(config, identity, Arc::clone(storage), router, stop)
+    };
+    ReplicaHost::new(config, identity, &node, stop)
 }
 
 /// A node that died when it had stored the tables, and before it deleted the replica.
@@ -238,6 +230,7 @@ async fn who_hands_the_lead_over_does_not_lead_from_then_on() {
 /// A node without others, which leads its only data shard.
 pub(crate) struct Alone {
     pub(crate) router: Arc<Router>,
+    pub(crate) cache: Arc<Cache>,
     pub(crate) replica: Arc<Replica>,
     host: ReplicaHost,
     _dir: TempDir,
@@ -256,6 +249,7 @@ impl Alone {
         }
         Self {
             router: Arc::clone(&host.router),
+            cache: Arc::clone(&host.cache),
             replica,
             host,
             _dir: dir,

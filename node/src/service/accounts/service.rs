@@ -8,18 +8,18 @@ use lockstep_model::{
     MetaCommand, MetaReply, Reply, ShardId, Timestamp,
     accounts::{AccountChange, AccountRefusal, Accounts},
 };
-use lockstep_proto::auth::v1::{self as pb, auth_service_server::AuthService};
+use lockstep_proto::auth::v1 as pb;
 use tokio::sync::Mutex;
-use tonic::{Request, Response, Status};
 
 use super::{
     convert::{self, manager, name, rules},
     following, share,
 };
 use crate::{
-    auth::{Access, Authorizer},
-    cluster::{entry::EntryPoint, router::unexpected},
+    auth::{Authorizer, Call},
+    cluster::router::unexpected,
     error::fault::Fault,
+    service::context::EntryPoint,
 };
 
 /// Serves users and roles.
@@ -62,26 +62,27 @@ impl AuthServer {
     }
 }
 
-#[tonic::async_trait]
-impl AuthService for AuthServer {
-    async fn who_am_i(
+/// The bodies of the operations in `entry.rs`.
+impl AuthServer {
+    pub(super) async fn who_am_i(
         &self,
-        request: Request<pb::WhoAmIRequest>,
-    ) -> Result<Response<pb::WhoAmIResponse>, Status> {
-        let access = Access::of(&request)?;
-        let (proof, rules) = access.describe();
-        Ok(Response::new(pb::WhoAmIResponse {
-            name: access.name().map(ToString::to_string).unwrap_or_default(),
+        call: &Call,
+        _: pb::WhoAmIRequest,
+    ) -> Result<pb::WhoAmIResponse, Fault> {
+        let caller = call.caller();
+        let (proof, rules) = caller.describe();
+        Ok(pb::WhoAmIResponse {
+            name: caller.name().map(ToString::to_string).unwrap_or_default(),
             proof: proof.to_owned(),
             rules: convert::wire_rules(&rules),
-        }))
+        })
     }
 
-    async fn put_user(
+    pub(super) async fn put_user(
         &self,
-        request: Request<pb::PutUserRequest>,
-    ) -> Result<Response<pb::PutUserResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::PutUserRequest,
+    ) -> Result<pb::PutUserResponse, Fault> {
         let change = AccountChange::PutUser {
             name: name("name", &request.name)?,
             roles: convert::roles(&request.roles)?,
@@ -89,27 +90,28 @@ impl AuthService for AuthServer {
             manager: manager(request.manager)?,
         };
         self.change(change).await?;
-        Ok(Response::new(pb::PutUserResponse {}))
+        Ok(pb::PutUserResponse {})
     }
 
-    async fn delete_user(
+    pub(super) async fn delete_user(
         &self,
-        request: Request<pb::DeleteUserRequest>,
-    ) -> Result<Response<pb::DeleteUserResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::DeleteUserRequest,
+    ) -> Result<pb::DeleteUserResponse, Fault> {
         let change = AccountChange::DeleteUser {
             name: name("name", &request.name)?,
             manager: manager(request.manager)?,
         };
         self.change(change).await?;
-        Ok(Response::new(pb::DeleteUserResponse {}))
+        Ok(pb::DeleteUserResponse {})
     }
 
-    async fn get_user(
+    pub(super) async fn get_user(
         &self,
-        request: Request<pb::GetUserRequest>,
-    ) -> Result<Response<pb::GetUserResponse>, Status> {
-        let name = name("name", &request.get_ref().name)?;
+        _: &Call,
+        request: pb::GetUserRequest,
+    ) -> Result<pb::GetUserResponse, Fault> {
+        let name = name("name", &request.name)?;
         match self
             .read()
             .await?
@@ -117,15 +119,16 @@ impl AuthService for AuthServer {
             .get_key_value(&name)
             .map(convert::wire_user)
         {
-            None => Err(Fault::from(AccountRefusal::NoSuchUser { name }).into()),
-            user => Ok(Response::new(pb::GetUserResponse { user })),
+            None => Err(Fault::from(AccountRefusal::NoSuchUser { name })),
+            user => Ok(pb::GetUserResponse { user }),
         }
     }
 
-    async fn list_users(
+    pub(super) async fn list_users(
         &self,
-        _: Request<pb::ListUsersRequest>,
-    ) -> Result<Response<pb::ListUsersResponse>, Status> {
+        _: &Call,
+        _: pb::ListUsersRequest,
+    ) -> Result<pb::ListUsersResponse, Fault> {
         let users = self
             .read()
             .await?
@@ -133,53 +136,54 @@ impl AuthService for AuthServer {
             .iter()
             .map(convert::wire_user)
             .collect();
-        Ok(Response::new(pb::ListUsersResponse { users }))
+        Ok(pb::ListUsersResponse { users })
     }
 
-    async fn put_role(
+    pub(super) async fn put_role(
         &self,
-        request: Request<pb::PutRoleRequest>,
-    ) -> Result<Response<pb::PutRoleResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::PutRoleRequest,
+    ) -> Result<pb::PutRoleResponse, Fault> {
         let change = AccountChange::PutRole {
             name: name("name", &request.name)?,
             rules: rules(&request.rules)?,
         };
         self.change(change).await?;
-        Ok(Response::new(pb::PutRoleResponse {}))
+        Ok(pb::PutRoleResponse {})
     }
 
-    async fn delete_role(
+    pub(super) async fn delete_role(
         &self,
-        request: Request<pb::DeleteRoleRequest>,
-    ) -> Result<Response<pb::DeleteRoleResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::DeleteRoleRequest,
+    ) -> Result<pb::DeleteRoleResponse, Fault> {
         let change = AccountChange::DeleteRole {
             name: name("name", &request.name)?,
         };
         self.change(change).await?;
-        Ok(Response::new(pb::DeleteRoleResponse {}))
+        Ok(pb::DeleteRoleResponse {})
     }
 
-    async fn list_roles(
+    pub(super) async fn list_roles(
         &self,
-        _: Request<pb::ListRolesRequest>,
-    ) -> Result<Response<pb::ListRolesResponse>, Status> {
+        _: &Call,
+        _: pb::ListRolesRequest,
+    ) -> Result<pb::ListRolesResponse, Fault> {
         let roles = self.read().await?.roles.into_iter();
         let roles = roles.map(|(name, rules)| pb::Role {
             name: name.to_string(),
             rules: convert::wire_rules(&rules),
         });
-        Ok(Response::new(pb::ListRolesResponse {
+        Ok(pb::ListRolesResponse {
             roles: roles.collect(),
-        }))
+        })
     }
 
-    async fn add_token(
+    pub(super) async fn add_token(
         &self,
-        request: Request<pb::AddTokenRequest>,
-    ) -> Result<Response<pb::AddTokenResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::AddTokenRequest,
+    ) -> Result<pb::AddTokenResponse, Fault> {
         let hash = convert::hash(&request.sha256)?;
         let expires = (request.expires_at_ms != 0).then_some(Timestamp(request.expires_at_ms));
         let change = AccountChange::AddToken {
@@ -190,27 +194,28 @@ impl AuthService for AuthServer {
         };
         self.change(change).await?;
         let token = Some(convert::wire_token((&hash, &expires)));
-        Ok(Response::new(pb::AddTokenResponse { token }))
+        Ok(pb::AddTokenResponse { token })
     }
 
-    async fn revoke_token(
+    pub(super) async fn revoke_token(
         &self,
-        request: Request<pb::RevokeTokenRequest>,
-    ) -> Result<Response<pb::RevokeTokenResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::RevokeTokenRequest,
+    ) -> Result<pb::RevokeTokenResponse, Fault> {
         let change = AccountChange::RevokeToken {
             user: name("user", &request.user)?,
             id: convert::token_id(&request.id)?,
             manager: manager(request.manager)?,
         };
         self.change(change).await?;
-        Ok(Response::new(pb::RevokeTokenResponse {}))
+        Ok(pb::RevokeTokenResponse {})
     }
 
-    async fn export_tokens(
+    pub(super) async fn export_tokens(
         &self,
-        _: Request<pb::ExportTokensRequest>,
-    ) -> Result<Response<pb::ExportTokensResponse>, Status> {
+        _: &Call,
+        _: pb::ExportTokensRequest,
+    ) -> Result<pb::ExportTokensResponse, Fault> {
         let users = self.read().await?.users;
         let tokens = users.iter().flat_map(|(name, user)| {
             user.tokens
@@ -222,8 +227,8 @@ impl AuthService for AuthServer {
                     manager: user.manager.clone(),
                 })
         });
-        Ok(Response::new(pb::ExportTokensResponse {
+        Ok(pb::ExportTokensResponse {
             tokens: tokens.collect(),
-        }))
+        })
     }
 }

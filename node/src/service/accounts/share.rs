@@ -11,7 +11,7 @@ use lockstep_model::{
 };
 use tonic::Code;
 
-use crate::error::fault::Fault;
+use crate::error::{fault::Fault, reason::Reason};
 
 /// Refuses a change of one of `manager`'s users that takes its tenant beyond its share.
 pub(super) fn check(before: &Accounts, manager: &str, change: AccountChange) -> Result<(), Fault> {
@@ -27,7 +27,11 @@ pub(super) fn check(before: &Accounts, manager: &str, change: AccountChange) -> 
         "the users of {tenant} would take {taken} bytes, more than the {free} that would be left for everybody \
          else: delete some, or give them fewer or shorter rules"
     );
-    Err(Fault::new(Code::ResourceExhausted, "ACCOUNTS_FULL", words))
+    Err(Fault::new(
+        Code::ResourceExhausted,
+        Reason::AccountsFull,
+        words,
+    ))
 }
 
 fn tenant_of(manager: &str) -> &str {

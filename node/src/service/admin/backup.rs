@@ -42,11 +42,15 @@ use self::{
 use crate::{
     VERSION,
     auth::Access,
-    cluster::{entry::EntryPoint, router::Router, shard_state},
-    error::fault::Fault,
+    cluster::{router::Router, shard_state},
+    error::{fault::Fault, reason::Reason},
     process::clock,
     raft::snapshot_partial::MAX_SNAPSHOT_BYTES,
-    service::{accounts::following, queues::propagate::answered},
+    service::{
+        accounts::following,
+        context::{EntryPoint, NodeContext},
+        queues::propagate::answered,
+    },
     storage::migration,
 };
 
@@ -74,7 +78,7 @@ impl Turns {
     pub fn take(&self) -> Result<OwnedSemaphorePermit, Fault> {
         Arc::clone(&self.0).try_acquire_owned().map_err(|_| {
             Fault::unavailable(
-                "OVERLOADED",
+                Reason::Overloaded,
                 "this node has a backup or a restore under way: wait for its end, or ask another node",
             )
         })
@@ -86,7 +90,7 @@ pub type Parts = ReceiverStream<Result<pb::BackupResponse, Status>>;
 
 /// The node stops.
 pub fn stopping() -> Fault {
-    Fault::unavailable("SHUTTING_DOWN", "this node is stopping: ask another")
+    Fault::unavailable(Reason::ShuttingDown, "this node is stopping: ask another")
 }
 
 /// Sends a backup, until `stop`.
@@ -94,7 +98,7 @@ pub fn stopping() -> Fault {
 /// # Errors
 /// If the caller may not read what it asks for.
 pub fn save(
-    router: Arc<Router>,
+    router: Arc<NodeContext>,
     access: &Access,
     request: pb::BackupRequest,
     turn: OwnedSemaphorePermit,
@@ -118,7 +122,7 @@ pub fn save(
 }
 
 async fn save_all(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     request: pb::BackupRequest,
     parts: &Sender,
 ) -> Result<(), Status> {

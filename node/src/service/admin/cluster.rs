@@ -6,18 +6,19 @@
 use std::{sync::Arc, time::Duration};
 
 use lockstep_model::{ClusterVersion, backup::BackupId, meta::Lifecycle};
-use lockstep_proto::cluster::v1::{self as pb, cluster_service_server::ClusterService};
+use lockstep_proto::cluster::v1 as pb;
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use super::{backup, cluster_version, nodes};
 use crate::{
-    auth::{Access, Authorizer},
-    cluster::{entry::EntryPoint, router::Router, status},
+    auth::{Authorizer, Call},
+    cluster::{router::Router, status},
+    error::fault::Fault,
     net::directory::Directory,
-    service::accounts::following,
+    service::{accounts::following, context::EntryPoint},
 };
 
 /// Placements queued for a slow reader, which gets the newest when it continues.
@@ -36,25 +37,23 @@ pub struct ClusterServer {
     pub authorizer: Authorizer,
 }
 
-#[tonic::async_trait]
-impl ClusterService for ClusterServer {
-    type WatchPlacementStream = ReceiverStream<Result<pb::WatchPlacementResponse, Status>>;
-    type BackupStream = backup::Parts;
-    type WatchStatusStream = ReceiverStream<Result<pb::WatchStatusResponse, Status>>;
-
-    async fn get_status(
+/// The bodies of the operations in `entry.rs`.
+impl ClusterServer {
+    pub(super) async fn get_status(
         &self,
-        _request: Request<pb::GetStatusRequest>,
-    ) -> Result<Response<pb::GetStatusResponse>, Status> {
+        _: &Call,
+        _request: pb::GetStatusRequest,
+    ) -> Result<pb::GetStatusResponse, Fault> {
         let router = self.entry.router()?;
         let status = status::cluster(&router, self.entry.own_status()).await;
-        Ok(Response::new(status))
+        Ok(status)
     }
 
-    async fn watch_placement(
+    pub(super) async fn watch_placement(
         &self,
-        _request: Request<pb::WatchPlacementRequest>,
-    ) -> Result<Response<Self::WatchPlacementStream>, Status> {
+        _: &Call,
+        _request: pb::WatchPlacementRequest,
+    ) -> Result<ReceiverStream<Result<pb::WatchPlacementResponse, Status>>, Fault> {
         let router = self.entry.router()?;
         let (placements, outgoing) = mpsc::channel(AHEAD);
         let stop = self.stop.child_token();
@@ -63,13 +62,14 @@ impl ClusterService for ClusterServer {
                 .run_until_cancelled_owned(watch(router, placements))
                 .await;
         });
-        Ok(Response::new(ReceiverStream::new(outgoing)))
+        Ok(ReceiverStream::new(outgoing))
     }
 
-    async fn watch_status(
+    pub(super) async fn watch_status(
         &self,
-        _request: Request<pb::WatchStatusRequest>,
-    ) -> Result<Response<Self::WatchStatusStream>, Status> {
+        _: &Call,
+        _request: pb::WatchStatusRequest,
+    ) -> Result<ReceiverStream<Result<pb::WatchStatusResponse, Status>>, Fault> {
         let entry = self.entry.clone();
         let router = self.entry.router()?;
         let (statuses, outgoing) = mpsc::channel(AHEAD);
@@ -79,116 +79,120 @@ impl ClusterService for ClusterServer {
                 .run_until_cancelled_owned(watch_status(entry, router, statuses))
                 .await;
         });
-        Ok(Response::new(ReceiverStream::new(outgoing)))
+        Ok(ReceiverStream::new(outgoing))
     }
 
-    async fn drain_node(
+    pub(super) async fn drain_node(
         &self,
-        request: Request<pb::DrainNodeRequest>,
-    ) -> Result<Response<pb::DrainNodeResponse>, Status> {
+        _: &Call,
+        request: pb::DrainNodeRequest,
+    ) -> Result<pb::DrainNodeResponse, Fault> {
         let revision = self
             .set(
-                request.get_ref().node_id,
+                request.node_id,
                 Lifecycle::Draining,
-                request.get_ref().expected_revision,
+                request.expected_revision,
             )
             .await?;
-        Ok(Response::new(pb::DrainNodeResponse { revision }))
+        Ok(pb::DrainNodeResponse { revision })
     }
 
-    async fn remove_node(
+    pub(super) async fn remove_node(
         &self,
-        request: Request<pb::RemoveNodeRequest>,
-    ) -> Result<Response<pb::RemoveNodeResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::RemoveNodeRequest,
+    ) -> Result<pb::RemoveNodeResponse, Fault> {
         let router = self.entry.router()?;
         let revision = nodes::remove(&router, request.node_id, request.expected_revision).await?;
-        Ok(Response::new(pb::RemoveNodeResponse { revision }))
+        Ok(pb::RemoveNodeResponse { revision })
     }
 
-    async fn replace_node(
+    pub(super) async fn replace_node(
         &self,
-        request: Request<pb::ReplaceNodeRequest>,
-    ) -> Result<Response<pb::ReplaceNodeResponse>, Status> {
+        _: &Call,
+        request: pb::ReplaceNodeRequest,
+    ) -> Result<pb::ReplaceNodeResponse, Fault> {
         let revision = self
-            .set(
-                request.get_ref().node_id,
-                Lifecycle::Lost,
-                request.get_ref().expected_revision,
-            )
+            .set(request.node_id, Lifecycle::Lost, request.expected_revision)
             .await?;
-        Ok(Response::new(pb::ReplaceNodeResponse { revision }))
+        Ok(pb::ReplaceNodeResponse { revision })
     }
 
-    async fn activate_node(
+    pub(super) async fn activate_node(
         &self,
-        request: Request<pb::ActivateNodeRequest>,
-    ) -> Result<Response<pb::ActivateNodeResponse>, Status> {
+        _: &Call,
+        request: pb::ActivateNodeRequest,
+    ) -> Result<pb::ActivateNodeResponse, Fault> {
         let revision = self
             .set(
-                request.get_ref().node_id,
+                request.node_id,
                 Lifecycle::Active,
-                request.get_ref().expected_revision,
+                request.expected_revision,
             )
             .await?;
-        Ok(Response::new(pb::ActivateNodeResponse { revision }))
+        Ok(pb::ActivateNodeResponse { revision })
     }
 
-    async fn transfer_leaders(
+    pub(super) async fn transfer_leaders(
         &self,
-        request: Request<pb::TransferLeadersRequest>,
-    ) -> Result<Response<pb::TransferLeadersResponse>, Status> {
+        _: &Call,
+        request: pb::TransferLeadersRequest,
+    ) -> Result<pb::TransferLeadersResponse, Fault> {
         let router = self.entry.router()?;
-        let done = nodes::transfer(&router, request.into_inner()).await?;
-        Ok(Response::new(done))
+        let done = nodes::transfer(&router, request).await?;
+        Ok(done)
     }
 
-    async fn raise_cluster_version(
+    pub(super) async fn raise_cluster_version(
         &self,
-        request: Request<pb::RaiseClusterVersionRequest>,
-    ) -> Result<Response<pb::RaiseClusterVersionResponse>, Status> {
-        let router = self.entry.router()?;
-        let wanted = Some(request.into_inner().version).filter(|version| *version > 0);
+        _: &Call,
+        request: pb::RaiseClusterVersionRequest,
+    ) -> Result<pb::RaiseClusterVersionResponse, Fault> {
+        let router = self.entry.context()?;
+        let wanted = Some(request.version).filter(|version| *version > 0);
         // A caller that gives up must not leave the nodes marked and the version unraised.
         let raising =
             async move { cluster_version::raise(&router, wanted.map(ClusterVersion)).await };
         let raised = tokio::spawn(self.stop.clone().run_until_cancelled_owned(raising)).await;
         let ClusterVersion(version) = raised.ok().flatten().ok_or_else(backup::stopping)??;
-        Ok(Response::new(pb::RaiseClusterVersionResponse { version }))
+        Ok(pb::RaiseClusterVersionResponse { version })
     }
 
-    async fn backup(
+    pub(super) async fn backup(
         &self,
-        request: Request<pb::BackupRequest>,
-    ) -> Result<Response<Self::BackupStream>, Status> {
-        let access = Access::of(&request)?;
-        let router = self.entry.router()?;
+        call: &Call,
+        request: pb::BackupRequest,
+    ) -> Result<backup::Parts, Fault> {
+        let access = call.access();
+        let router = self.entry.context()?;
         let (turn, stop) = (self.turns.take()?, self.stop.clone());
-        let parts = backup::save(router, &access, request.into_inner(), turn, stop)?;
-        Ok(Response::new(parts))
+        let parts = backup::save(router, access, request, turn, stop)?;
+        Ok(parts)
     }
 
-    async fn restore(
+    pub(super) async fn restore(
         &self,
-        request: Request<Streaming<pb::RestoreRequest>>,
-    ) -> Result<Response<pb::RestoreResponse>, Status> {
-        let access = Access::of(&request)?;
+        call: &Call,
+        request: Streaming<pb::RestoreRequest>,
+    ) -> Result<pb::RestoreResponse, Status> {
+        let access = call.access();
         let router = self.entry.router()?;
         let _turn = self.turns.take()?;
-        let restoring = backup::restore(&self.entry, &access, Box::pin(request.into_inner()));
+        let restoring = backup::restore(&self.entry, access, Box::pin(request));
         let restored = self.stop.run_until_cancelled(Box::pin(restoring)).await;
         let restored = restored.ok_or_else(backup::stopping)??;
         following::announce(&router, &self.authorizer).await;
-        Ok(Response::new(restored))
+        Ok(restored)
     }
 
-    async fn finish_restore(
+    pub(super) async fn finish_restore(
         &self,
-        request: Request<pb::FinishRestoreRequest>,
-    ) -> Result<Response<pb::FinishRestoreResponse>, Status> {
+        _: &Call,
+        request: pb::FinishRestoreRequest,
+    ) -> Result<pb::FinishRestoreResponse, Fault> {
         let router = self.entry.router()?;
-        backup::finish_restore(&router, BackupId(request.get_ref().backup_id)).await?;
-        Ok(Response::new(pb::FinishRestoreResponse {}))
+        backup::finish_restore(&router, BackupId(request.backup_id)).await?;
+        Ok(pb::FinishRestoreResponse {})
     }
 }
 
@@ -198,9 +202,9 @@ impl ClusterServer {
         node: u64,
         lifecycle: Lifecycle,
         expected: Option<u64>,
-    ) -> Result<u64, Status> {
+    ) -> Result<u64, Fault> {
         let router = self.entry.router()?;
-        Ok(nodes::set_lifecycle(&router, node, lifecycle, expected).await?)
+        nodes::set_lifecycle(&router, node, lifecycle, expected).await
     }
 }
 

@@ -23,8 +23,9 @@ use crate::{
         neighbours,
         router::{Router, unexpected},
     },
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     process::version,
+    service::context::NodeContext,
 };
 
 /// How long a node may take to mark its directory: a sync, and a flush of its memtables.
@@ -35,7 +36,7 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(10);
 /// # Errors
 /// If a node does not support it or does not answer, or the meta shard has no leader.
 pub async fn raise(
-    router: &Router,
+    router: &NodeContext,
     wanted: Option<ClusterVersion>,
 ) -> Result<ClusterVersion, Fault> {
     let version = wanted.unwrap_or(VersionRange::SUPPORTED.max);
@@ -71,7 +72,7 @@ pub async fn raise(
 ///
 /// # Errors
 /// If this release does not support the version, or the disk fails.
-pub async fn prepare_here(router: &Router, version: ClusterVersion) -> Result<(), Fault> {
+pub async fn prepare_here(router: &NodeContext, version: ClusterVersion) -> Result<(), Fault> {
     if version > VersionRange::SUPPORTED.max {
         let node = router.directory().me;
         return Err(too_old(
@@ -84,7 +85,7 @@ pub async fn prepare_here(router: &Router, version: ClusterVersion) -> Result<()
     let marked = router.storage.require_cluster_version(version).await;
     marked.map_err(|error| {
         let words = format!("the data directory cannot be marked: {error}");
-        Fault::unavailable("NODE_UNREACHABLE", words)
+        Fault::unavailable(Reason::NodeUnreachable, words)
     })
 }
 
@@ -110,7 +111,7 @@ async fn check_support(
                      start it, or replace it by another node and remove it. Nothing was changed",
                     record.name
                 );
-                return Err(Fault::unavailable("NODE_UNREACHABLE", words).with("node", node));
+                return Err(Fault::unavailable(Reason::NodeUnreachable, words).with("node", node));
             }
         }
     };
@@ -126,11 +127,11 @@ fn too_old(node: NodeId, release: &str, supported: VersionRange, version: Cluste
         "node {node} runs release {release}, which supports cluster version {supported}, not {version}: upgrade every \
          node first"
     );
-    Fault::of_node("NODE_TOO_OLD", words, node)
+    Fault::of_node(Reason::NodeTooOld, words, node)
 }
 
 async fn prepare(
-    router: &Router,
+    router: &NodeContext,
     record: &NodeRecord,
     version: ClusterVersion,
 ) -> Result<NodeId, Fault> {
@@ -161,5 +162,5 @@ async fn prepare(
          longer be rolled back: repair this one, and try again",
         record.name
     );
-    Err(Fault::unavailable("NODE_UNREACHABLE", words).with("node", node))
+    Err(Fault::unavailable(Reason::NodeUnreachable, words).with("node", node))
 }

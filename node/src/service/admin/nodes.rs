@@ -7,11 +7,10 @@ use lockstep_model::{
     Command, MetaCommand, MetaRefusal, MetaReply, NodeId, Refusal, Reply, ShardId, meta::Lifecycle,
 };
 use lockstep_proto::{cluster::v1 as pb, raft::v1 as raft_pb};
-use tonic::Status;
 
 use crate::{
     cluster::router::{Router, unexpected},
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     replica::handover::{HandedOver, hand_over},
 };
 
@@ -71,7 +70,7 @@ fn node_id(node: u64) -> Result<NodeId, Fault> {
 pub async fn transfer(
     router: &Router,
     request: pb::TransferLeadersRequest,
-) -> Result<pb::TransferLeadersResponse, Status> {
+) -> Result<pb::TransferLeadersResponse, Fault> {
     let node = node_id(request.node_id)?;
     let unknown = |node: NodeId| Fault::from(Refusal::Meta(MetaRefusal::NoSuchNode { node }));
     if let Some(to) = request.to_node_id {
@@ -88,7 +87,7 @@ pub async fn transfer(
     let record = router.directory().node(node).ok_or_else(|| unknown(node))?;
     let silent = |words: String| {
         Fault::unavailable(
-            "NODE_UNREACHABLE",
+            Reason::NodeUnreachable,
             format!(
                 "node {node} at {} does not answer: {words}",
                 record.peer_address

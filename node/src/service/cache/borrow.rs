@@ -21,9 +21,8 @@ use tonic::{Code, Status, Streaming};
 use super::{convert, definitions};
 use crate::{
     auth::{Access, Verb},
-    cluster::router::Router,
-    error::fault::Fault,
-    service::cache::coherence::namespaces::Namespace,
+    error::{fault::Fault, reason::Reason},
+    service::{cache::coherence::namespaces::Namespace, context::NodeContext},
 };
 
 /// Most events in one message: with the largest values, it stays below gRPC's usual limit of 4 MiB.
@@ -35,7 +34,7 @@ const UNREAD: Duration = Duration::from_secs(5);
 
 /// A near cache's stream, at this end.
 pub(super) struct Borrower {
-    pub(super) router: Arc<Router>,
+    pub(super) router: Arc<NodeContext>,
     pub(super) access: Access,
     pub(super) answers: mpsc::Sender<Result<pb::BorrowResponse, Status>>,
 }
@@ -59,7 +58,7 @@ impl Borrower {
         let Some((child, news)) = agent.children.adopt() else {
             let words =
                 "this node serves too many near caches: read without one, or at another node";
-            let fault = Fault::new(Code::ResourceExhausted, "OVERLOADED", words);
+            let fault = Fault::new(Code::ResourceExhausted, Reason::Overloaded, words);
             return self.end(Err(fault.retriable()));
         };
         let ended = tokio::select! {
@@ -116,7 +115,7 @@ impl Borrower {
         let namespace = definitions::find(&self.router, name).await?;
         if !namespace.record.definition.near_cache {
             let words = "the namespace refuses near caches: read without one, or `cache ns update --near-cache true`";
-            return Err(Fault::failed("NEAR_CACHE_OFF", words.to_owned()));
+            return Err(Fault::failed(Reason::NearCacheOff, words.to_owned()));
         }
         Ok(namespace)
     }

@@ -26,7 +26,7 @@ use tonic::Code;
 
 use crate::{
     cluster::router::RouteError,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     service::cache::coherence::{
         agent::{CallError, Identity, PATIENCE},
         lease::NoRoom,
@@ -193,7 +193,7 @@ pub fn is_hash(value: Option<&CacheValue>) -> bool {
 #[must_use]
 pub fn namespace_full() -> Fault {
     let words = "the write would take the namespace above its limit in the key's shard: delete keys, raise its max_bytes, or let it evict";
-    Fault::new(Code::ResourceExhausted, "NAMESPACE_FULL", words)
+    Fault::new(Code::ResourceExhausted, Reason::NamespaceFull, words)
 }
 
 /// A namespace as clients see it.
@@ -343,12 +343,12 @@ fn checked_value(key: &CacheKey, bytes: &[u8], of: &Definition) -> Result<CacheV
             "a key and value of {size} bytes: this namespace keeps {} in a shard, so no eviction makes room; store less, or raise its max_bytes",
             of.max_bytes
         );
-        let fault = Fault::new(Code::InvalidArgument, "VALUE_TOO_LARGE", words);
+        let fault = Fault::new(Code::InvalidArgument, Reason::ValueTooLarge, words);
         return Err(fault.with("limit", of.max_bytes));
     }
     let limit = of.max_value_bytes;
     let too_large = |words: String| {
-        Fault::new(Code::InvalidArgument, "VALUE_TOO_LARGE", words).with("limit", limit)
+        Fault::new(Code::InvalidArgument, Reason::ValueTooLarge, words).with("limit", limit)
     };
     if bytes.len() > limit as usize {
         let words = format!(
@@ -461,7 +461,7 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
     Ok(match reply {
         CallReply::Value { value, .. } if is_hash(value.as_ref()) => {
             let words = "the key holds a hash: read it with a Redis client, or replace it with put";
-            return Err(Fault::failed("WRONG_TYPE", words.to_owned()));
+            return Err(Fault::failed(Reason::WrongType, words.to_owned()));
         }
         CallReply::Value {
             value: found,
@@ -482,21 +482,21 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
         CallReply::NotANumber { .. } => {
             let words =
                 "the key's value is no number, or the sum exceeds 64 bits: put a number first";
-            return Err(Fault::failed("NOT_A_NUMBER", words.to_owned()));
+            return Err(Fault::failed(Reason::NotANumber, words.to_owned()));
         }
         CallReply::WrongType => {
             let words = "in the Redis behind the namespace, the key is no string, or one of more than 16 MiB; nothing was done: use another key, or delete it in Redis";
-            return Err(Fault::failed("WRONG_TYPE", words.to_owned()));
+            return Err(Fault::failed(Reason::WrongType, words.to_owned()));
         }
         CallReply::UnknownOutcome => {
             let words = "the operation was sent before, and what became of it is not known any more: read the key, and decide anew";
-            return Err(Fault::new(Code::Aborted, "OUTCOME_FORGOTTEN", words));
+            return Err(Fault::new(Code::Aborted, Reason::OutcomeForgotten, words));
         }
         CallReply::NoRoom => return Err(namespace_full()),
         CallReply::NotDone => {
             let words =
                 "the key was busy, or without a home, for too long: nothing was done; try again";
-            return Err(Fault::new(Code::ResourceExhausted, "OVERLOADED", words).retriable());
+            return Err(Fault::new(Code::ResourceExhausted, Reason::Overloaded, words).retriable());
         }
     })
 }
@@ -512,7 +512,7 @@ impl From<CallError> for Fault {
         match error {
             CallError::Busy => {
                 let words = "this node's cache has too much under way: try again later";
-                Self::new(Code::ResourceExhausted, "OVERLOADED", words).retriable()
+                Self::new(Code::ResourceExhausted, Reason::Overloaded, words).retriable()
             }
             CallError::NoRoom(shard, NoRoom::Disk) => RouteError::DiskLow { shard }.into(),
             CallError::NoRoom(shard, NoRoom::Memory) => Self {
@@ -525,7 +525,7 @@ impl From<CallError> for Fault {
             CallError::NoHome(shard) => RouteError::NoLeader { shard }.into(),
             CallError::NoRedis => {
                 let words = "only the Redis behind the namespace knows the key, and does not answer: `cache ns describe` says why; nothing was done";
-                Self::unavailable("REDIS_UNREACHABLE", words)
+                Self::unavailable(Reason::RedisUnreachable, words)
             }
             CallError::Unknown(shard) => RouteError::UnknownOutcome { shard }.into(),
         }
@@ -537,14 +537,14 @@ impl From<CacheRefusal> for Fault {
         let words = refusal.to_string();
         match refusal {
             CacheRefusal::NoNamespace { .. } => {
-                Self::new(Code::Unavailable, "NAMESPACE_NOT_READY", words).retriable()
+                Self::new(Code::Unavailable, Reason::NamespaceNotReady, words).retriable()
             }
             CacheRefusal::NamespaceGone { .. } => {
-                Self::new(Code::NotFound, "NAMESPACE_GONE", words)
+                Self::new(Code::NotFound, Reason::NamespaceGone, words)
             }
             // Only homes write, and they know the present version.
             CacheRefusal::Outdated { .. } => {
-                Self::new(Code::Internal, "INCOMPATIBLE_VERSIONS", words)
+                Self::new(Code::Internal, Reason::IncompatibleVersions, words)
             }
         }
     }

@@ -14,9 +14,10 @@ use tokio::time::timeout;
 
 use crate::{
     cluster::router::Router,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     service::{
         cache::coherence::namespaces::Namespace,
+        context::NodeContext,
         propagate::{MAX_AT_ONCE, Told},
     },
 };
@@ -28,7 +29,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 ///
 /// # Errors
 /// If there is none, or it is not known here and the meta shard does not answer.
-pub async fn find(router: &Arc<Router>, text: &str) -> Result<Arc<Namespace>, Fault> {
+pub async fn find(router: &Arc<NodeContext>, text: &str) -> Result<Arc<Namespace>, Fault> {
     let namespaces = &router.cache.namespaces;
     let Some(known) = namespaces.get(text) else {
         return Box::pin(current(router, text)).await;
@@ -47,7 +48,7 @@ pub async fn find(router: &Arc<Router>, text: &str) -> Result<Arc<Namespace>, Fa
 ///
 /// # Errors
 /// If there is none, or the meta shard does not answer.
-pub async fn current(router: &Router, text: &str) -> Result<Arc<Namespace>, Fault> {
+pub async fn current(router: &NodeContext, text: &str) -> Result<Arc<Namespace>, Fault> {
     let name = NamespaceName::new(text);
     let name = name.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
     let record = look_up(router, &name).await?;
@@ -55,13 +56,13 @@ pub async fn current(router: &Router, text: &str) -> Result<Arc<Namespace>, Faul
 }
 
 /// Looks at a namespace again.
-async fn check(router: Arc<Router>, known: Arc<Namespace>) {
+async fn check(router: Arc<NodeContext>, known: Arc<Namespace>) {
     let namespaces = &router.cache.namespaces;
     match look_up(&router, &known.record.name).await {
         Ok(record) => {
             namespaces.remember(record);
         }
-        Err(fault) if fault.reason == "NAMESPACE_NOT_FOUND" => {
+        Err(fault) if fault.reason == Reason::NamespaceNotFound => {
             namespaces.forget(&known.record.name);
         }
         Err(_) => known.fail_check(),
@@ -72,7 +73,7 @@ async fn check(router: Arc<Router>, known: Arc<Namespace>) {
 ///
 /// # Errors
 /// If there is no such namespace, or it does not answer.
-pub async fn look_up(router: &Router, name: &NamespaceName) -> Result<NamespaceRecord, Fault> {
+pub async fn look_up(router: &NodeContext, name: &NamespaceName) -> Result<NamespaceRecord, Fault> {
     let query = Query::Meta(MetaQuery::Namespace { name: name.clone() });
     let answer = router.query(ShardId::META, query).await?;
     let Answer::Meta(MetaAnswer::Namespace(Some(record))) = answer else {

@@ -18,9 +18,12 @@ use super::{
     through,
 };
 use crate::{
-    cluster::router::{RouteError, Router},
+    cluster::router::RouteError,
     error::fault::Fault,
-    service::cache::coherence::{agent::CallError, latency, namespaces::Namespace, now},
+    service::{
+        cache::coherence::{agent::CallError, latency, namespaces::Namespace, now},
+        context::NodeContext,
+    },
 };
 
 /// Most operations of one request.
@@ -32,7 +35,7 @@ pub const MAX_OPERATIONS: usize = 1_000;
 /// # Errors
 /// If the request is malformed, or there is no such namespace.
 pub async fn execute(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     request: pb::ExecuteRequest,
     sent: BootTime,
 ) -> Result<pb::ExecuteResponse, Fault> {
@@ -56,7 +59,7 @@ pub async fn execute(
 /// # Errors
 /// If it is malformed, or was not carried out, as far as is known.
 pub async fn execute_one(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     namespace: &str,
     operation: pb::Operation,
 ) -> Result<Outcome, Fault> {
@@ -69,7 +72,7 @@ pub async fn execute_one(
 
 /// `list` is the request's field that has the operations; empty if there is one, whose fields are the request's.
 async fn carry_out(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     namespace: &Namespace,
     operations: Vec<pb::Operation>,
     list: &str,

@@ -12,13 +12,15 @@ use tokio::task::yield_now;
 
 use super::convert::{self, Asked, Checked};
 use crate::{
-    cluster::router::Router,
     error::fault::Fault,
-    service::cache::coherence::{
-        agent::{self, CallError, Pending},
-        lines::Policy,
-        namespaces::Namespace,
-        now,
+    service::{
+        cache::coherence::{
+            agent::{self, CallError, Pending},
+            lines::Policy,
+            namespaces::Namespace,
+            now,
+        },
+        context::NodeContext,
     },
 };
 
@@ -30,7 +32,7 @@ enum Placed {
 
 /// What became of each, in their order.
 pub(super) async fn carry_out_here(
-    router: &Router,
+    router: &NodeContext,
     namespace: &Namespace,
     operations: Vec<(Checked, Asked)>,
     sent: BootTime,
@@ -64,7 +66,7 @@ pub(super) async fn carry_out_here(
 
 /// Brings the lines of keys here. They may be recalled at any time.
 pub(super) async fn fetch(
-    router: &Router,
+    router: &NodeContext,
     namespace: &Namespace,
     keys: &[CacheKey],
 ) -> Result<(), CallError> {
@@ -84,7 +86,7 @@ pub(super) async fn fetch(
 }
 
 fn place(
-    router: &Router,
+    router: &NodeContext,
     namespace: &Namespace,
     checked: Checked,
     sent: BootTime,

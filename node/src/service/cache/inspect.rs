@@ -18,7 +18,7 @@ use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
 use tokio::time::timeout;
 
 use super::convert;
-use crate::{cluster::router::Router, error::fault::Fault};
+use crate::{error::fault::Fault, service::context::NodeContext};
 
 /// How long a node may take to say what it has; it is left out then.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// # Errors
 /// If its shard does not answer.
 pub async fn inspect(
-    router: &Router,
+    router: &NodeContext,
     key: CacheKey,
     one_shard: bool,
 ) -> Result<pb::InspectResponse, Fault> {
@@ -68,7 +68,7 @@ pub async fn inspect(
 }
 
 async fn look(
-    router: &Router,
+    router: &NodeContext,
     node: &NodeRecord,
     key: &CacheKey,
 ) -> Option<wire::InspectCacheLineResponse> {
@@ -90,7 +90,7 @@ async fn look(
 
 /// What this node has of a key.
 #[must_use]
-pub fn look_here(router: &Router, key: &CacheKey) -> wire::InspectCacheLineResponse {
+pub fn look_here(router: &NodeContext, key: &CacheKey) -> wire::InspectCacheLineResponse {
     let (state, version) = router.cache.agent.inspect(key);
     // Only the home of the key's shard knows of it.
     let homes = router.cache.homes.all().into_iter();
@@ -115,7 +115,7 @@ pub fn look_here(router: &Router, key: &CacheKey) -> wire::InspectCacheLineRespo
 
 /// What this node has, and what it has done since it was started.
 #[must_use]
-pub fn activity(router: &Router) -> pb::GetActivityResponse {
+pub fn activity(router: &NodeContext) -> pb::GetActivityResponse {
     let directory = router.directory();
     let node = directory.node(directory.me);
     let agent = &router.cache.agent;

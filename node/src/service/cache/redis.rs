@@ -20,10 +20,12 @@ use tokio::time::timeout;
 
 use super::convert::failure;
 use crate::{
-    cluster::router::Router,
     error::fault::Fault,
     net::transport::tls,
-    service::cache::coherence::redis::{Address, Session},
+    service::{
+        cache::coherence::redis::{Address, Session},
+        context::NodeContext,
+    },
 };
 
 /// How long a leader may take to say how it gets on with Redis; it is left out then.
@@ -114,7 +116,7 @@ fn text(name: &str, text: String) -> Result<Text, Fault> {
 
 /// Whether a Redis can be read and written now, and why not: as this node finds it, and as the shards' leaders do.
 pub(super) async fn status(
-    router: &Router,
+    router: &NodeContext,
     namespace: NamespaceId,
     redis: &Redis,
 ) -> pb::RedisStatus {
@@ -137,7 +139,11 @@ pub(super) async fn status(
     }
 }
 
-async fn failure_at(router: &Router, node: NodeId, namespace: NamespaceId) -> Option<pb::Failure> {
+async fn failure_at(
+    router: &NodeContext,
+    node: NodeId,
+    namespace: NamespaceId,
+) -> Option<pb::Failure> {
     let record = router.directory().node(node)?;
     let mut found = if node == router.directory().me {
         failure_here(router, namespace)?
@@ -157,7 +163,7 @@ async fn failure_at(router: &Router, node: NodeId, namespace: NamespaceId) -> Op
 }
 
 /// Why a shard that is led here cannot use the Redis behind a namespace.
-pub(super) fn failure_here(router: &Router, namespace: NamespaceId) -> Option<pb::Failure> {
+pub(super) fn failure_here(router: &NodeContext, namespace: NamespaceId) -> Option<pb::Failure> {
     let homes = router.cache.homes.all();
     let found = homes.iter().find_map(|home| home.redis_failure(namespace));
     found.map(failure)

@@ -18,9 +18,11 @@ use tonic::Status;
 
 use super::reporting;
 use crate::{
-    cluster::router::Router,
     net::peer::PeerClient,
-    service::cache::coherence::{downlink::agent_of, home::Renewed, lease::NoRoom},
+    service::{
+        cache::coherence::{downlink::agent_of, home::Renewed, lease::NoRoom},
+        context::NodeContext,
+    },
 };
 
 /// How long a home may wait until it can give a lease: less than the lease would last.
@@ -47,7 +49,7 @@ impl Leases {
     /// `patience` until they can give them.
     pub(super) async fn renew(
         &self,
-        router: &Router,
+        router: &NodeContext,
         shards: &[ShardId],
         renewals: &[Renewal],
         patience: Duration,
@@ -90,7 +92,7 @@ impl Leases {
     /// Hands the homes the agent's reports. Their answers; none if they do not answer.
     pub(super) async fn report(
         &self,
-        router: &Router,
+        router: &NodeContext,
         reports: Vec<pb::CacheReport>,
     ) -> Option<Vec<pb::CacheCredit>> {
         match self {
@@ -109,7 +111,7 @@ impl Leases {
 }
 
 /// An empty request of this node's agent to the homes on a node.
-fn to(router: &Router, node: NodeId) -> pb::RenewCacheLeasesRequest {
+fn to(router: &NodeContext, node: NodeId) -> pb::RenewCacheLeasesRequest {
     let agent = router.cache.agent.id;
     pb::RenewCacheLeasesRequest {
         to: Some(router.peers().addressee(node, ShardId::META)),
@@ -122,7 +124,7 @@ fn to(router: &Router, node: NodeId) -> pb::RenewCacheLeasesRequest {
 }
 
 /// Tells all homes that this node's agent uses nothing any more: it has stopped, and no later home waits for it.
-pub async fn leave(router: &Router) {
+pub async fn leave(router: &NodeContext) {
     let mut homes: BTreeMap<NodeId, Vec<pb::CacheLease>> = BTreeMap::new();
     for lease in router
         .cache
@@ -154,7 +156,7 @@ pub async fn leave(router: &Router) {
 
 /// Asks the home of a shard on this node.
 async fn renew_here(
-    router: &Router,
+    router: &NodeContext,
     agent: AgentId,
     shard: ShardId,
     renewal: Renewal,
@@ -172,7 +174,7 @@ async fn renew_here(
 /// # Errors
 /// If it does not say who it is.
 pub async fn serve(
-    router: &Router,
+    router: &NodeContext,
     request: pb::RenewCacheLeasesRequest,
 ) -> Result<pb::RenewCacheLeasesResponse, Status> {
     let agent = agent_of(request.agent)?;

@@ -15,7 +15,7 @@ use lockstep_model::{
 use lockstep_proto::raft::v1 as pb;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::{cluster::router::Router, service::cache::coherence::lease::Lease};
+use crate::service::{cache::coherence::lease::Lease, context::NodeContext};
 
 /// Between two reports while no write waits: a home hears of a read so much later.
 const INTERVAL: Duration = Duration::from_millis(20);
@@ -24,7 +24,7 @@ const RETRY: Duration = Duration::from_millis(2);
 
 /// Reports to the homes on a node, for as long as it is polled. `send` gives their answer; none if there is none.
 pub(super) async fn keep_reporting<F>(
-    router: &Router,
+    router: &NodeContext,
     node: NodeId,
     send: impl Fn(Vec<pb::CacheReport>) -> F,
 ) -> Infallible
@@ -110,7 +110,7 @@ fn to_wire(shard: ShardId, used: &[CacheKey], credit: &[(NamespaceId, Report)]) 
 
 /// Has the homes on this node answer an agent's reports: one answer for each quota, in order.
 pub(super) fn serve(
-    router: &Router,
+    router: &NodeContext,
     agent: AgentId,
     reports: &[pb::CacheReport],
 ) -> Vec<pb::CacheCredit> {

@@ -19,7 +19,10 @@ use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{convert, definitions};
-use crate::{cluster::router::Router, error::fault::Fault};
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    service::context::NodeContext,
+};
 
 /// Small values that are read at once.
 const READS_AT_ONCE: usize = 32;
@@ -37,7 +40,7 @@ const MAX_TRIES: usize = 10;
 /// # Errors
 /// If the request is malformed, or a shard does not answer.
 pub async fn scan(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     request: pb::ScanRequest,
 ) -> Result<pb::ScanResponse, Fault> {
     let limit = convert::page_size(request.page_size)?;
@@ -104,7 +107,7 @@ pub(super) fn check_prefix(prefix: &[u8]) -> Result<(), Fault> {
 pub(super) type Row = ((CacheKey, KeyView), (ShardId, ShardTime));
 
 /// The shards that may have keys of a namespace.
-pub(super) fn shards(router: &Router, record: &NamespaceRecord) -> Vec<ShardId> {
+pub(super) fn shards(router: &NodeContext, record: &NamespaceRecord) -> Vec<ShardId> {
     let directory = router.directory();
     match record.definition.one_shard {
         true => vec![directory.shard_of_namespace(record.namespace)],
@@ -113,7 +116,7 @@ pub(super) fn shards(router: &Router, record: &NamespaceRecord) -> Vec<ShardId> 
 }
 
 pub(super) async fn read(
-    router: &Router,
+    router: &NodeContext,
     record: &NamespaceRecord,
     query: Query,
     limit: u32,
@@ -155,7 +158,7 @@ pub(super) struct Merged {
 
 /// A key as clients see it; none if it has no value any more.
 pub(super) async fn entry(
-    router: &Router,
+    router: &NodeContext,
     row: &Row,
     keys_only: bool,
 ) -> Result<Option<pb::KeyValue>, Fault> {
@@ -188,13 +191,13 @@ pub(super) async fn entry(
         }
     }
     let words = "a value is replaced faster than it can be read: try again";
-    Err(Fault::unavailable("OVERLOADED", words))
+    Err(Fault::unavailable(Reason::Overloaded, words))
 }
 
 /// Has all agents commit what they have acknowledged. One that does not answer does so by itself within the `delay`, or
 /// has lost it.
 pub(crate) async fn write_back(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     namespace: NamespaceId,
     delay: Millis,
 ) -> Result<(), Fault> {

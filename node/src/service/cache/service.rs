@@ -18,13 +18,12 @@ use lockstep_model::{
     meta::{MAX_MANAGER_BYTES, NamespaceRecord, UntoldNamespace},
 };
 use lockstep_proto::cache::v1::{
-    self as pb, cache_service_server::CacheService, operation::Operation as Wire,
-    operation_result::Result as Outcome,
+    self as pb, operation::Operation as Wire, operation_result::Result as Outcome,
 };
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use super::{
     borrow::{Borrower, MESSAGES_AHEAD},
@@ -37,14 +36,12 @@ use super::{
     watch::{Messages, watch},
 };
 use crate::{
-    auth::{Access, Verb},
-    cluster::{
-        entry::EntryPoint,
-        router::{Router, unexpected},
-    },
-    error::fault::Fault,
+    auth::{Access, Call, Verb},
+    cluster::router::{RouteError, unexpected},
+    error::{fault::Fault, reason::Reason},
     service::{
         cache::coherence::{latency, now},
+        context::{EntryPoint, NodeContext},
         propagate::Told as _,
     },
 };
@@ -57,7 +54,7 @@ const MAX_EXECUTING: usize = 1_024;
 /// Serves clients' caches.
 #[derive(Clone)]
 pub struct CacheServer {
-    entry: EntryPoint,
+    pub(super) entry: EntryPoint,
     /// For namespaces that name none.
     write_policy: pb::WritePolicy,
     stop: CancellationToken,
@@ -91,7 +88,7 @@ impl CacheServer {
             let words = format!("must have at most {MAX_MANAGER_BYTES} bytes");
             return Err(Fault::invalid("manager", words));
         }
-        let router = self.entry.router()?;
+        let router = self.entry.context()?;
         let redis = settings
             .as_ref()
             .and_then(|settings| settings.redis.clone());
@@ -137,18 +134,18 @@ impl CacheServer {
         key: bytes::Bytes,
         identity: Option<pb::Identity>,
         operation: Wire,
-    ) -> Result<Outcome, Status> {
+    ) -> Result<Outcome, Fault> {
         let operation = pb::Operation {
             key,
             identity,
             operation: Some(operation),
         };
-        Ok(execute_one(&self.entry.router()?, namespace, operation).await?)
+        execute_one(&self.entry.context()?, namespace, operation).await
     }
 }
 
 /// Tells the shards of a namespace. If one does not answer, the meta shard's leader tells it again.
-async fn tell(router: &Router, namespace: NamespaceId, record: Option<NamespaceRecord>) {
+async fn tell(router: &NodeContext, namespace: NamespaceId, record: Option<NamespaceRecord>) {
     let change = UntoldNamespace { namespace, record };
     if let Err(fault) = change.tell(router).await {
         tracing::debug!(%namespace, fault.message, "not every shard knows of a namespace yet");
@@ -175,64 +172,62 @@ fn changed(reply: Reply) -> Result<(NamespaceId, u64), Fault> {
 }
 
 /// An outcome of another kind than was asked for: no agent gives one.
-fn mismatch() -> Status {
-    Status::internal("the answer is not one to this operation")
+fn mismatch() -> Fault {
+    let what = "the answer is not one to this operation".to_owned();
+    RouteError::Incompatible { what }.into()
 }
 
-#[tonic::async_trait]
-impl CacheService for CacheServer {
-    type BorrowStream = ReceiverStream<Result<pb::BorrowResponse, Status>>;
-    type ExecuteStreamStream = ReceiverStream<Result<pb::ExecuteStreamResponse, Status>>;
-    type WatchStream = Messages;
-
-    async fn create_namespace(
+/// The bodies of the operations in `entry.rs`.
+impl CacheServer {
+    pub(super) async fn create_namespace(
         &self,
-        request: Request<pb::CreateNamespaceRequest>,
-    ) -> Result<Response<pb::CreateNamespaceResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::CreateNamespaceRequest,
+    ) -> Result<pb::CreateNamespaceResponse, Fault> {
         let namespace = self.define(&request.name, request.manager, request.settings, None);
         let namespace = Some(namespace.await?);
-        Ok(Response::new(pb::CreateNamespaceResponse { namespace }))
+        Ok(pb::CreateNamespaceResponse { namespace })
     }
 
-    async fn update_namespace(
+    pub(super) async fn update_namespace(
         &self,
-        request: Request<pb::UpdateNamespaceRequest>,
-    ) -> Result<Response<pb::UpdateNamespaceResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::UpdateNamespaceRequest,
+    ) -> Result<pb::UpdateNamespaceResponse, Fault> {
         let expected = Some(request.expected_revision);
         let namespace = self.define(&request.name, request.manager, request.settings, expected);
         let namespace = Some(namespace.await?);
-        Ok(Response::new(pb::UpdateNamespaceResponse { namespace }))
+        Ok(pb::UpdateNamespaceResponse { namespace })
     }
 
-    async fn delete_namespace(
+    pub(super) async fn delete_namespace(
         &self,
-        request: Request<pb::DeleteNamespaceRequest>,
-    ) -> Result<Response<pb::DeleteNamespaceResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::DeleteNamespaceRequest,
+    ) -> Result<pb::DeleteNamespaceResponse, Fault> {
         let name = namespace_name("name", &request.name)?;
-        let router = self.entry.router()?;
+        let router = self.entry.context()?;
         let found = definitions::look_up(&router, &name).await;
         let namespace = found.map_err(Fault::of_deletion)?.namespace;
         let manager = request.manager;
         let command = MetaCommand::DeleteNamespace { namespace, manager };
         let reply = router.command(ShardId::META, command.into()).await;
-        changed(reply.map_err(Fault::from)?)?;
+        changed(reply?)?;
         router.cache.namespaces.forget(&name);
         tell(&router, namespace, None).await;
         // Whoever has a lease then has heard of it. So no node shows an old key in a new namespace of the same name.
         let lease = Timing::surely(router.cache.agent.timing.agent_lease);
         sleep(Duration::from_millis(lease.0)).await;
-        Ok(Response::new(pb::DeleteNamespaceResponse {}))
+        Ok(pb::DeleteNamespaceResponse {})
     }
 
-    async fn get_namespace(
+    pub(super) async fn get_namespace(
         &self,
-        request: Request<pb::GetNamespaceRequest>,
-    ) -> Result<Response<pb::GetNamespaceResponse>, Status> {
-        let name = namespace_name("name", &request.into_inner().name)?;
-        let router = self.entry.router()?;
+        _: &Call,
+        request: pb::GetNamespaceRequest,
+    ) -> Result<pb::GetNamespaceResponse, Fault> {
+        let name = namespace_name("name", &request.name)?;
+        let router = self.entry.context()?;
         let record = definitions::look_up(&router, &name).await?;
         let namespace = record.namespace;
         let describe = Query::Cache(CacheQuery::Describe { namespace });
@@ -244,7 +239,7 @@ impl CacheService for CacheServer {
             None => None,
         };
         for view in join_all(views).await {
-            let view = view.map_err(Fault::from)?;
+            let view = view?;
             if let Answer::Cache(CacheAnswer::Namespace(Some(view))) = view {
                 keys += view.usage.keys;
                 bytes += view.usage.bytes;
@@ -254,44 +249,44 @@ impl CacheService for CacheServer {
                 }
             }
         }
-        Ok(Response::new(pb::GetNamespaceResponse {
+        Ok(pb::GetNamespaceResponse {
             namespace: Some(convert::namespace(&record)),
             keys,
             bytes,
             redis,
-        }))
+        })
     }
 
-    async fn list_namespaces(
+    pub(super) async fn list_namespaces(
         &self,
-        request: Request<pb::ListNamespacesRequest>,
-    ) -> Result<Response<pb::ListNamespacesResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::ListNamespacesRequest,
+    ) -> Result<pb::ListNamespacesResponse, Fault> {
         let limit = convert::page_size(request.page_size)?;
         let after = match request.page_token.as_str() {
             "" => None,
             token => Some(namespace_name("page_token", token)?),
         };
-        let router = self.entry.router()?;
+        let router = self.entry.context()?;
         let query = Query::Meta(MetaQuery::Namespaces { after, limit });
         let answer = router.query(ShardId::META, query).await;
-        let Answer::Meta(MetaAnswer::Namespaces(page)) = answer.map_err(Fault::from)? else {
-            return Ok(Response::new(pb::ListNamespacesResponse::default()));
+        let Answer::Meta(MetaAnswer::Namespaces(page)) = answer? else {
+            return Ok(pb::ListNamespacesResponse::default());
         };
         let last = page.rows.last().filter(|_| page.more);
         let next = last.map(|record| record.name.as_str().to_owned());
-        Ok(Response::new(pb::ListNamespacesResponse {
+        Ok(pb::ListNamespacesResponse {
             namespaces: page.rows.iter().map(convert::namespace).collect(),
             next_page_token: next.unwrap_or_default(),
-        }))
+        })
     }
 
-    async fn get(
+    pub(super) async fn get(
         &self,
-        request: Request<pb::GetRequest>,
-    ) -> Result<Response<pb::GetResponse>, Status> {
-        let request = request.into_inner();
-        let router = self.entry.router()?;
+        _: &Call,
+        request: pb::GetRequest,
+    ) -> Result<pb::GetResponse, Fault> {
+        let router = self.entry.context()?;
         let cache = &router.cache;
         let namespace = definitions::find(&router, &request.namespace).await?;
         let began = Instant::now();
@@ -304,24 +299,24 @@ impl CacheService for CacheServer {
                     .note_use(namespace.record.namespace, &request.key);
             }
             latency::READS.observe(began.elapsed().as_secs_f64());
-            return Ok(Response::new(pb::GetResponse {
+            return Ok(pb::GetResponse {
                 value: value.map(convert::value),
                 version: Some(convert::version(version)),
-            }));
+            });
         }
         let get = Wire::Get(pb::Get {});
         let Outcome::Get(answer) = self.one(&request.namespace, request.key, None, get).await?
         else {
             return Err(mismatch());
         };
-        Ok(Response::new(answer))
+        Ok(answer)
     }
 
-    async fn put(
+    pub(super) async fn put(
         &self,
-        request: Request<pb::PutRequest>,
-    ) -> Result<Response<pb::PutResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::PutRequest,
+    ) -> Result<pb::PutResponse, Fault> {
         let put = Wire::Put(pb::Put {
             value: request.value,
             lifetime: request.lifetime,
@@ -331,14 +326,14 @@ impl CacheService for CacheServer {
         let Outcome::Put(answer) = outcome.await? else {
             return Err(mismatch());
         };
-        Ok(Response::new(answer))
+        Ok(answer)
     }
 
-    async fn delete(
+    pub(super) async fn delete(
         &self,
-        request: Request<pb::DeleteRequest>,
-    ) -> Result<Response<pb::DeleteResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::DeleteRequest,
+    ) -> Result<pb::DeleteResponse, Fault> {
         let delete = Wire::Delete(pb::Delete {
             condition: request.condition,
         });
@@ -346,14 +341,14 @@ impl CacheService for CacheServer {
         let Outcome::Delete(answer) = outcome.await? else {
             return Err(mismatch());
         };
-        Ok(Response::new(answer))
+        Ok(answer)
     }
 
-    async fn increment(
+    pub(super) async fn increment(
         &self,
-        request: Request<pb::IncrementRequest>,
-    ) -> Result<Response<pb::IncrementResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::IncrementRequest,
+    ) -> Result<pb::IncrementResponse, Fault> {
         let increment = Wire::Increment(pb::Increment {
             by: request.by,
             lifetime: request.lifetime,
@@ -362,14 +357,14 @@ impl CacheService for CacheServer {
         let Outcome::Increment(answer) = outcome.await? else {
             return Err(mismatch());
         };
-        Ok(Response::new(answer))
+        Ok(answer)
     }
 
-    async fn touch(
+    pub(super) async fn touch(
         &self,
-        request: Request<pb::TouchRequest>,
-    ) -> Result<Response<pb::TouchResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::TouchRequest,
+    ) -> Result<pb::TouchResponse, Fault> {
         let touch = Wire::Touch(pb::Touch {
             lifetime: request.lifetime,
         });
@@ -377,89 +372,92 @@ impl CacheService for CacheServer {
         let Outcome::Touch(answer) = outcome.await? else {
             return Err(mismatch());
         };
-        Ok(Response::new(answer))
+        Ok(answer)
     }
 
-    async fn execute(
+    pub(super) async fn execute(
         &self,
-        request: Request<pb::ExecuteRequest>,
-    ) -> Result<Response<pb::ExecuteResponse>, Status> {
-        let access = Access::of(&request)?;
-        let router = self.entry.router()?;
-        let request = request.into_inner();
-        may_execute(&access, &request)?;
+        call: &Call,
+        request: pb::ExecuteRequest,
+    ) -> Result<pb::ExecuteResponse, Fault> {
+        let access = call.access();
+        let router = self.entry.context()?;
+        may_execute(access, &request)?;
         let executed = execute(&router, request, now()).await?;
-        Ok(Response::new(executed))
+        Ok(executed)
     }
 
-    async fn execute_stream(
+    pub(super) async fn execute_stream(
         &self,
-        request: Request<Streaming<pb::ExecuteStreamRequest>>,
-    ) -> Result<Response<Self::ExecuteStreamStream>, Status> {
+        call: &Call,
+        request: Streaming<pb::ExecuteStreamRequest>,
+    ) -> Result<ReceiverStream<Result<pb::ExecuteStreamResponse, Status>>, Fault> {
         let opened = now();
-        let access = Access::of(&request)?;
-        let router = self.entry.router()?;
+        let access = call.access().clone();
+        let router = self.entry.context()?;
         let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
         let stop = self.stop.clone();
-        let requests = request.into_inner();
+        let requests = request;
         let serving = execute_all(router, access, opened, requests, answers, stop);
         tokio::spawn(serving);
-        Ok(Response::new(ReceiverStream::new(outgoing)))
+        Ok(ReceiverStream::new(outgoing))
     }
 
-    async fn borrow(
+    pub(super) async fn borrow(
         &self,
-        request: Request<Streaming<pb::BorrowRequest>>,
-    ) -> Result<Response<Self::BorrowStream>, Status> {
+        call: &Call,
+        request: Streaming<pb::BorrowRequest>,
+    ) -> Result<ReceiverStream<Result<pb::BorrowResponse, Status>>, Fault> {
         let (answers, outgoing) = mpsc::channel(MESSAGES_AHEAD);
         let borrower = Borrower {
-            access: Access::of(&request)?,
-            router: self.entry.router()?,
+            access: call.access().clone(),
+            router: self.entry.context()?,
             answers,
         };
-        tokio::spawn(borrower.serve(request.into_inner(), self.stop.clone()));
-        Ok(Response::new(ReceiverStream::new(outgoing)))
+        tokio::spawn(borrower.serve(request, self.stop.clone()));
+        Ok(ReceiverStream::new(outgoing))
     }
 
-    async fn scan(
+    pub(super) async fn scan(
         &self,
-        request: Request<pb::ScanRequest>,
-    ) -> Result<Response<pb::ScanResponse>, Status> {
-        let router = self.entry.router()?;
-        Ok(Response::new(scan(&router, request.into_inner()).await?))
+        _: &Call,
+        request: pb::ScanRequest,
+    ) -> Result<pb::ScanResponse, Fault> {
+        let router = self.entry.context()?;
+        scan(&router, request).await
     }
 
-    async fn watch(
+    pub(super) async fn watch(
         &self,
-        request: Request<pb::WatchRequest>,
-    ) -> Result<Response<Messages>, Status> {
+        call: &Call,
+        request: pb::WatchRequest,
+    ) -> Result<Messages, Fault> {
         let messages = watch(
-            Access::of(&request)?,
-            self.entry.router()?,
-            request.into_inner(),
+            call.access().clone(),
+            self.entry.context()?,
+            request,
             self.stop.clone(),
         );
-        Ok(Response::new(messages.await?))
+        messages.await
     }
 
-    async fn inspect(
+    pub(super) async fn inspect(
         &self,
-        request: Request<pb::InspectRequest>,
-    ) -> Result<Response<pb::InspectResponse>, Status> {
-        let request = request.into_inner();
-        let router = self.entry.router()?;
+        _: &Call,
+        request: pb::InspectRequest,
+    ) -> Result<pb::InspectResponse, Fault> {
+        let router = self.entry.context()?;
         let namespace = definitions::current(&router, &request.namespace).await?;
         let key = convert::key("", namespace.record.namespace, &request.key)?;
-        Ok(Response::new(
-            inspect(&router, key, namespace.record.definition.one_shard).await?,
-        ))
+        inspect(&router, key, namespace.record.definition.one_shard).await
     }
 
-    async fn get_activity(
+    pub(super) async fn get_activity(
         &self,
-        _: Request<pb::GetActivityRequest>,
-    ) -> Result<Response<pb::GetActivityResponse>, Status> {
-        Ok(Response::new(activity(&*self.entry.router()?)))
+        _: &Call,
+        _: pb::GetActivityRequest,
+    ) -> Result<pb::GetActivityResponse, Fault> {
+        Ok(activity(&*self.entry.context()?))
     }
 }
 
@@ -484,7 +482,7 @@ fn sent_at(opened: BootTime, sent_ms: Option<u64>) -> BootTime {
 /// Serves a stream to its end: requests are carried out side by side, and answered as they are done. When its client is
 /// gone, what still waits is given up, because the client sends it again to another node.
 async fn execute_all(
-    router: Arc<Router>,
+    router: Arc<NodeContext>,
     access: Access,
     opened: BootTime,
     mut requests: Streaming<pb::ExecuteStreamRequest>,
@@ -529,7 +527,7 @@ async fn execute_all(
             }
             () = answers.closed() => return,
             () = stop.cancelled() => {
-                let fault = Fault::unavailable("SHUTTING_DOWN", "this node is stopping: go on at another");
+                let fault = Fault::unavailable(Reason::ShuttingDown, "this node is stopping: go on at another");
                 let _ = answers.send(Err(fault.into())).await;
                 return;
             }

@@ -24,9 +24,12 @@ use super::{
     here::carry_out_here,
 };
 use crate::{
-    cluster::router::{RouteError, Router},
-    error::fault::Fault,
-    service::cache::coherence::{agent::CALL_TIMEOUT, namespaces::Namespace, now},
+    cluster::router::RouteError,
+    error::{fault::Fault, reason::Reason},
+    service::{
+        cache::coherence::{agent::CALL_TIMEOUT, namespaces::Namespace, now},
+        context::NodeContext,
+    },
 };
 
 /// What became of one operation.
@@ -34,7 +37,7 @@ type Done = Result<Outcome, Fault>;
 
 /// Carries operations out: what writes, and what reads the same keys, where the home is.
 pub(super) async fn carry_out(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     namespace: &Namespace,
     operations: Vec<pb::Operation>,
     checked: Vec<(Checked, Asked)>,
@@ -84,11 +87,11 @@ pub(super) async fn carry_out(
 /// What is told of operations whose answer was lost.
 fn unknown() -> Fault {
     let words = "the key's home was lost before it answered: the operation may or may not have taken effect; check before you repeat it";
-    Fault::new(Code::Unknown, "UNKNOWN_OUTCOME", words)
+    Fault::new(Code::Unknown, Reason::UnknownOutcome, words)
 }
 
 async fn send(
-    router: &Router,
+    router: &NodeContext,
     namespace: &Namespace,
     home: NodeId,
     operations: Vec<pb::Operation>,
@@ -127,24 +130,7 @@ async fn send(
 
 /// A failure that another node told of.
 pub(super) fn failed(failure: pb::Failure) -> Fault {
-    // Reasons are known by their text.
-    const REASONS: &[&str] = &[
-        "OVERLOADED",
-        "DISK_LOW",
-        "MEMORY_LOW",
-        "NO_LEADER",
-        "NOT_A_NUMBER",
-        "OUTCOME_FORGOTTEN",
-        "NAMESPACE_GONE",
-        "NAMESPACE_FULL",
-        "VALUE_TOO_LARGE",
-        "REDIS_UNREACHABLE",
-        "WRONG_TYPE",
-        "INVALID_ARGUMENT",
-        "TRANSACTION_TOO_LARGE",
-    ];
-    let reason = REASONS.iter().find(|reason| **reason == failure.reason);
-    let reason = reason.copied().unwrap_or("UNKNOWN_OUTCOME");
+    let reason = Reason::parse(&failure.reason).unwrap_or(Reason::UnknownOutcome);
     let mut fault = Fault::new(Code::from(failure.code), reason, failure.message);
     fault.metadata = failure.metadata;
     fault.retry_ms = u32::try_from(failure.retry_after_ms).unwrap_or(u32::MAX);
@@ -156,7 +142,7 @@ pub(super) fn failed(failure: pb::Failure) -> Fault {
 /// # Errors
 /// If the request is malformed: two versions disagree.
 pub async fn serve(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     request: pb::ExecuteRequest,
     waited: Millis,
 ) -> Result<pb::ExecuteResponse, Status> {

@@ -8,10 +8,7 @@ use lockstep_proto::cache::v1 as pb;
 use prost::Message as _;
 
 use super::{coherence::programs::Language, definitions, program::submit, transaction::Steps};
-use crate::{
-    cluster::router::{RouteError, Router},
-    error::fault::Fault,
-};
+use crate::{cluster::router::RouteError, error::fault::Fault, service::context::NodeContext};
 
 /// Most conditions, and most operations, of a request: one for each key that it may have.
 const MAX_STEPS: usize = super::program::MAX_KEYS;
@@ -21,7 +18,7 @@ const MAX_STEPS: usize = super::program::MAX_KEYS;
 /// # Errors
 /// If it is malformed, or one of its operations fails: nothing has changed then, unless the outcome is unknown.
 pub async fn transact(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     request: pb::TransactRequest,
 ) -> Result<pb::TransactResponse, Fault> {
     for (field, count) in [

@@ -16,7 +16,7 @@ use prost::Message as _;
 use tonic::Code;
 
 use super::convert::{self, Asked};
-use crate::error::fault::Fault;
+use crate::error::{fault::Fault, reason::Reason};
 
 /// A request that was checked.
 pub(super) struct Steps {
@@ -108,7 +108,7 @@ pub(super) fn run(
             let words = format!("a transaction may return {MAX_WRITTEN_BYTES} bytes: split it");
             return Err(Fault::new(
                 Code::InvalidArgument,
-                "TRANSACTION_TOO_LARGE",
+                Reason::TransactionTooLarge,
                 words,
             ));
         }
@@ -168,9 +168,11 @@ fn refused(error: WriteError) -> Fault {
     let words = error.to_string();
     match error {
         WriteError::ValueTooLarge { max, .. } => {
-            Fault::new(Code::InvalidArgument, "VALUE_TOO_LARGE", words).with("limit", max)
+            Fault::new(Code::InvalidArgument, Reason::ValueTooLarge, words).with("limit", max)
         }
-        WriteError::TooMuch => Fault::new(Code::InvalidArgument, "TRANSACTION_TOO_LARGE", words),
+        WriteError::TooMuch => {
+            Fault::new(Code::InvalidArgument, Reason::TransactionTooLarge, words)
+        }
         WriteError::Undeclared | WriteError::TtlTooLong { .. } => {
             Fault::invalid("operations", words)
         }

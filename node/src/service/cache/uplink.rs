@@ -37,9 +37,8 @@ use super::{
     renewal::{Leases, PATIENCE},
     reporting::keep_reporting,
 };
-use crate::{
-    cluster::router::Router,
-    service::cache::coherence::{
+use crate::service::{
+    cache::coherence::{
         downlink,
         home::Renewed,
         lease::Lease,
@@ -47,6 +46,7 @@ use crate::{
         now,
         outbox::{Outbox, Outgoing, outbox},
     },
+    context::NodeContext,
 };
 
 /// Pause before a node is connected with again; half of it at least.
@@ -55,7 +55,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the agent connected with the homes that it uses, until cancelled.
-pub async fn keep(router: Arc<Router>, stop: CancellationToken) {
+pub async fn keep(router: Arc<NodeContext>, stop: CancellationToken) {
     let agent = &router.cache.agent;
     let mut changes = router.directory().watch_changes();
     let mut connected = BTreeSet::new();
@@ -89,7 +89,7 @@ pub async fn keep(router: Arc<Router>, stop: CancellationToken) {
 }
 
 struct Uplink {
-    router: Arc<Router>,
+    router: Arc<NodeContext>,
     node: NodeId,
 }
 
@@ -105,7 +105,7 @@ struct Connection {
 type Answered = (Vec<Renewal>, Vec<ShardId>, Option<Vec<Renewed>>);
 
 impl Uplink {
-    const fn new(router: Arc<Router>, node: NodeId) -> Self {
+    const fn new(router: Arc<NodeContext>, node: NodeId) -> Self {
         Self { router, node }
     }
 

@@ -39,7 +39,11 @@ use super::{
     definitions,
     scan::{Row, check_prefix, entry, reads_at_once},
 };
-use crate::{auth::Access, cluster::router::Router, error::fault::Fault};
+use crate::{
+    auth::Access,
+    error::{fault::Fault, reason::Reason},
+    service::context::NodeContext,
+};
 
 /// How often a watch looks at a shard. The changes of a key in between make one event.
 const POLL: Duration = Duration::from_millis(100);
@@ -60,7 +64,7 @@ static WATCHES: Semaphore = Semaphore::const_new(MAX_WATCHES);
 pub(super) type Messages = ReceiverStream<Result<pb::WatchResponse, Status>>;
 
 struct Watch {
-    router: Arc<Router>,
+    router: Arc<NodeContext>,
     namespace: NamespaceId,
     prefix: Bytes,
     cursor: Mutex<Cursor>,
@@ -70,7 +74,7 @@ struct Watch {
 /// Begins a watch. It ends with its client, or when `stop` is cancelled.
 pub(super) async fn watch(
     access: Access,
-    router: Arc<Router>,
+    router: Arc<NodeContext>,
     request: pb::WatchRequest,
     stop: CancellationToken,
 ) -> Result<Messages, Fault> {
@@ -79,7 +83,7 @@ pub(super) async fn watch(
     let share = access.cache_watch(MAX_WATCHES / 2)?;
     let permit = WATCHES.try_acquire().map_err(|_| {
         let words = "this node serves too many watches of the cache: use another node";
-        Fault::new(Code::ResourceExhausted, "OVERLOADED", words).retriable()
+        Fault::new(Code::ResourceExhausted, Reason::Overloaded, words).retriable()
     })?;
     // What this node remembers of the name may be a namespace that was deleted.
     let name = NamespaceName::new(&request.namespace);
@@ -112,7 +116,7 @@ pub(super) async fn watch(
 }
 
 /// The cursor after all that is committed now.
-async fn present(router: &Router, namespace: NamespaceId) -> Result<Cursor, Fault> {
+async fn present(router: &NodeContext, namespace: NamespaceId) -> Result<Cursor, Fault> {
     let directory = router.directory();
     let positions = directory.data_shards().map(|shard| async move {
         let (to, _) = ask(router, shard, namespace, &[], None).await?;
@@ -126,7 +130,7 @@ async fn present(router: &Router, namespace: NamespaceId) -> Result<Cursor, Faul
 
 /// Asks a shard's leader: the next position, and the keys that changed up to there, unless some were missed.
 async fn ask(
-    router: &Router,
+    router: &NodeContext,
     shard: ShardId,
     namespace: NamespaceId,
     prefix: &[u8],
@@ -154,7 +158,7 @@ async fn ask(
         }
     }
     let words = format!("shard {shard} has no steady leader: try again");
-    Err(Fault::unavailable("NO_LEADER", words))
+    Err(Fault::unavailable(Reason::NoLeader, words))
 }
 
 impl Watch {
@@ -168,7 +172,7 @@ impl Watch {
             Some(Err(fault)) = shards.next() => fault,
             never = self.beat() => match never {},
             () = self.messages.closed() => return,
-            () = stop.cancelled() => Fault::unavailable("SHUTTING_DOWN", "this node is stopping: go on at another"),
+            () = stop.cancelled() => Fault::unavailable(Reason::ShuttingDown, "this node is stopping: go on at another"),
         };
         // A client that does not read hears no reason.
         let _ = self

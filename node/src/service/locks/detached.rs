@@ -22,7 +22,11 @@ use super::{
     acquire::{Acquisition, Failed, Undo, acquire, undo, undo_of},
     operation,
 };
-use crate::{cluster::router::Router, error::fault::Fault, telemetry::traces::Span};
+use crate::{
+    cluster::router::Router,
+    error::{fault::Fault, reason::Reason},
+    telemetry::traces::Span,
+};
 
 /// Most acquisitions that wait for a shard's leader in order to be undone. Any others end with
 /// their sessions.
@@ -74,9 +78,12 @@ pub async fn detached(router: Arc<Router>, acquisition: Acquisition) -> Result<V
         }
         undo_in_the_end(&router, session, serial, left).await;
     });
-    let outcome = answered
-        .await
-        .unwrap_or_else(|_| Err(Fault::unavailable("SHUTTING_DOWN", "this node is stopping")));
+    let outcome = answered.await.unwrap_or_else(|_| {
+        Err(Fault::unavailable(
+            Reason::ShuttingDown,
+            "this node is stopping",
+        ))
+    });
     drop(present);
     outcome
 }
@@ -93,7 +100,7 @@ async fn cancelled<T>(
         let cancel = async {
             let cancelled = operation::cancel(router, session, serial, shards.iter().copied());
             if let Err(fault) = cancelled.await {
-                tracing::debug!(%session, %serial, reason = fault.reason, "not cancelled yet");
+                tracing::debug!(%session, %serial, reason = %fault.reason, "not cancelled yet");
             }
             sleep(AGAIN).await;
         };
@@ -122,7 +129,7 @@ async fn undo_in_the_end(router: &Router, session: SessionId, serial: Serial, mu
         let fault;
         (left, fault) = undo(router, session, serial, left, &refusal).await;
         if let Some(fault) = fault {
-            tracing::debug!(%session, %serial, reason = fault.reason, "not undone yet");
+            tracing::debug!(%session, %serial, reason = %fault.reason, "not undone yet");
         }
     }
     if turn > 1 {
@@ -186,6 +193,6 @@ mod tests {
         let cancelled = cancelled(acquiring, &alone.router, request, &shards);
         let outcome = timeout(PATIENCE, cancelled).await;
         let failed = outcome.expect("it waits for ever").unwrap_err();
-        assert_eq!(failed.fault.reason, "CANCELLED");
+        assert_eq!(failed.fault.reason.as_str(), "CANCELLED");
     }
 }

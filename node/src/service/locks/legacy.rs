@@ -13,8 +13,7 @@ use lockstep_model::{
     locks::{command::LockSpec, mode::Mode},
     session::Labels,
 };
-use lockstep_proto::{API_VERSION, lock::v1 as pb};
-use tonic::metadata::MetadataMap;
+use lockstep_proto::lock::v1 as pb;
 
 /// The label, as key and value, of a session that a client of the first release has opened.
 pub const SESSION_LABEL: (&str, &str) = ("lockstep.dev/api", "1");
@@ -100,13 +99,13 @@ pub enum Reader {
 }
 
 impl Reader {
-    /// Of a call with this metadata.
+    /// Of a call that came with or without an API version.
     #[must_use]
-    pub fn of(metadata: &MetadataMap, elections_as_locks: bool) -> Self {
-        match (metadata.contains_key(API_VERSION.0), elections_as_locks) {
-            (true, _) => Self::Current,
-            (false, false) => Self::Unversioned,
-            (false, true) => Self::Legacy,
+    pub const fn of(is_unversioned: bool, elections_as_locks: bool) -> Self {
+        match (is_unversioned, elections_as_locks) {
+            (false, _) => Self::Current,
+            (true, false) => Self::Unversioned,
+            (true, true) => Self::Legacy,
         }
     }
 

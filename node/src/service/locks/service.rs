@@ -10,31 +10,29 @@ use lockstep_model::{
     page::Page,
     request::RequestId,
 };
-use lockstep_proto::lock::v1::{self as pb, lock_service_server::LockService};
+use lockstep_proto::lock::v1 as pb;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use super::{
     convert, cycle,
     detached::detached,
     lanes::Lanes,
     legacy::{self, Api, Reader},
-    legacy_sessions, look, operation,
+    look, operation,
     owner::Owners,
     stream::{self, SessionStream, Shared, acked, acked_below, session_id, unary_serial},
     watch,
 };
 use crate::{
-    auth::Access,
+    auth::Call,
     cluster::{
-        entry::EntryPoint,
         fan_out::everywhere,
         router::{RouteError, Router},
     },
     error::fault::Fault,
-    net::transport::origin::Remote,
-    service::locks::session_ends::SessionEnds,
+    service::{context::EntryPoint, locks::session_ends::SessionEnds},
 };
 
 /// Serves clients' locks and sessions.
@@ -66,20 +64,21 @@ impl LockServer {
         })
     }
 
-    fn reader<T>(&self, request: &Request<T>) -> Reader {
-        Reader::of(request.metadata(), self.elections_as_locks)
+    fn reader(&self, call: &Call) -> Reader {
+        Reader::of(call.caller().is_unversioned(), self.elections_as_locks)
     }
 
     /// Lets a request use a session that is its caller's.
-    pub(super) async fn check_owner<T>(
+    pub(super) async fn check_owner(
         &self,
-        request: &Request<T>,
-        id_and_secret: fn(&T) -> (u64, &[u8]),
+        call: &Call,
+        session: u64,
+        secret: &[u8],
     ) -> Result<(), Fault> {
-        let access = Access::of(request)?;
-        let (session, secret) = id_and_secret(request.get_ref());
         let (router, session) = (self.router()?, SessionId(session));
-        self.owners.check(&router, &access, session, secret).await
+        self.owners
+            .check(&router, call.access(), session, secret)
+            .await
     }
 }
 
@@ -99,51 +98,49 @@ fn request_id(
     })
 }
 
-#[tonic::async_trait]
-impl LockService for LockServer {
-    type SessionStream = SessionStream<Streaming<pb::SessionRequest>>;
-    type SessionsStream = Lanes;
-    type WatchStream = ReceiverStream<Result<pb::WatchResponse, Status>>;
-
-    async fn get_session(
+/// The bodies of the operations in `entry.rs`.
+impl LockServer {
+    pub(super) async fn get_session(
         &self,
-        request: Request<pb::GetSessionRequest>,
-    ) -> Result<Response<pb::GetSessionResponse>, Status> {
-        let session = session_id(request.into_inner().session_id)?;
+        _: &Call,
+        request: pb::GetSessionRequest,
+    ) -> Result<pb::GetSessionResponse, Fault> {
+        let session = session_id(request.session_id)?;
         let router = self.router()?;
-        Ok(Response::new(look::session(&router, session).await?))
+        look::session(&router, session).await
     }
 
-    async fn session(
+    pub(super) async fn session(
         &self,
-        request: Request<Streaming<pb::SessionRequest>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
-        let access = Access::of(&request)?;
-        let answers = SessionStream::new(self.shared()?, access, request.into_inner());
-        Ok(Response::new(answers))
+        call: &Call,
+        request: Streaming<pb::SessionRequest>,
+    ) -> Result<SessionStream<Streaming<pb::SessionRequest>>, Fault> {
+        let access = call.access().clone();
+        let answers = SessionStream::new(self.shared()?, access, request);
+        Ok(answers)
     }
 
-    async fn sessions(
+    pub(super) async fn sessions(
         &self,
-        request: Request<Streaming<pb::SessionsRequest>>,
-    ) -> Result<Response<Lanes>, Status> {
-        let access = Access::of(&request)?;
-        Ok(Response::new(Lanes::new(
+        call: &Call,
+        request: Streaming<pb::SessionsRequest>,
+    ) -> Result<Lanes, Fault> {
+        let access = call.access().clone();
+        Ok(Lanes::new(
             self.shared()?,
             access,
-            Remote::of(request.extensions()).budget,
-            request.into_inner(),
-        )))
+            Arc::clone(call.caller().budget()),
+            request,
+        ))
     }
 
-    async fn acquire(
+    pub(super) async fn acquire(
         &self,
-        request: Request<pb::AcquireRequest>,
-    ) -> Result<Response<pb::AcquireResponse>, Status> {
-        let access = Access::of(&request)?;
-        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
+        call: &Call,
+        request: pb::AcquireRequest,
+    ) -> Result<pb::AcquireResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
             .await?;
-        let request = request.into_inner();
         let id = request_id(
             request.session_id,
             request.serial,
@@ -159,36 +156,36 @@ impl LockService for LockServer {
         };
         let acquisition = operation::acquisition(id, request.operation, api)?;
         let grants = detached(router, acquisition).await;
-        let grants = grants.map_err(|fault| cycle::redacted(&access, fault))?;
-        Ok(Response::new(pb::AcquireResponse {
+        let grants = grants.map_err(|fault| cycle::redacted(call.access(), fault))?;
+        Ok(pb::AcquireResponse {
             grants: grants
                 .iter()
                 .map(|grant| convert::grant(grant, api))
                 .collect(),
-        }))
+        })
     }
 
-    async fn abandon(
+    pub(super) async fn abandon(
         &self,
-        request: Request<pb::AbandonRequest>,
-    ) -> Result<Response<pb::AbandonResponse>, Status> {
-        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
+        call: &Call,
+        request: pb::AbandonRequest,
+    ) -> Result<pb::AbandonResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
             .await?;
-        let request = request.into_inner();
         let session = session_id(request.session_id)?;
         let serial = stream::serial(request.serial)?;
         let router = self.router()?;
         operation::abandon(&router, session, serial, &request.names).await?;
-        Ok(Response::new(pb::AbandonResponse {}))
+        Ok(pb::AbandonResponse {})
     }
 
-    async fn release(
+    pub(super) async fn release(
         &self,
-        request: Request<pb::ReleaseRequest>,
-    ) -> Result<Response<pb::ReleaseResponse>, Status> {
-        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
+        call: &Call,
+        request: pb::ReleaseRequest,
+    ) -> Result<pb::ReleaseResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
             .await?;
-        let request = request.into_inner();
         let id = request_id(
             request.session_id,
             request.serial,
@@ -197,30 +194,29 @@ impl LockService for LockServer {
         )?;
         let router = self.router()?;
         let holds = operation::release(&router, id, request.operation).await?;
-        Ok(Response::new(pb::ReleaseResponse { holds }))
+        Ok(pb::ReleaseResponse { holds })
     }
 
-    async fn renew(
+    pub(super) async fn renew(
         &self,
-        request: Request<pb::RenewRequest>,
-    ) -> Result<Response<pb::RenewResponse>, Status> {
-        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
+        call: &Call,
+        request: pb::RenewRequest,
+    ) -> Result<pb::RenewResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
             .await?;
-        let request = request.into_inner();
         let session = session_id(request.session_id)?;
         let router = self.router()?;
         let ttl = operation::renew(&router, session, request.operation).await?;
-        Ok(Response::new(pb::RenewResponse { ttl_ms: ttl.0 }))
+        Ok(pb::RenewResponse { ttl_ms: ttl.0 })
     }
 
-    async fn upgrade(
+    pub(super) async fn upgrade(
         &self,
-        request: Request<pb::UpgradeRequest>,
-    ) -> Result<Response<pb::UpgradeResponse>, Status> {
-        let access = Access::of(&request)?;
-        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
+        call: &Call,
+        request: pb::UpgradeRequest,
+    ) -> Result<pb::UpgradeResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
             .await?;
-        let request = request.into_inner();
         let id = request_id(
             request.session_id,
             request.serial,
@@ -229,19 +225,19 @@ impl LockService for LockServer {
         )?;
         let router = self.router()?;
         let grant = operation::upgrade(&router, id, request.operation).await;
-        let grant = grant.map_err(|fault| cycle::redacted(&access, fault))?;
-        Ok(Response::new(pb::UpgradeResponse {
+        let grant = grant.map_err(|fault| cycle::redacted(call.access(), fault))?;
+        Ok(pb::UpgradeResponse {
             grant: Some(convert::grant(&grant, Api::Current)),
-        }))
+        })
     }
 
-    async fn downgrade(
+    pub(super) async fn downgrade(
         &self,
-        request: Request<pb::DowngradeRequest>,
-    ) -> Result<Response<pb::DowngradeResponse>, Status> {
-        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
+        call: &Call,
+        request: pb::DowngradeRequest,
+    ) -> Result<pb::DowngradeResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
             .await?;
-        let request = request.into_inner();
         let id = request_id(
             request.session_id,
             request.serial,
@@ -250,16 +246,16 @@ impl LockService for LockServer {
         )?;
         let router = self.router()?;
         let token = operation::downgrade(&router, id, request.operation).await?;
-        Ok(Response::new(pb::DowngradeResponse { token: token.0 }))
+        Ok(pb::DowngradeResponse { token: token.0 })
     }
 
-    async fn proclaim(
+    pub(super) async fn proclaim(
         &self,
-        request: Request<pb::ProclaimRequest>,
-    ) -> Result<Response<pb::ProclaimResponse>, Status> {
-        self.check_owner(&request, |it| (it.session_id, &it.session_secret))
+        call: &Call,
+        request: pb::ProclaimRequest,
+    ) -> Result<pb::ProclaimResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
             .await?;
-        let request = request.into_inner();
         let id = request_id(
             request.session_id,
             request.serial,
@@ -268,22 +264,24 @@ impl LockService for LockServer {
         )?;
         let router = self.router()?;
         operation::proclaim(&router, id, request.operation).await?;
-        Ok(Response::new(pb::ProclaimResponse {}))
+        Ok(pb::ProclaimResponse {})
     }
 
-    async fn watch(
+    pub(super) async fn watch(
         &self,
-        request: Request<pb::WatchRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
-        let (reader, stop) = (self.reader(&request), self.stop.child_token());
-        let news = watch::serve(self.router()?, request.into_inner(), reader, stop)?;
-        Ok(Response::new(news))
+        call: &Call,
+        request: pb::WatchRequest,
+    ) -> Result<ReceiverStream<Result<pb::WatchResponse, Status>>, Fault> {
+        let (reader, stop) = (self.reader(call), self.stop.child_token());
+        let news = watch::serve(self.router()?, request, reader, stop)?;
+        Ok(news)
     }
 
-    async fn list_deadlocks(
+    pub(super) async fn list_deadlocks(
         &self,
-        _request: Request<pb::ListDeadlocksRequest>,
-    ) -> Result<Response<pb::ListDeadlocksResponse>, Status> {
+        _: &Call,
+        _request: pb::ListDeadlocksRequest,
+    ) -> Result<pb::ListDeadlocksResponse, Fault> {
         let router = self.router()?;
         let mut total = 0;
         let mut deadlocks = Vec::new();
@@ -295,50 +293,50 @@ impl LockService for LockServer {
         }
         deadlocks.sort_by_key(|deadlock| Reverse(deadlock.at));
         let last = deadlocks.iter().take(MAX_REMEMBERED);
-        Ok(Response::new(pb::ListDeadlocksResponse {
+        Ok(pb::ListDeadlocksResponse {
             deadlocks: last.map(convert::deadlock).collect(),
             count: total,
-        }))
+        })
     }
 
-    async fn validate(
+    pub(super) async fn validate(
         &self,
-        request: Request<pb::ValidateRequest>,
-    ) -> Result<Response<pb::ValidateResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::ValidateRequest,
+    ) -> Result<pb::ValidateResponse, Fault> {
         let name = convert::name("name", &request.name)?;
         let token = convert::token("token", request.token)?;
         let router = self.router()?;
         let valid = operation::valid(&router, name, token, None).await?;
-        Ok(Response::new(pb::ValidateResponse { valid }))
+        Ok(pb::ValidateResponse { valid })
     }
 
-    async fn get_lock(
+    pub(super) async fn get_lock(
         &self,
-        request: Request<pb::GetLockRequest>,
-    ) -> Result<Response<pb::GetLockResponse>, Status> {
-        let reader = self.reader(&request);
-        let name = convert::name("name", &request.into_inner().name)?;
+        call: &Call,
+        request: pb::GetLockRequest,
+    ) -> Result<pb::GetLockResponse, Fault> {
+        let reader = self.reader(call);
+        let name = convert::name("name", &request.name)?;
         let router = self.router()?;
         let shard = router.directory().shard_of_lock(&name);
         match router
             .query(shard, Query::Lock(LockQuery::Lock { name }))
-            .await
-            .map_err(Fault::from)?
+            .await?
         {
-            Answer::Lock(LockAnswer::Lock(view)) => Ok(Response::new(pb::GetLockResponse {
+            Answer::Lock(LockAnswer::Lock(view)) => Ok(pb::GetLockResponse {
                 lock: Some(convert::lock_info(shard.0, view, reader)),
-            })),
-            _ => Err(wrong_answer().into()),
+            }),
+            _ => Err(wrong_answer()),
         }
     }
 
-    async fn list_locks(
+    pub(super) async fn list_locks(
         &self,
-        request: Request<pb::ListLocksRequest>,
-    ) -> Result<Response<pb::ListLocksResponse>, Status> {
-        let reader = self.reader(&request);
-        let request = request.into_inner();
+        call: &Call,
+        request: pb::ListLocksRequest,
+    ) -> Result<pb::ListLocksResponse, Fault> {
+        let reader = self.reader(call);
         let router = self.router()?;
         let limit = convert::page_size(request.page_size)?;
         let after = match request.page_token.as_str() {
@@ -348,7 +346,7 @@ impl LockService for LockServer {
             })?),
         };
         if request.prefix.len() > lockstep_model::id::MAX_LOCK_NAME_BYTES {
-            return Err(Fault::invalid("prefix", "is longer than any lock's name").into());
+            return Err(Fault::invalid("prefix", "is longer than any lock's name"));
         }
         let query = Query::Lock(LockQuery::Locks {
             prefix: request.prefix,
@@ -366,40 +364,12 @@ impl LockService for LockServer {
         let next = next.map(|view| view.name.as_str().to_owned());
         let shard_of = |view: &LockView| router.directory().shard_of_lock(&view.name);
         let locks = page.rows.into_iter();
-        Ok(Response::new(pb::ListLocksResponse {
+        Ok(pb::ListLocksResponse {
             locks: locks
                 .map(|view| convert::lock_info(shard_of(&view).0, view, reader))
                 .collect(),
             next_page_token: next.unwrap_or_default(),
-        }))
-    }
-
-    async fn open_session(
-        &self,
-        request: Request<pb::OpenSessionRequest>,
-    ) -> Result<Response<pb::OpenSessionResponse>, Status> {
-        legacy_sessions::open(self, request).await
-    }
-
-    async fn keep_alive(
-        &self,
-        request: Request<pb::KeepAliveRequest>,
-    ) -> Result<Response<pb::KeepAliveResponse>, Status> {
-        legacy_sessions::keep_alive(self, request).await
-    }
-
-    async fn close_session(
-        &self,
-        request: Request<pb::CloseSessionRequest>,
-    ) -> Result<Response<pb::CloseSessionResponse>, Status> {
-        legacy_sessions::close(self, request).await
-    }
-
-    async fn list_sessions(
-        &self,
-        request: Request<pb::ListSessionsRequest>,
-    ) -> Result<Response<pb::ListSessionsResponse>, Status> {
-        legacy_sessions::list(self, request).await
+        })
     }
 }
 

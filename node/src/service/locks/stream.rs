@@ -28,7 +28,7 @@ use super::{cycle, legacy::Api, operation, owner::Owners};
 use crate::{
     auth::{Access, Verb},
     cluster::router::{RouteError, Router, unexpected},
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     service::locks::session_ends::SessionEnds,
     telemetry::traces::Span,
 };
@@ -88,7 +88,7 @@ async fn end_of(session: SessionId, shared: Shared) -> Event {
 }
 
 pub(super) fn stopping() -> Status {
-    Fault::unavailable("SHUTTING_DOWN", "this node is stopping: use another").into()
+    Fault::unavailable(Reason::ShuttingDown, "this node is stopping: use another").into()
 }
 
 const fn answer(response: pb::session_response::Response) -> pb::SessionResponse {
@@ -238,7 +238,7 @@ impl<Requests> SessionStream<Requests> {
             Event::Ended(fault) => {
                 self.phase = Phase::Over;
                 Some(Ok(answer(Response::Ended(pb::SessionEnded {
-                    reason: fault.reason.to_owned(),
+                    reason: fault.reason.to_string(),
                     message: fault.message,
                 }))))
             }
@@ -339,8 +339,8 @@ impl<Requests> SessionStream<Requests> {
                 Err(fault) => Err(fault),
             };
             let result = result.unwrap_or_else(|fault| {
-                span.fail(fault.reason);
-                crate::telemetry::metrics::get().refused(fault.reason);
+                span.fail(fault.reason.as_str());
+                crate::telemetry::metrics::get().refused(fault.reason.as_str());
                 pb::operation_result::Result::Error(fault.into_operation_error())
             });
             let result = pb::OperationResult {
@@ -384,7 +384,7 @@ async fn give_up(
     let shards = shards.unwrap_or_else(|| router.directory().data_shards().collect());
     let cancelled = operation::cancel(&router, session, serial, shards).await;
     if let Err(fault) = cancelled {
-        tracing::debug!(%session, %serial, reason = fault.reason, "cancellation failed");
+        tracing::debug!(%session, %serial, reason = %fault.reason, "cancellation failed");
     }
     Event::Nothing
 }

@@ -16,15 +16,12 @@ use tonic::{Code, Status};
 use super::{convert, legacy::Reader};
 use crate::{
     cluster::router::Router,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     service::locks::changes::{self, Broken, News, target::Target},
 };
 
 /// Messages that wait for the connection.
 const AHEAD: usize = 16;
-
-/// The reason for beginning anew.
-const COMPACTED: &str = "WATCH_COMPACTED";
 
 type Responses = mpsc::Sender<Result<pb::WatchResponse, Status>>;
 
@@ -62,7 +59,7 @@ pub fn serve(
             _ = join_all(followed) => {}
             () = responses.closed() => {}
             () = stop.cancelled() => {
-                let fault = Fault::unavailable("SHUTTING_DOWN", "this node is stopping");
+                let fault = Fault::unavailable(Reason::ShuttingDown, "this node is stopping");
                 // A client that no longer reads need not know.
                 let _ = responses.try_send(Err(fault.into()));
             }
@@ -94,7 +91,8 @@ fn positions(
             let words = format!(
                 "the positions are those of cluster {of}, and this is cluster {cluster}, which counts anew: begin with the present holders"
             );
-            return Err(Fault::new(Code::OutOfRange, COMPACTED, words).with("cluster", cluster));
+            return Err(Fault::new(Code::OutOfRange, Reason::WatchCompacted, words)
+                .with("cluster", cluster));
         }
         let shard = ShardId(position.shard);
         if !shards.contains(&shard) || after.insert(shard, Revision(position.revision)).is_some() {
@@ -161,7 +159,7 @@ fn broken_off(shard: ShardId, broken: Broken) -> Fault {
     match broken {
         Broken::Compacted(compacted) => {
             let words = compacted.to_string();
-            Fault::new(Code::OutOfRange, COMPACTED, words).with("shard", shard)
+            Fault::new(Code::OutOfRange, Reason::WatchCompacted, words).with("shard", shard)
         }
         Broken::Unserved(error) => Fault::from(error),
     }
@@ -189,7 +187,10 @@ mod tests {
         // Also where it had more shards.
         for shard in [2, 9] {
             let fault = positions(own, &shards, &[position(other, shard)]).unwrap_err();
-            assert_eq!((fault.code, fault.reason), (Code::OutOfRange, COMPACTED));
+            assert_eq!(
+                (fault.code, fault.reason),
+                (Code::OutOfRange, Reason::WatchCompacted)
+            );
         }
         for bad in [
             vec![position(own, 9)],

@@ -36,7 +36,11 @@ use super::{
     partition::{head_from_wire, head_to_wire},
     receipt::Receipt,
 };
-use crate::{cluster::router::Router, error::fault::Fault, service::queues::propagate};
+use crate::{
+    cluster::router::Router,
+    error::{fault::Fault, reason::Reason},
+    service::queues::propagate,
+};
 
 mod link;
 
@@ -320,7 +324,7 @@ impl Consumer {
     pub async fn step(&mut self) -> Option<News> {
         let Some((place, event)) = self.events.recv().await else {
             let words = "the consumer's connections to its partitions have ended";
-            return Some(News::Over(Fault::unavailable("SHUTTING_DOWN", words)));
+            return Some(News::Over(Fault::unavailable(Reason::ShuttingDown, words)));
         };
         self.hear(place, event)
     }
@@ -406,7 +410,7 @@ impl Consumer {
                 let words = "the queue was deleted, with all that it held";
                 Some(News::Over(Fault::new(
                     tonic::Code::NotFound,
-                    "QUEUE_GONE",
+                    Reason::QueueGone,
                     words,
                 )))
             }

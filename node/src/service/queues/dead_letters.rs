@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     cluster::router::{RouteError, Router},
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     service::queues::propagate::{self, queue_reply},
 };
 
@@ -102,13 +102,17 @@ pub(super) async fn one(
     let name = &queue.record.name;
     if job.tally.skipped > 0 {
         let words = "the queue that the message came from does not exist: create it again, or delete the message";
-        return Err(Fault::new(Code::NotFound, "QUEUE_NOT_FOUND", words));
+        return Err(Fault::new(Code::NotFound, Reason::QueueNotFound, words));
     }
     if job.tally.done == 0 {
         let words = format!(
             "partition {partition} of queue {name} has no dead letter {sequence}: `queue peek --dead` shows those that it has"
         );
-        return Err(Fault::new(Code::NotFound, "DEAD_LETTER_NOT_FOUND", words));
+        return Err(Fault::new(
+            Code::NotFound,
+            Reason::DeadLetterNotFound,
+            words,
+        ));
     }
     job.finish().await
 }

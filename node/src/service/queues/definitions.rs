@@ -20,7 +20,10 @@ use lockstep_model::{
 };
 use parking_lot::Mutex;
 
-use crate::{cluster::router::Router, error::fault::Fault};
+use crate::{
+    cluster::router::Router,
+    error::{fault::Fault, reason::Reason},
+};
 
 /// How long a queue is remembered before the meta shard is asked again.
 const LIFE: Duration = Duration::from_secs(10);
@@ -107,7 +110,7 @@ impl Definitions {
         }
         match self.find(router, name).await {
             Ok(found) => Ok(Some(found).filter(|found| found.record.queue != gone.record.queue)),
-            Err(fault) if fault.reason == "QUEUE_NOT_FOUND" => Ok(None),
+            Err(fault) if fault.reason == Reason::QueueNotFound => Ok(None),
             Err(fault) => Err(fault),
         }
     }
@@ -121,7 +124,7 @@ impl Definitions {
 /// True if it says that a queue was deleted. Another one may have its name: see [`Definitions::successor`].
 #[must_use]
 pub fn is_gone(fault: &Fault) -> bool {
-    fault.reason == "QUEUE_GONE"
+    fault.reason == Reason::QueueGone
 }
 
 /// Asks the meta shard.

@@ -11,7 +11,7 @@ use lockstep_model::{
 use super::definitions::{self, is_gone};
 use crate::{
     cluster::router::Router,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     service::queues::propagate::{answered, conclude, tell_end},
 };
 
@@ -27,7 +27,7 @@ pub async fn delete(
 ) -> Result<(), Fault> {
     let queue = match definitions::look_up(router, name).await {
         Ok(record) => record.queue,
-        Err(fault) if fault.reason == "QUEUE_NOT_FOUND" => {
+        Err(fault) if fault.reason == Reason::QueueNotFound => {
             let queue = leaving(router, name).await?.ok_or(fault)?;
             return finish(router, name, queue).await;
         }
@@ -57,7 +57,7 @@ async fn finish(router: &Router, name: &QueueName, queue: QueueId) -> Result<(),
             "queue {name} is deleted, but some shard has not heard of it ({}): try again, to be sure that nobody publishes into it",
             fault.message
         );
-        Fault::unavailable("QUEUE_BEING_DELETED", words).with("queue", name)
+        Fault::unavailable(Reason::QueueBeingDeleted, words).with("queue", name)
     })
 }
 
@@ -81,14 +81,14 @@ async fn delete_empty(
             let words = format!(
                 "queue {name} holds {messages} messages, dead ones and those with consumers among them: empty it first"
             );
-            let fault = Fault::failed("QUEUE_NOT_EMPTY", words);
+            let fault = Fault::failed(Reason::QueueNotEmpty, words);
             Err(fault.with("queue", name).with("messages", messages))
         }
         Err(fault) if is_gone(&fault) => match definitions::of_id(router, queue).await? {
             None => finish(router, name, queue).await,
             Some(_) => Err(half_gone(name)),
         },
-        Err(fault) if fault.reason == "OTHER_REVISION" => Err(raced(name)),
+        Err(fault) if fault.reason == Reason::OtherRevision => Err(raced(name)),
         Err(fault) => Err(fault),
     }
 }
@@ -96,7 +96,7 @@ async fn delete_empty(
 /// Somebody else has found out whether the queue is empty, and it was not.
 fn raced(name: &QueueName) -> Fault {
     let words = format!("somebody else has just looked whether queue {name} is empty: try again");
-    Fault::unavailable("QUEUE_BEING_DELETED", words).with("queue", name)
+    Fault::unavailable(Reason::QueueBeingDeleted, words).with("queue", name)
 }
 
 /// A recovered cluster may have lost a deletion that some shards have heard of. The others may still have messages.
@@ -104,5 +104,5 @@ fn half_gone(name: &QueueName) -> Fault {
     let words = format!(
         "queue {name} was deleted before the cluster was recovered, and some shards may still have messages of it: delete it with them"
     );
-    Fault::failed("QUEUE_NOT_EMPTY", words).with("queue", name)
+    Fault::failed(Reason::QueueNotEmpty, words).with("queue", name)
 }

@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use crate::{
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     net::request::RequestError,
     raft::batch_bytes::BatchBytes,
     replica::{
@@ -194,7 +194,7 @@ impl Session<'_> {
             ConsumerEvent::Gone => Err(Status::unavailable("the consumer has to attach again")),
             ConsumerEvent::Replaced => {
                 let words = "another stream of this consumer has taken its place";
-                Err(Fault::unavailable("CONSUMER_REPLACED", words).into())
+                Err(Fault::unavailable(Reason::ConsumerReplaced, words).into())
             }
             ConsumerEvent::Deleted => self.answer(Response::Deleted(pb::QueueDeleted {})).await,
         }

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     cluster::router::Router,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     service::queues::propagate::{self, is_unknown, queue_reply},
     telemetry::{
         metrics,
@@ -181,7 +181,7 @@ impl Publisher {
             if let Some(fault) = one.undeliverable() {
                 metrics::get()
                     .queues
-                    .refused(queue.record.queue, fault.reason);
+                    .refused(queue.record.queue, fault.reason.as_str());
                 results.tell(one, pb::publish_result::Result::Failure(failure(fault)));
                 return false;
             }
@@ -304,7 +304,7 @@ impl Publisher {
             return Err(refusal.into());
         }
         let words = "the shard keeps forgetting the queue or the producer: try again";
-        Err(Fault::unavailable("QUEUE_NOT_READY", words))
+        Err(Fault::unavailable(Reason::QueueNotReady, words))
     }
 
     /// The numbering of a producer in a partition, which begins with its first message there.
@@ -326,7 +326,7 @@ impl Publisher {
                 };
                 let reply = propagate::command(router, queue, partition.number, open).await?;
                 let QueueReply::Producer { producer } = queue_reply(reply)? else {
-                    return Err(Fault::unavailable("QUEUE_NOT_READY", "try again"));
+                    return Err(Fault::unavailable(Reason::QueueNotReady, "try again"));
                 };
                 let mut producers = self.producers.lock();
                 if producers.len() >= MAX_PRODUCERS {
@@ -372,7 +372,7 @@ impl Results {
         self.fault = Some(fault.clone());
         let failure = pb::publish_result::Result::Failure(failure(fault.clone()));
         for one in all {
-            metrics::get().queues.refused(queue, fault.reason);
+            metrics::get().queues.refused(queue, fault.reason.as_str());
             self.tell(one, failure.clone());
         }
     }
@@ -452,7 +452,7 @@ fn told(
 
 fn refused(queue: QueueId, refusal: QueueRefusal) -> pb::publish_result::Result {
     let fault = Fault::from(refusal);
-    metrics::get().queues.refused(queue, fault.reason);
+    metrics::get().queues.refused(queue, fault.reason.as_str());
     pb::publish_result::Result::Failure(failure(fault))
 }
 

@@ -31,7 +31,10 @@ use super::{
     definitions::Queue,
     settle::{Said, settle},
 };
-use crate::{cluster::router::Router, error::fault::Fault};
+use crate::{
+    cluster::router::Router,
+    error::{fault::Fault, reason::Reason},
+};
 
 /// Longest wait for a first message, as in Amazon SQS: below the idle limits of proxies.
 pub const MAX_WAIT: Millis = Millis(20_000);
@@ -112,7 +115,7 @@ impl Receivers {
                 receivers.keep(&router, receiver, idle);
             }
         });
-        let stopping = |_| Fault::unavailable("SHUTTING_DOWN", "this node is stopping");
+        let stopping = |_| Fault::unavailable(Reason::ShuttingDown, "this node is stopping");
         answered.await.map_err(stopping)?
     }
 

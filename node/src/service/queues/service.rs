@@ -15,11 +15,11 @@ use lockstep_model::{
         query::PartitionView,
     },
 };
-use lockstep_proto::queue::v1::{self as pb, queue_service_server::QueueService};
+use lockstep_proto::queue::v1 as pb;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use super::{
     convert,
@@ -34,14 +34,14 @@ use super::{
     stream,
 };
 use crate::{
-    auth::{Access, Verb},
-    cluster::{
-        entry::EntryPoint,
-        router::{Router, unexpected},
-    },
-    error::fault::Fault,
+    auth::{Access, Call, Verb},
+    cluster::router::{Router, unexpected},
+    error::{fault::Fault, reason::Reason},
     process::config::QueueDefaults,
-    service::queues::propagate::{self, queue_reply},
+    service::{
+        context::EntryPoint,
+        queues::propagate::{self, queue_reply},
+    },
 };
 
 /// Answers of a publish stream that wait for the connection.
@@ -52,7 +52,7 @@ const MAX_PUBLISHING: usize = 256;
 /// Serves clients' queues.
 #[derive(Clone)]
 pub struct QueueServer {
-    entry: EntryPoint,
+    pub(super) entry: EntryPoint,
     defaults: QueueDefaults,
     stop: CancellationToken,
     queues: Arc<Definitions>,
@@ -167,7 +167,7 @@ fn changed(reply: Reply) -> Result<(QueueId, u64), Fault> {
 }
 
 /// A queue with the name of its dead-letter queue.
-async fn described(router: &Router, record: &QueueRecord) -> Result<pb::Queue, Fault> {
+pub(super) async fn described(router: &Router, record: &QueueRecord) -> Result<pb::Queue, Fault> {
     let dead_letter = match record.definition.dead_letter {
         Some(queue) => definitions::of_id(router, queue).await?,
         None => None,
@@ -216,51 +216,49 @@ async fn to_all(
     Ok(sum)
 }
 
-#[tonic::async_trait]
-impl QueueService for QueueServer {
-    type PublishStreamStream = ReceiverStream<Result<pb::PublishStreamResponse, Status>>;
-    type ConsumeStream = stream::Answers;
-
-    async fn create_queue(
+/// The bodies of the operations in `entry.rs`.
+impl QueueServer {
+    pub(super) async fn create_queue(
         &self,
-        request: Request<pb::CreateQueueRequest>,
-    ) -> Result<Response<pb::CreateQueueResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::CreateQueueRequest,
+    ) -> Result<pb::CreateQueueResponse, Fault> {
         let settings = request.settings;
         let queue = self.define(&request.name, request.manager, settings, None);
         let queue = Some(queue.await?);
-        Ok(Response::new(pb::CreateQueueResponse { queue }))
+        Ok(pb::CreateQueueResponse { queue })
     }
 
-    async fn update_queue(
+    pub(super) async fn update_queue(
         &self,
-        request: Request<pb::UpdateQueueRequest>,
-    ) -> Result<Response<pb::UpdateQueueResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::UpdateQueueRequest,
+    ) -> Result<pb::UpdateQueueResponse, Fault> {
         let expected = Some(request.expected_revision);
         let queue = self.define(&request.name, request.manager, request.settings, expected);
         let queue = Some(queue.await?);
-        Ok(Response::new(pb::UpdateQueueResponse { queue }))
+        Ok(pb::UpdateQueueResponse { queue })
     }
 
-    async fn delete_queue(
+    pub(super) async fn delete_queue(
         &self,
-        request: Request<pb::DeleteQueueRequest>,
-    ) -> Result<Response<pb::DeleteQueueResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::DeleteQueueRequest,
+    ) -> Result<pb::DeleteQueueResponse, Fault> {
         let name = convert::name("name", &request.name)?;
         let router = self.entry.router()?;
         let deleted = deletion::delete(&router, &name, request.manager, request.if_empty);
         deleted.await.map_err(Fault::of_deletion)?;
         self.queues.forget(&name);
-        Ok(Response::new(pb::DeleteQueueResponse {}))
+        Ok(pb::DeleteQueueResponse {})
     }
 
-    async fn get_queue(
+    pub(super) async fn get_queue(
         &self,
-        request: Request<pb::GetQueueRequest>,
-    ) -> Result<Response<pb::GetQueueResponse>, Status> {
-        let name = convert::name("name", &request.into_inner().name)?;
+        _: &Call,
+        request: pb::GetQueueRequest,
+    ) -> Result<pb::GetQueueResponse, Fault> {
+        let name = convert::name("name", &request.name)?;
         let router = self.entry.router()?;
         let record = definitions::look_up(&router, &name).await?;
         let wire = described(&router, &record).await?;
@@ -283,17 +281,17 @@ impl QueueService for QueueServer {
                 .extend(of_shard.map(|part| convert::partition(part, shard.0, age(part, now))));
         }
         partitions.sort_by_key(|part| part.partition);
-        Ok(Response::new(pb::GetQueueResponse {
+        Ok(pb::GetQueueResponse {
             queue: Some(wire),
             partitions,
-        }))
+        })
     }
 
-    async fn list_queues(
+    pub(super) async fn list_queues(
         &self,
-        request: Request<pb::ListQueuesRequest>,
-    ) -> Result<Response<pb::ListQueuesResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::ListQueuesRequest,
+    ) -> Result<pb::ListQueuesResponse, Fault> {
         let limit = convert::limit("page_size", request.page_size, 100)?;
         let after = match request.page_token.as_str() {
             "" => None,
@@ -302,8 +300,8 @@ impl QueueService for QueueServer {
         let router = self.entry.router()?;
         let query = Query::Meta(MetaQuery::Queues { after, limit });
         let answer = router.query(ShardId::META, query).await;
-        let Answer::Meta(MetaAnswer::Queues(page)) = answer.map_err(Fault::from)? else {
-            return Ok(Response::new(pb::ListQueuesResponse::default()));
+        let Answer::Meta(MetaAnswer::Queues(page)) = answer? else {
+            return Ok(pb::ListQueuesResponse::default());
         };
         let name_of = |id: QueueId| page.rows.iter().find(|row| row.queue == id);
         let mut queues = Vec::with_capacity(page.rows.len());
@@ -316,71 +314,66 @@ impl QueueService for QueueServer {
         }
         let last = page.rows.last().filter(|_| page.more);
         let next = last.map(|record| record.name.as_str().to_owned());
-        Ok(Response::new(pb::ListQueuesResponse {
+        Ok(pb::ListQueuesResponse {
             queues,
             next_page_token: next.unwrap_or_default(),
-        }))
+        })
     }
 
-    async fn publish(
+    pub(super) async fn publish(
         &self,
-        request: Request<pb::PublishRequest>,
-    ) -> Result<Response<pb::PublishResponse>, Status> {
+        _: &Call,
+        request: pb::PublishRequest,
+    ) -> Result<pb::PublishResponse, Fault> {
         let router = self.entry.router()?;
-        let published = self
-            .publisher
-            .publish(&router, &self.queues, request.into_inner());
-        Ok(Response::new(published.await?))
+        let published = self.publisher.publish(&router, &self.queues, request);
+        published.await
     }
 
-    async fn publish_stream(
+    pub(super) async fn publish_stream(
         &self,
-        request: Request<Streaming<pb::PublishStreamRequest>>,
-    ) -> Result<Response<Self::PublishStreamStream>, Status> {
-        let access = Access::of(&request)?;
+        call: &Call,
+        request: Streaming<pb::PublishStreamRequest>,
+    ) -> Result<ReceiverStream<Result<pb::PublishStreamResponse, Status>>, Fault> {
+        let access = call.access().clone();
         let router = self.entry.router()?;
         let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
-        tokio::spawn(publish_all(
-            self.clone(),
-            router,
-            access,
-            request.into_inner(),
-            answers,
-        ));
-        Ok(Response::new(ReceiverStream::new(outgoing)))
+        tokio::spawn(publish_all(self.clone(), router, access, request, answers));
+        Ok(ReceiverStream::new(outgoing))
     }
 
-    async fn close_producer(
+    pub(super) async fn close_producer(
         &self,
-        request: Request<pb::CloseProducerRequest>,
-    ) -> Result<Response<pb::CloseProducerResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::CloseProducerRequest,
+    ) -> Result<pb::CloseProducerResponse, Fault> {
         let (router, queue) = self.find(&request.queue).await?;
         let closed = self.publisher.close(&router, &queue, request.producer_id);
         closed.await?;
-        Ok(Response::new(pb::CloseProducerResponse {}))
+        Ok(pb::CloseProducerResponse {})
     }
 
-    async fn consume(
+    pub(super) async fn consume(
         &self,
-        request: Request<Streaming<pb::ConsumeRequest>>,
-    ) -> Result<Response<Self::ConsumeStream>, Status> {
-        let access = Access::of(&request)?;
+        call: &Call,
+        request: Streaming<pb::ConsumeRequest>,
+    ) -> Result<stream::Answers, Fault> {
+        let access = call.access().clone();
         let router = self.entry.router()?;
         let (queues, stop) = (Arc::clone(&self.queues), self.stop.child_token());
-        let answers = stream::serve(router, access, queues, request.into_inner(), stop);
-        Ok(Response::new(answers))
+        let answers = stream::serve(router, access, queues, request, stop);
+        Ok(answers)
     }
 
-    async fn receive(
+    pub(super) async fn receive(
         &self,
-        request: Request<pb::ReceiveRequest>,
-    ) -> Result<Response<pb::ReceiveResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::ReceiveRequest,
+    ) -> Result<pb::ReceiveResponse, Fault> {
         let most = convert::limit("max_messages", request.max_messages, 1)?;
         if request.wait_ms > MAX_WAIT.0 {
             let words = format!("must be at most {}", MAX_WAIT.0);
-            return Err(Fault::invalid("wait_ms", words).into());
+            return Err(Fault::invalid("wait_ms", words));
         }
         let (router, queue) = self.find(&request.queue).await?;
         let wait = Millis(request.wait_ms);
@@ -392,18 +385,18 @@ impl QueueService for QueueServer {
             received = receive(next).await;
         }
         let deliveries = received?;
-        Ok(Response::new(pb::ReceiveResponse { deliveries }))
+        Ok(pb::ReceiveResponse { deliveries })
     }
 
-    async fn settle(
+    pub(super) async fn settle(
         &self,
-        request: Request<pb::SettleRequest>,
-    ) -> Result<Response<pb::SettleResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::SettleRequest,
+    ) -> Result<pb::SettleResponse, Fault> {
         let count = request.settlements.len();
         if !(1..=MAX_MESSAGES).contains(&count) {
             let words = format!("must be 1 to {MAX_MESSAGES}, not {count}");
-            return Err(Fault::invalid("settlements", words).into());
+            return Err(Fault::invalid("settlements", words));
         }
         let (router, mut queue) = self.find(&request.queue).await?;
         let receipts = request.settlements.iter().map(|one| &one.receipt);
@@ -415,14 +408,14 @@ impl QueueService for QueueServer {
         let visibility = queue.record.definition.visibility;
         let all = stream::settlements(request.settlements, visibility)?;
         let results = stream::results(settle(&router, &queue, &all).await);
-        Ok(Response::new(pb::SettleResponse { results }))
+        Ok(pb::SettleResponse { results })
     }
 
-    async fn peek(
+    pub(super) async fn peek(
         &self,
-        request: Request<pb::PeekRequest>,
-    ) -> Result<Response<pb::PeekResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::PeekRequest,
+    ) -> Result<pb::PeekResponse, Fault> {
         let limit = convert::limit("limit", request.limit, 10)?;
         let (router, queue) = self.look_up(&request.queue).await?;
         let number = convert::partition_number(request.partition, &queue.record.definition)?;
@@ -435,14 +428,14 @@ impl QueueService for QueueServer {
         };
         let messages = peeked.messages(Sequence(request.after_sequence), limit);
         let messages = messages.await?;
-        Ok(Response::new(pb::PeekResponse { messages }))
+        Ok(pb::PeekResponse { messages })
     }
 
-    async fn purge(
+    pub(super) async fn purge(
         &self,
-        request: Request<pb::PurgeRequest>,
-    ) -> Result<Response<pb::PurgeResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::PurgeRequest,
+    ) -> Result<pb::PurgeResponse, Fault> {
         let (router, queue) = self.look_up(&request.queue).await?;
         let purge = |partition, below| {
             if request.in_flight {
@@ -452,14 +445,15 @@ impl QueueService for QueueServer {
             }
         };
         let messages = to_all(&router, &queue, purge).await?;
-        Ok(Response::new(pb::PurgeResponse { messages }))
+        Ok(pb::PurgeResponse { messages })
     }
 
-    async fn redrive(
+    pub(super) async fn redrive(
         &self,
-        request: Request<pb::RedriveRequest>,
-    ) -> Result<Response<pb::RedriveResponse>, Status> {
-        let (router, queue) = self.look_up(&request.into_inner().queue).await?;
+        _: &Call,
+        request: pb::RedriveRequest,
+    ) -> Result<pb::RedriveResponse, Fault> {
+        let (router, queue) = self.look_up(&request.queue).await?;
         let tally = if dead_letters::check_version(&router).is_ok() {
             dead_letters::all(&router, &queue, Action::Redrive).await?
         } else {
@@ -469,41 +463,42 @@ impl QueueService for QueueServer {
                 ..Tally::default()
             }
         };
-        Ok(Response::new(tally.into()))
+        Ok(tally.into())
     }
 
-    async fn redrive_dead_letter(
+    pub(super) async fn redrive_dead_letter(
         &self,
-        request: Request<pb::RedriveDeadLetterRequest>,
-    ) -> Result<Response<pb::RedriveDeadLetterResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::RedriveDeadLetterRequest,
+    ) -> Result<pb::RedriveDeadLetterResponse, Fault> {
         let (router, queue) = self.look_up(&request.queue).await?;
         let at = (request.partition, request.sequence);
         let moving = dead_letters::one(&router, &queue, at, Action::Redrive)
             .await?
             .moving
             > 0;
-        Ok(Response::new(pb::RedriveDeadLetterResponse { moving }))
+        Ok(pb::RedriveDeadLetterResponse { moving })
     }
 
-    async fn delete_dead_letter(
+    pub(super) async fn delete_dead_letter(
         &self,
-        request: Request<pb::DeleteDeadLetterRequest>,
-    ) -> Result<Response<pb::DeleteDeadLetterResponse>, Status> {
-        let request = request.into_inner();
+        _: &Call,
+        request: pb::DeleteDeadLetterRequest,
+    ) -> Result<pb::DeleteDeadLetterResponse, Fault> {
         let (router, queue) = self.look_up(&request.queue).await?;
         let at = (request.partition, request.sequence);
         dead_letters::one(&router, &queue, at, Action::Drop).await?;
-        Ok(Response::new(pb::DeleteDeadLetterResponse {}))
+        Ok(pb::DeleteDeadLetterResponse {})
     }
 
-    async fn purge_dead_letters(
+    pub(super) async fn purge_dead_letters(
         &self,
-        request: Request<pb::PurgeDeadLettersRequest>,
-    ) -> Result<Response<pb::PurgeDeadLettersResponse>, Status> {
-        let (router, queue) = self.look_up(&request.into_inner().queue).await?;
+        _: &Call,
+        request: pb::PurgeDeadLettersRequest,
+    ) -> Result<pb::PurgeDeadLettersResponse, Fault> {
+        let (router, queue) = self.look_up(&request.queue).await?;
         let messages = dead_letters::all(&router, &queue, Action::Drop).await?.done;
-        Ok(Response::new(pb::PurgeDeadLettersResponse { messages }))
+        Ok(pb::PurgeDeadLettersResponse { messages })
     }
 }
 
@@ -555,7 +550,7 @@ async fn publish_all(
                 }
             }
             () = server.stop.cancelled() => {
-                let fault = Fault::unavailable("SHUTTING_DOWN", "this node is stopping: go on at another");
+                let fault = Fault::unavailable(Reason::ShuttingDown, "this node is stopping: go on at another");
                 let _ = answers.send(Err(fault.into())).await;
                 return;
             }

@@ -17,7 +17,7 @@ use lockstep_model::{
 use super::{definitions::Queue, receipt::Receipt};
 use crate::{
     cluster::router::Router,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     service::queues::propagate::{self, queue_reply},
 };
 
@@ -149,5 +149,5 @@ fn by_lease(router: &Router, first: Receipt, part: &[(usize, &Said)]) -> QueueCo
 fn lost() -> Fault {
     let words =
         "the lease is over, or the delivery was settled before: the message may be delivered again";
-    Fault::new(tonic::Code::FailedPrecondition, "LEASE_LOST", words)
+    Fault::new(tonic::Code::FailedPrecondition, Reason::LeaseLost, words)
 }

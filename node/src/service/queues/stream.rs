@@ -28,7 +28,7 @@ use super::{
 use crate::{
     auth::{Access, Verb},
     cluster::router::Router,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
 };
 
 /// Answers that wait for the connection.
@@ -218,7 +218,7 @@ impl Session<'_> {
                 },
                 _ = checks.tick(), if !self.consumer.in_hand().is_empty() => self.consumer.check_oldest(),
                 () = stop.cancelled() => {
-                    return Err(Fault::unavailable("SHUTTING_DOWN", "this node is stopping: go on at another"));
+                    return Err(Fault::unavailable(Reason::ShuttingDown, "this node is stopping: go on at another"));
                 }
                 () = self.answers.closed() => return Ok(()),
             }
@@ -238,7 +238,7 @@ impl Session<'_> {
     fn check_alive(&self) -> Result<(), Fault> {
         if self.can_return && self.heard.elapsed() > self.lease / 2 {
             let words = "a lease ran out while the consumer said nothing: open another stream, and extend or settle deliveries in time";
-            return Err(Fault::unavailable("CONSUMER_SILENT", words));
+            return Err(Fault::unavailable(Reason::ConsumerSilent, words));
         }
         Ok(())
     }
@@ -302,7 +302,7 @@ impl Session<'_> {
         let lost = done.all.iter().zip(&done.results);
         let lost = lost.filter(|(_, result)| {
             let fault = result.as_ref().err();
-            fault.is_some_and(|fault| fault.reason == "LEASE_LOST")
+            fault.is_some_and(|fault| fault.reason == Reason::LeaseLost)
         });
         self.consumer.settled(lost.map(|(said, _)| &said.receipt));
         if done.request != 0 {

@@ -24,7 +24,9 @@ use tokio::{
 
 use super::{Console, offer::CLUSTER, parse};
 use crate::{
-    error::fault::Fault, frontend::http::gateway::refusal::Refusal, net::transport::origin::Remote,
+    error::{fault::Fault, reason::Reason},
+    frontend::http::gateway::refusal::Refusal,
+    net::transport::origin::Remote,
 };
 
 /// The time between two events.
@@ -45,7 +47,7 @@ pub(super) async fn serve(
     let first = status(&console, &head).await?;
     let seat = VIEWERS.try_acquire().map_err(|_| {
         let words = format!("{MAX_VIEWERS} viewers follow this node: use another");
-        Fault::unavailable("OVERLOADED", words)
+        Fault::unavailable(Reason::Overloaded, words)
     })?;
     let whole = event("status", &first);
     let stopped = console.stop.clone().cancelled_owned();

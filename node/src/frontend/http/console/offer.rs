@@ -4,7 +4,10 @@
 
 use tonic::Code;
 
-use crate::{error::fault::Fault, frontend::http::gateway::refusal::excerpt};
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    frontend::http::gateway::refusal::excerpt,
+};
 
 const AUTH: &str = "lockstep.auth.v1.AuthService";
 pub(super) const CLUSTER: &str = "lockstep.cluster.v1.ClusterService";
@@ -65,27 +68,50 @@ pub(super) fn offer(service: &str, method: &str, asks_who_calls: bool) -> Result
     } else if !lists(FOR_KNOWN) {
         let asked = excerpt(&format!("{service}/{method}"));
         let words = format!("{asked}: the console does not offer this call");
-        Err(Fault::new(Code::Unimplemented, "NOT_OFFERED", words))
+        Err(Fault::new(Code::Unimplemented, Reason::NotOffered, words))
     } else if asks_who_calls {
         Ok(Offer::Action)
     } else {
         let words = "the console does this only where callers say who they are: set auth_dir, or use lockstepctl";
-        Err(Fault::new(Code::PermissionDenied, "CALLERS_UNKNOWN", words))
+        Err(Fault::new(
+            Code::PermissionDenied,
+            Reason::CallersUnknown,
+            words,
+        ))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::{Verb, rpcs::Rpcs};
+    use crate::{
+        auth::{Declaration, Verb},
+        service::{
+            accounts::entry::Accounts,
+            admin::entry::Admin,
+            cache::entry::Caches,
+            locks::entry::{Locks, Sessions},
+            queues::entry::Queues,
+        },
+    };
 
     #[test]
     fn all_that_is_offered_exists_and_strangers_only_look() {
-        let declared = Rpcs::declared().unwrap();
+        let declared: Vec<&Declaration> = [
+            Accounts::DECLARATIONS,
+            Admin::DECLARATIONS,
+            Caches::DECLARATIONS,
+            Locks::DECLARATIONS,
+            Queues::DECLARATIONS,
+            Sessions::DECLARATIONS,
+        ]
+        .concat();
         for (offered, only_looks) in [(FOR_ALL, true), (FOR_KNOWN, false)] {
             for (service, methods) in offered {
                 for method in *methods {
-                    let rpc = declared.get(&format!("{service}/{method}"));
+                    let rpc = declared
+                        .iter()
+                        .find(|it| it.path == format!("{service}/{method}"));
                     let looks = rpc.expect(method).verb == Verb::Read;
                     assert!(looks || !only_looks, "{service}/{method}");
                 }

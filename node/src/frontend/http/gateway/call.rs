@@ -1,70 +1,104 @@
 //! Calls of the services for clients, made from JSON and answered in JSON.
 //!
-//! Invariant: a call goes through [`Seen`], as those in gRPC do: it is counted, bounded, and refused to whoever has no
-//! right to it. Of its headers, only those in [`PASSED`] count.
+//! Invariant: a call goes through its service's entry, like those of every protocol. Of its headers, only the token, the
+//! cluster's id and the trace context count.
 
-use std::convert::Infallible;
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
-use axum::http::{request::Parts, uri::PathAndQuery};
-use prost_reflect::{
-    DescriptorError, DescriptorPool, DynamicMessage, MethodDescriptor, SerializeOptions,
-};
+use axum::http::request::Parts;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use prost::Message as _;
+use prost_reflect::{DynamicMessage, MethodDescriptor, SerializeOptions};
 use serde_json::{Deserializer, Serializer};
-use tonic::{
-    Code,
-    body::Body,
-    client::Grpc,
-    metadata::{MetadataMap, MetadataValue},
-    service::Routes,
-};
-use tower::Service;
+use tonic::{Code, Status};
 
 use super::{
-    codec::Answering,
     refusal::{Refusal, excerpt},
     screen,
 };
 use crate::{
-    auth::rpcs::PEERS,
-    error::fault::Fault,
-    frontend::grpc::layer::{CLUSTER_ID, Seen},
+    auth::{Caller, Declaration},
+    error::{fault::Fault, reason::Reason},
+    net::transport::origin::Remote,
+    service::{
+        Services,
+        operation::{self, Payload, Registry, Unary},
+    },
+    telemetry::{metrics, traces::Span},
 };
-
-/// The services for clients, with all that guards them.
-type ClientService = Seen<Routes>;
 
 /// Largest answer: the largest value. A page of 1,000 locks with 100 holders each would be larger, and is refused.
 const MAX_ANSWER_BYTES: usize = 17 << 20;
 /// As protobuf's JSON has it, with all fields, so that pages need not know the defaults.
 const WRITTEN: SerializeOptions = SerializeOptions::new().skip_default_fields(false);
 
-/// The headers that become metadata.
-const PASSED: [&str; 4] = ["authorization", CLUSTER_ID, "traceparent", "tracestate"];
+/// As an extension of a request: audit it like administration.
+#[derive(Clone, Copy, Debug)]
+pub struct Audited;
+
+/// Calls an operation. JSON is mapped by descriptors, so the typed request and response come and go in protobuf.
+type Handler =
+    Box<dyn Fn(Caller, Bytes) -> BoxFuture<'static, Result<Vec<u8>, Fault>> + Send + Sync>;
+
+/// The operations that need no stream, by `package.Service/Method`.
+#[derive(Default)]
+struct Methods(BTreeMap<&'static str, Method>);
+
+struct Method {
+    declaration: &'static Declaration,
+    types: MethodDescriptor,
+    handler: Handler,
+}
+
+impl Registry for Methods {
+    fn unary<S: Send + Sync + 'static, M: Payload, R: Payload>(
+        &mut self,
+        server: &Arc<S>,
+        operation: &'static Unary<S, M, R>,
+    ) {
+        let (server, declaration) = (Arc::clone(server), &operation.declaration);
+        // The gRPC front end keeps a node from starting if one is missing.
+        let Some(types) = declaration.descriptor() else {
+            return;
+        };
+        let handler: Handler = Box::new(move |caller, request| {
+            let server = Arc::clone(&server);
+            Box::pin(async move {
+                let request = M::decode(request);
+                let request = request.map_err(|error| Fault::invalid("body", error.to_string()))?;
+                let response = operation::call(operation, &*server, &caller, request).await?;
+                Ok(response.encode_to_vec())
+            })
+        });
+        let method = Method {
+            declaration,
+            types,
+            handler,
+        };
+        self.0.insert(declaration.path, method);
+    }
+}
 
 /// Makes calls.
 pub struct Calls {
-    service: ClientService,
-    types: DescriptorPool,
+    services: Services,
+    methods: Methods,
 }
 
 impl Calls {
-    /// Calls of `service`.
-    ///
-    /// # Errors
-    /// If the services cannot be described: a mistake in this program.
-    pub fn new(service: Seen<Routes>) -> Result<Self, DescriptorError> {
-        Ok(Self {
-            service,
-            types: DescriptorPool::decode(lockstep_proto::FILE_DESCRIPTOR_SET)?,
-        })
+    /// Calls of these services.
+    #[must_use]
+    pub fn new(services: Services) -> Self {
+        let mut methods = Methods::default();
+        services.register(&mut methods);
+        Self { services, methods }
     }
 
     /// All methods for clients that need no stream.
     pub(super) fn methods(&self) -> Vec<MethodDescriptor> {
-        let services = self.types.services();
-        services
-            .flat_map(|service| service.methods().filter(is_offered).collect::<Vec<_>>())
-            .collect()
+        let methods = self.methods.0.values();
+        methods.map(|method| method.types.clone()).collect()
     }
 
     /// Makes a call for whoever has sent a request with this `head`.
@@ -75,58 +109,34 @@ impl Calls {
         message: &[u8],
         head: &Parts,
     ) -> Result<Vec<u8>, Refusal> {
-        let types = method_of(&self.types, service, method)
-            .filter(is_offered)
-            .ok_or_else(|| {
-                let asked = excerpt(&format!("{service}/{method}"));
-                let words = format!("{asked} does not exist, or needs a stream: see /openapi.json");
-                Fault::new(Code::Unimplemented, "NOT_OFFERED", words)
-            })?;
-        let passed = head
-            .headers
-            .iter()
-            .filter(|(name, _)| PASSED.contains(&name.as_str()));
-        let mut metadata = MetadataMap::from_headers(
-            passed
-                .map(|(name, value)| (name.clone(), value.clone()))
-                .collect(),
-        );
-        // The first release had no gateway, so no caller here is one of its clients.
-        let (key, version) = lockstep_proto::API_VERSION;
-        metadata.insert(key, MetadataValue::from_static(version));
-        let request =
-            tonic::Request::from_parts(metadata, head.extensions.clone(), parse(&types, message)?);
-        written(&ask(self.service.clone(), &types, request).await?)
+        let path = format!("{service}/{method}");
+        let method = self.methods.0.get(path.as_str()).ok_or_else(|| {
+            let asked = excerpt(&path);
+            let words = format!("{asked} does not exist, or needs a stream: see /openapi.json");
+            Fault::new(Code::Unimplemented, Reason::NotOffered, words)
+        })?;
+        self.services.entry.check_addressee(&head.headers)?;
+        let (authorizer, remote) = (&self.services.authorizer, Remote::of(&head.extensions));
+        let name = method.declaration.method;
+        let mut caller = authorizer
+            .identify_bearer(&remote, &head.headers, name)
+            .await?;
+        if head.extensions.get::<Audited>().is_some() {
+            caller = caller.audited();
+        }
+        let request = parse(&method.types, message)?.encode_to_vec();
+        let (began, span) = (Instant::now(), Span::of_call(&path, &head.headers));
+        let response = span.around((method.handler)(caller, request.into())).await;
+        let code = response.as_ref().err().map_or(Code::Ok, |fault| fault.code);
+        metrics::get().call(&path, code, began.elapsed().as_secs_f64());
+        let response = response.inspect_err(|_| span.fail(code.description()))?;
+        if response.len() > MAX_ANSWER_BYTES {
+            let words = format!("the answer has more than {MAX_ANSWER_BYTES} bytes: ask for less");
+            return Err(Status::out_of_range(words).into());
+        }
+        let response = DynamicMessage::decode(method.types.output(), Bytes::from(response));
+        written(&response.map_err(|error| Refusal::internal(&error))?)
     }
-}
-
-fn is_offered(method: &MethodDescriptor) -> bool {
-    !method.is_client_streaming()
-        && !method.is_server_streaming()
-        && method.parent_service().full_name() != PEERS
-}
-
-fn method_of(types: &DescriptorPool, service: &str, method: &str) -> Option<MethodDescriptor> {
-    let service = types.get_service_by_name(service)?;
-    service.methods().find(|one| one.name() == method)
-}
-
-/// Sends a request to a service in this process.
-async fn ask<S>(
-    service: S,
-    method: &MethodDescriptor,
-    request: tonic::Request<DynamicMessage>,
-) -> Result<DynamicMessage, Refusal>
-where
-    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
-{
-    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    let path = PathAndQuery::try_from(path).map_err(|error| Refusal::internal(&error))?;
-    let mut client = Grpc::new(service).max_decoding_message_size(MAX_ANSWER_BYTES);
-    let Ok(()) = client.ready().await;
-    let answering = Answering(method.output());
-    let answer = client.unary(request, path, answering).await?;
-    Ok(answer.into_inner())
 }
 
 fn parse(method: &MethodDescriptor, text: &[u8]) -> Result<DynamicMessage, Refusal> {
@@ -155,26 +165,11 @@ fn written(message: &DynamicMessage) -> Result<Vec<u8>, Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn a_service_in_this_process_answers() {
-        let (_reporter, health) = tonic_health::server::health_reporter();
-        let types = DescriptorPool::decode(tonic_health::pb::FILE_DESCRIPTOR_SET).unwrap();
-        let check = method_of(&types, "grpc.health.v1.Health", "Check").unwrap();
-        let check = async |asked: &str| {
-            let request = tonic::Request::new(parse(&check, asked.as_bytes())?);
-            written(&ask(Routes::new(health.clone()), &check, request).await?)
-        };
-        let answer = check("").await.unwrap();
-        assert_eq!(answer, br#"{"status":"SERVING"}"#);
-        // A refusal comes as one.
-        assert!(check(r#"{"service":"none"}"#).await.is_err());
-    }
+    use crate::service::{locks::entry::Locks, queues::entry::Queues};
 
     #[test]
     fn too_many_values_are_refused_and_long_texts_are_not() {
-        let types = DescriptorPool::decode(lockstep_proto::FILE_DESCRIPTOR_SET).unwrap();
-        let publish = method_of(&types, "lockstep.queue.v1.QueueService", "Publish").unwrap();
+        let publish = Queues::Publish.declaration.descriptor().unwrap();
         let many = "{},".repeat(screen::MAX_VALUES);
         let values = format!(r#"{{"queue":"\\","messages":[{many}{{}}]}}"#);
         assert!(parse(&publish, values.as_bytes()).is_err());
@@ -183,8 +178,7 @@ mod tests {
 
     #[test]
     fn messages_are_read_and_written_as_protobufs_json() {
-        let types = DescriptorPool::decode(lockstep_proto::FILE_DESCRIPTOR_SET).unwrap();
-        let list = method_of(&types, "lockstep.lock.v1.LockService", "ListLocks").unwrap();
+        let list = Locks::ListLocks.declaration.descriptor().unwrap();
         let asked = parse(&list, br#"{"prefix":"orders/","pageSize":50}"#).unwrap();
         let text = written(&asked).unwrap();
         let text = String::from_utf8(text).unwrap();

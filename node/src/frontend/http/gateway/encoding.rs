@@ -10,7 +10,7 @@ use flate2::read::MultiGzDecoder;
 use tonic::Code;
 
 use super::MAX_REQUEST_BYTES;
-use crate::error::fault::Fault;
+use crate::error::{fault::Fault, reason::Reason};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
@@ -29,7 +29,7 @@ impl Encoding {
             b"gzip" | b"x-gzip" => Ok(Self::Gzip),
             _ => {
                 let words = "content-encoding: must be gzip or identity";
-                Err(Fault::new(Code::Unimplemented, "NOT_OFFERED", words))
+                Err(Fault::new(Code::Unimplemented, Reason::NotOffered, words))
             }
         }
     }

@@ -16,7 +16,10 @@ use axum::{
 use tonic::Code;
 
 use super::refusal::{Refusal, excerpt};
-use crate::{cluster::entry::EntryPoint, error::fault::Fault};
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    service::context::EntryPoint,
+};
 
 /// On every answer. Forms are handled by the pages, so none is ever sent.
 const HEADERS: [(HeaderName, &str); 5] = [
@@ -60,7 +63,7 @@ impl HostCheck {
             "{host} is no name of this cluster: open the console by an IP address, by localhost or by a name that a \
              node advertises, or have callers say who they are (auth_dir)"
         );
-        Err(Fault::new(Code::PermissionDenied, "OTHER_HOST", words))
+        Err(Fault::new(Code::PermissionDenied, Reason::OtherHost, words))
     }
 
     /// True if a node says that it is reached so.

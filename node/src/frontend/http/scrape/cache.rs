@@ -9,8 +9,8 @@ use prometheus_client::{
 };
 
 use crate::{
-    cluster::router::Router,
     service::cache::coherence::{home::EVICTED_KEYS, latency},
+    service::context::NodeContext,
 };
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -182,9 +182,9 @@ impl Cache {
         );
     }
 
-    pub(super) fn look_up(&self, router: Option<&Router>) {
-        let Some(router) = router else { return };
-        let agent = &router.cache.agent;
+    pub(super) fn look_up(&self, node: Option<&NodeContext>) {
+        let Some(node) = node else { return };
+        let agent = &node.cache.agent;
         let holding = agent.holding();
         for (gauge, state, value) in [
             (&self.hits, "exclusive", holding.hits_exclusive),
@@ -207,7 +207,7 @@ impl Cache {
         self.redis_failure.clear();
         self.redis_unsaved.clear();
         self.redis_pending_age.clear();
-        let homes = router.cache.homes.all();
+        let homes = node.cache.homes.all();
         let oldest = homes.iter().filter_map(|home| home.longest_recall()).max();
         self.recall_age
             .set(oldest.unwrap_or_default().as_secs_f64());
@@ -235,7 +235,7 @@ impl Cache {
             }
         }
         let counts = &agent.counts;
-        self.capacity.set(router.cache.agent.capacity() as u64);
+        self.capacity.set(node.cache.agent.capacity() as u64);
         for (gauge, counter) in [
             (&self.misses, &counts.misses),
             (&self.recalls, &counts.recalls),

@@ -9,7 +9,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use crate::cluster::router::Router;
+use crate::service::context::NodeContext;
 
 /// See the module.
 #[derive(Default)]
@@ -34,10 +34,10 @@ impl Memory {
         );
     }
 
-    pub(super) fn look_up(&self, router: Option<&Router>) {
-        if let Some(router) = router {
-            self.used.set(router.memory.used());
-            self.limit.set(router.memory.limit());
+    pub(super) fn look_up(&self, node: Option<&NodeContext>) {
+        if let Some(node) = node {
+            self.used.set(node.memory.used());
+            self.limit.set(node.memory.limit());
         }
     }
 }

@@ -30,9 +30,9 @@ use super::{
 };
 use crate::{
     cluster::router::Router,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     process::clock,
-    service::{accounts::following, cache::scan},
+    service::{accounts::following, cache::scan, context::NodeContext},
 };
 
 /// Queues in one piece: a restore tells their shards of all these at once.
@@ -129,7 +129,7 @@ impl Export {
     /// Sends all pieces, and returns the end that follows them.
     pub(super) async fn send(
         &self,
-        router: &Arc<Router>,
+        router: &Arc<NodeContext>,
         parts: &Sender,
     ) -> Result<pb::BackupEnd, Status> {
         let mut out = PieceWriter { parts, offset: 0 };
@@ -210,7 +210,7 @@ impl Export {
                 (next, tries) = (Some(query), tries + 1);
             } else {
                 let words = format!("{name} changes faster than it can be read: try again");
-                return Err(Fault::unavailable("OVERLOADED", words).into());
+                return Err(Fault::unavailable(Reason::Overloaded, words).into());
             }
         }
         Ok(count)
@@ -308,5 +308,5 @@ fn targets_first(queues: Vec<QueueRecord>) -> Result<Vec<QueueRecord>, Fault> {
         return Ok(ordered);
     }
     let words = "dead-letter queues were changed while they were listed: try again";
-    Err(Fault::unavailable("OVERLOADED", words))
+    Err(Fault::unavailable(Reason::Overloaded, words))
 }

@@ -22,7 +22,10 @@ use super::{
     stream::{PieceReader, bad},
 };
 use crate::{
-    cluster::router::Router, error::fault::Fault, process::clock, service::queues::propagate,
+    cluster::router::Router,
+    error::{fault::Fault, reason::Reason},
+    process::clock,
+    service::queues::propagate,
 };
 
 /// How long a replay can be repeated: after that, partitions have forgotten which of its messages they stored.
@@ -84,7 +87,7 @@ fn check((shard, summary, _): &Summary, begin: &Begin) -> Result<(), Fault> {
         },
     };
     let words = format!("{why}: restore into a new cluster");
-    Err(Fault::failed("NOT_EMPTY", words).with("shard", shard))
+    Err(Fault::failed(Reason::NotEmpty, words).with("shard", shard))
 }
 
 /// Shows clients what was restored.

@@ -18,12 +18,15 @@ use lockstep_model::{
 
 use super::submit::{check_supported, checked, submit};
 use crate::{
-    cluster::router::{RouteError, Router},
+    cluster::router::RouteError,
     error::fault::Fault,
     process::clock,
-    service::cache::{
-        coherence::{namespaces::Namespace, programs::Language},
-        convert, definitions, here, scan,
+    service::{
+        cache::{
+            coherence::{namespaces::Namespace, programs::Language},
+            convert, definitions, here, scan,
+        },
+        context::NodeContext,
     },
 };
 
@@ -50,7 +53,7 @@ pub struct Page {
 /// See the module. Cheap to clone.
 #[derive(Clone)]
 pub struct Database {
-    router: Arc<Router>,
+    router: Arc<NodeContext>,
     namespace: Arc<Namespace>,
 }
 
@@ -59,7 +62,7 @@ impl Database {
     ///
     /// # Errors
     /// If there is none, or it has no transactions.
-    pub async fn open(router: &Arc<Router>, name: &str) -> Result<Self, Fault> {
+    pub async fn open(router: &Arc<NodeContext>, name: &str) -> Result<Self, Fault> {
         let namespace = definitions::find(router, name).await?;
         check_supported(&namespace)?;
         let router = Arc::clone(router);

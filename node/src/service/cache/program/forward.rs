@@ -20,15 +20,17 @@ use tonic::Status;
 
 use super::submit::{attempt, checked, shard_of};
 use crate::{
-    cluster::router::Router,
     error::fault::Fault,
-    service::cache::{
-        coherence::{
-            agent::{CALL_TIMEOUT, CallError},
-            namespaces::Namespace,
-            programs::{Job, Language, Outcome, Task},
+    service::{
+        cache::{
+            coherence::{
+                agent::{CALL_TIMEOUT, CallError},
+                namespaces::Namespace,
+                programs::{Job, Language, Outcome, Task},
+            },
+            convert, through,
         },
-        convert, through,
+        context::NodeContext,
     },
 };
 
@@ -37,7 +39,7 @@ const GRACE: Duration = Duration::from_millis(500);
 
 /// Sends a batch to its home, and answers its jobs later.
 pub(super) fn start(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     shard: ShardId,
     batch: VecDeque<Job>,
     turn: OwnedSemaphorePermit,
@@ -75,7 +77,7 @@ pub(super) fn start(
 }
 
 /// Returns when no answer is expected from a node any more.
-async fn given_up(router: &Router, shard: ShardId, home: NodeId) {
+async fn given_up(router: &NodeContext, shard: ShardId, home: NodeId) {
     let began = Instant::now();
     let is_replaced = || {
         router
@@ -90,7 +92,7 @@ async fn given_up(router: &Router, shard: ShardId, home: NodeId) {
 }
 
 /// What became of each job; none if that is unknown.
-async fn send(router: &Router, home: NodeId, jobs: &[Job]) -> Option<Vec<Outcome>> {
+async fn send(router: &NodeContext, home: NodeId, jobs: &[Job]) -> Option<Vec<Outcome>> {
     let not_sent = || Some(vec![Outcome::Again; jobs.len()]);
     let node = router.directory().node(home);
     let peer = node.and_then(|node| router.peers().get(home, &node.peer_address).ok());
@@ -168,7 +170,7 @@ fn decode(namespace: &Arc<Namespace>, program: wire::CacheProgram) -> Result<Tas
 /// # Errors
 /// If the request is malformed: two versions disagree.
 pub async fn serve(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     request: wire::RunCacheProgramsRequest,
 ) -> Result<wire::RunCacheProgramsResponse, Fault> {
     let record = decode_versioned::<NamespaceRecord>(&request.namespace);

@@ -7,15 +7,15 @@ use lockstep_model::{
     codec::encode_versioned,
 };
 
-use crate::{
-    cluster::router::Router,
-    service::cache::{
+use crate::service::{
+    cache::{
         coherence::programs::{Language, Outcome, Task},
         transaction,
     },
+    context::NodeContext,
 };
 
-pub(super) fn interpret(router: &Router, task: &Task, view: &mut View) -> Outcome {
+pub(super) fn interpret(router: &NodeContext, task: &Task, view: &mut View) -> Outcome {
     match task.language {
         Language::FrontEnd => match router.cache.programs.interpreter() {
             Some(interpreter) => Outcome::Reply(interpreter.run(&task.code, view)),

@@ -29,17 +29,20 @@ use super::{
     submit::too_large,
 };
 use crate::{
-    cluster::router::Router,
+    error::reason::Reason,
     net::request::RequestError,
     process::clock,
-    service::cache::{
-        coherence::{
-            agent::CallError,
-            home::{Reservation, ShardHome},
-            lease::NoRoom,
-            programs::{Job, Outcome, Task},
+    service::{
+        cache::{
+            coherence::{
+                agent::CallError,
+                home::{Reservation, ShardHome},
+                lease::NoRoom,
+                programs::{Job, Outcome, Task},
+            },
+            convert,
         },
-        convert,
+        context::NodeContext,
     },
 };
 
@@ -92,7 +95,7 @@ impl Runner {
     /// Runs jobs, and proposes their transaction; they are answered later. Returns those that did not fit.
     pub(super) async fn run(
         &self,
-        router: &Arc<Router>,
+        router: &Arc<NodeContext>,
         home: &Arc<ShardHome>,
         mut jobs: VecDeque<Job>,
         turn: OwnedSemaphorePermit,
@@ -231,7 +234,7 @@ impl Batch {
     /// Runs one program. Its writes stay in the view only if it has a reply. None if its interpreter has panicked.
     async fn run(
         &mut self,
-        router: &Arc<Router>,
+        router: &Arc<NodeContext>,
         task: &Arc<Task>,
         mut view: View,
     ) -> Option<(View, Outcome)> {
@@ -329,7 +332,7 @@ impl Batch {
             ran.job.answer(match failure {
                 None => ran.outcome,
                 Some(Outcome::Failed(fault))
-                    if fault.reason == "UNKNOWN_OUTCOME" && !ran.has_written =>
+                    if fault.reason == Reason::UnknownOutcome && !ran.has_written =>
                 {
                     Outcome::Again
                 }

@@ -22,14 +22,17 @@ use tonic::Code;
 
 use super::{forward, runner::Runner};
 use crate::{
-    cluster::router::{RouteError, Router},
-    error::fault::Fault,
-    service::cache::coherence::{
-        agent::{CALL_TIMEOUT, CallError},
-        counts::Counts,
-        latency,
-        namespaces::Namespace,
-        programs::{Job, Language, Outcome, Queue, Task},
+    cluster::router::RouteError,
+    error::{fault::Fault, reason::Reason},
+    service::{
+        cache::coherence::{
+            agent::{CALL_TIMEOUT, CallError},
+            counts::Counts,
+            latency,
+            namespaces::Namespace,
+            programs::{Job, Language, Outcome, Queue, Task},
+        },
+        context::NodeContext,
     },
 };
 
@@ -47,7 +50,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_m
 /// # Errors
 /// If it is refused, finds no home in time, or its outcome is unknown.
 pub(in crate::service::cache) async fn submit(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     namespace: &Arc<Namespace>,
     (language, code, may_block): (Language, Bytes, bool),
     keys: Vec<CacheKey>,
@@ -83,7 +86,10 @@ pub(in crate::service::cache) async fn submit(
         Counts::count(&router.cache.agent.counts.writes);
         latency::WRITES.observe(began.elapsed().as_secs_f64());
     }
-    if done.as_ref().is_err_and(|it| it.reason == "NAMESPACE_GONE") {
+    if done
+        .as_ref()
+        .is_err_and(|it| it.reason == Reason::NamespaceGone)
+    {
         router
             .cache
             .namespaces
@@ -107,7 +113,7 @@ pub(super) fn check_supported(namespace: &Namespace) -> Result<(), Fault> {
     let words = format!(
         "namespace {name} {why}, and so has no transactions: use a namespace created with one_shard"
     );
-    Err(Fault::failed("TRANSACTIONS_UNSUPPORTED", words))
+    Err(Fault::failed(Reason::TransactionsUnsupported, words))
 }
 
 /// The keys of a program, ascending and distinct.
@@ -128,16 +134,16 @@ pub(super) fn checked(
         let words = format!(
             "namespace {name} spreads its keys over shards, so a transaction may have only one: use a namespace created with one_shard"
         );
-        return Err(Fault::failed("NOT_ONE_SHARD", words));
+        return Err(Fault::failed(Reason::NotOneShard, words));
     }
     Ok(keys)
 }
 
 pub(super) fn too_large(words: impl Into<String>) -> Fault {
-    Fault::new(Code::InvalidArgument, "TRANSACTION_TOO_LARGE", words)
+    Fault::new(Code::InvalidArgument, Reason::TransactionTooLarge, words)
 }
 
-pub(super) fn shard_of(router: &Router, task: &Task) -> ShardId {
+pub(super) fn shard_of(router: &NodeContext, task: &Task) -> ShardId {
     let (directory, record) = (router.directory(), &task.namespace.record);
     match task.keys.first() {
         Some(key) => directory.shard_of_cache_key(key, record.definition.one_shard),
@@ -147,7 +153,7 @@ pub(super) fn shard_of(router: &Router, task: &Task) -> ShardId {
 
 /// Queues a task when it is called, not when it is awaited.
 pub(super) fn attempt(
-    router: &Arc<Router>,
+    router: &Arc<NodeContext>,
     shard: ShardId,
     task: Arc<Task>,
 ) -> impl Future<Output = Outcome> + use<> {
@@ -164,7 +170,7 @@ pub(super) fn attempt(
     }
 }
 
-async fn serve_queue(router: Arc<Router>, name: (ShardId, NamespaceId), mut queue: Queue) {
+async fn serve_queue(router: Arc<NodeContext>, name: (ShardId, NamespaceId), mut queue: Queue) {
     let (shard, namespace) = name;
     let turns = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
     let runner = Runner::new(namespace);

@@ -19,7 +19,7 @@ use tonic_types::StatusExt as _;
 
 use crate::{
     cluster::router::Router,
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     service::queues::{definitions::Queue, partition, propagate},
 };
 
@@ -104,29 +104,33 @@ impl Link {
     }
 
     /// Why it will never be served; none if it may be.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "every other refusal may pass"
+    )]
     async fn refusal(&self, shard: ShardId, status: &Status) -> Option<Fault> {
         let reason = status.get_details_error_info()?.reason;
-        match reason.as_str() {
+        match Reason::parse(&reason)? {
             // The shard has not heard of the queue.
-            "QUEUE_NOT_READY" => {
+            Reason::QueueNotReady => {
                 let told = propagate::tell_shard(&self.router, &self.queue.record, shard);
                 told.await
                     .err()
-                    .filter(|fault| fault.reason == "QUEUE_GONE")
+                    .filter(|fault| fault.reason == Reason::QueueGone)
             }
-            "QUEUE_GONE" => {
+            Reason::QueueGone => {
                 let words = status.message();
-                Some(Fault::new(Code::NotFound, "QUEUE_GONE", words))
+                Some(Fault::new(Code::NotFound, Reason::QueueGone, words))
             }
-            "CONSUMER_REPLACED" => {
+            Reason::ConsumerReplaced => {
                 let words = status.message();
-                Some(Fault::unavailable("CONSUMER_REPLACED", words))
+                Some(Fault::unavailable(Reason::ConsumerReplaced, words))
             }
-            "TOO_MANY_CONSUMERS" => {
+            Reason::TooManyConsumers => {
                 let words = status.message();
                 Some(Fault::new(
                     Code::ResourceExhausted,
-                    "TOO_MANY_CONSUMERS",
+                    Reason::TooManyConsumers,
                     words,
                 ))
             }

@@ -177,7 +177,7 @@ impl ShardHome {
                 Some(Saving {
                     prefix: redis.prefix.as_str().to_owned(),
                     is_usable: *health == Health::Usable,
-                    failure: health.failure().map(|fault| fault.reason),
+                    failure: health.failure().map(|fault| fault.reason.as_str()),
                     pending_age: behind_since.map_or(Duration::ZERO, |since| since.elapsed()),
                     unsaved: memory.unsaved_usage(namespace),
                 })
@@ -340,10 +340,10 @@ impl Work {
                 tracing::info!(%shard, namespace, "Redis is back");
             }
             Health::Unwritable(fault) | Health::Disputed(fault) if health != before => {
-                tracing::warn!(%shard, namespace, reason = fault.reason, error = fault.message, "the Redis behind a namespace cannot be written: what changes is kept here until then");
+                tracing::warn!(%shard, namespace, reason = %fault.reason, error = fault.message, "the Redis behind a namespace cannot be written: what changes is kept here until then");
             }
             Health::Unreadable(fault) if health != before => {
-                tracing::warn!(%shard, namespace, reason = fault.reason, error = fault.message, "the Redis behind a namespace cannot be used: what changes is kept here until then");
+                tracing::warn!(%shard, namespace, reason = %fault.reason, error = fault.message, "the Redis behind a namespace cannot be used: what changes is kept here until then");
             }
             Health::Unknown
             | Health::Usable

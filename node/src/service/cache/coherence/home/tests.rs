@@ -25,7 +25,7 @@ async fn start() -> (Alone, Arc<ShardHome>, Term) {
     };
     alone.command(set.into()).await.unwrap();
     loop {
-        let home = alone.router.cache.homes.get(alone.replica.shard);
+        let home = alone.cache.homes.get(alone.replica.shard);
         if let Some(home) = home
             && let Some(term) = home.term()
         {

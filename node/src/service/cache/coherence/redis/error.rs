@@ -7,7 +7,7 @@ use std::io;
 use tonic::Code;
 
 use super::BadAddress;
-use crate::error::fault::Fault;
+use crate::error::{fault::Fault, reason::Reason};
 
 /// Characters of a server's refusal that are passed on.
 const MAX_QUOTED: usize = 400;
@@ -150,15 +150,17 @@ impl RedisError {
 
     /// The stable reason.
     #[must_use]
-    pub const fn reason(&self) -> &'static str {
+    pub const fn reason(&self) -> Reason {
         match self {
             Self::Address(_) | Self::Unreachable { .. } | Self::Tls { .. } | Self::Here(_) => {
-                "REDIS_UNREACHABLE"
+                Reason::RedisUnreachable
             }
-            Self::Login { .. } => "REDIS_LOGIN_REFUSED",
-            Self::Evicts { .. } => "REDIS_EVICTS",
-            Self::Full { .. } => "REDIS_FULL",
-            Self::Cluster { .. } | Self::Refuses { .. } | Self::FencedOff { .. } => "REDIS_REFUSES",
+            Self::Login { .. } => Reason::RedisLoginRefused,
+            Self::Evicts { .. } => Reason::RedisEvicts,
+            Self::Full { .. } => Reason::RedisFull,
+            Self::Cluster { .. } | Self::Refuses { .. } | Self::FencedOff { .. } => {
+                Reason::RedisRefuses
+            }
         }
     }
 }

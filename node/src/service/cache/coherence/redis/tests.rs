@@ -47,13 +47,13 @@ async fn refusal(says: &'static str) -> RedisError {
 #[tokio::test]
 async fn what_is_wrong_with_a_server_is_told_apart() {
     let wrong = refusal("-WRONGPASS invalid username-password pair\r\n+OK\r\n$0\r\n\r\n").await;
-    assert_eq!(wrong.reason(), "REDIS_LOGIN_REFUSED");
+    assert_eq!(wrong.reason().as_str(), "REDIS_LOGIN_REFUSED");
     let evicts = "+OK\r\n+OK\r\n$33\r\nmaxmemory_policy:allkeys-lru\r\n#\r\n\r\n";
-    assert_eq!(refusal(evicts).await.reason(), "REDIS_EVICTS");
+    assert_eq!(refusal(evicts).await.reason().as_str(), "REDIS_EVICTS");
     let loading = "-LOADING Redis is loading the dataset in memory\r\n+OK\r\n$0\r\n\r\n";
-    assert_eq!(refusal(loading).await.reason(), "REDIS_REFUSES");
+    assert_eq!(refusal(loading).await.reason().as_str(), "REDIS_REFUSES");
     assert_eq!(
-        refusal("HTTP/1.1 400\r\n").await.reason(),
+        refusal("HTTP/1.1 400\r\n").await.reason().as_str(),
         "REDIS_UNREACHABLE"
     );
     let quotes =

@@ -5,51 +5,22 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::Frame;
-use tonic::{Code, Status, body::Body};
+use tonic::{Status, body::Body};
 
-use super::limits::{Allowance, Charge};
-use crate::error::fault::Fault;
-
-/// Smaller answers are never dropped: they take less than their call does.
-pub const LARGE_ANSWER_BYTES: usize = 8 << 10;
-
-/// An answer that keeps `charge` for as long as any part of it lives.
-pub fn charged(answer: Bytes, charge: impl Send + 'static) -> Bytes {
-    struct Charged<T> {
-        answer: Bytes,
-        _charge: T,
-    }
-    impl<T> AsRef<[u8]> for Charged<T> {
-        fn as_ref(&self) -> &[u8] {
-            &self.answer
-        }
-    }
-    Bytes::from_owner(Charged {
-        answer,
-        _charge: charge,
-    })
-}
-
-/// Takes the place of an answer that has no room.
-#[must_use]
-pub fn answer_dropped() -> Fault {
-    let words = "the answer was dropped, because too many are unread; the call may have taken effect: read answers, and ask for less at a time";
-    Fault::new(Code::Unknown, "UNKNOWN_OUTCOME", words)
-}
+use crate::auth::{Caller, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged};
 
 /// The answers of a call.
 pub(super) struct Unsent {
     pub(super) inner: Body,
     /// None if no answer may be dropped: a caller at its limit still hears of its sessions.
-    pub(super) allowance: Option<Arc<Allowance>>,
-    /// A call counts until its answer has gone.
+    pub(super) payer: Option<Caller>,
+    /// A call or a stream counts until its answer has gone.
     pub(super) _call: Option<Charge>,
 }
 
@@ -66,11 +37,11 @@ impl http_body::Body for Unsent {
             other => return Poll::Ready(other),
         };
         let length = frame.data_ref().map_or(0, Bytes::len);
-        let payer = self.allowance.as_ref();
+        let payer = self.payer.as_ref();
         let Some(payer) = payer.filter(|_| length >= LARGE_ANSWER_BYTES) else {
             return Poll::Ready(Some(Ok(frame)));
         };
-        Poll::Ready(Some(match payer.unsent(length) {
+        Poll::Ready(Some(match payer.hold_unsent(length) {
             Ok(charge) => Ok(frame.map_data(|answer| charged(answer, charge))),
             Err(_) => {
                 self.inner = Body::empty();
@@ -91,11 +62,24 @@ mod tests {
     use http_body_util::{BodyExt as _, Full};
 
     use super::*;
-    use crate::{auth::limits::Limits, process::config::CallerLimits};
+    use crate::{auth::tests::limited, process::config::CallerLimits};
+
+    /// Else gRPC's own libraries report a broken stream, and not the refusal.
+    #[test]
+    fn a_refusal_before_a_stream_begins_ends_with_its_head() {
+        let refusal = Unsent {
+            inner: Status::unavailable("not ready")
+                .into_http::<Body>()
+                .into_body(),
+            payer: None,
+            _call: None,
+        };
+        assert!(http_body::Body::is_end_stream(&refusal));
+    }
 
     #[tokio::test]
     async fn unread_answers_use_up_their_callers_bytes() {
-        let limits = Limits::new(CallerLimits {
+        let greedy = limited(CallerLimits {
             requests_per_second: None,
             streams: 1,
             sessions: 1,
@@ -104,7 +88,7 @@ mod tests {
         let answer = async |bytes: usize| {
             let mut body = Unsent {
                 inner: Body::new(Full::new(Bytes::from(vec![0; bytes]))),
-                allowance: Some(limits.of(&"greedy".into())),
+                payer: Some(greedy.clone()),
                 _call: None,
             };
             body.frame().await.unwrap().unwrap()

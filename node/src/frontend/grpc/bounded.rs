@@ -6,7 +6,6 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll, ready},
 };
 
@@ -16,12 +15,13 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use prost_reflect::MessageDescriptor;
 use tonic::{Status, body::Body};
 
-use super::{
-    checked::HEAD_BYTES,
-    limits::{Allowance, Charge},
+use crate::{
+    auth::{Caller, Charge, Declaration},
+    error::fault::Fault,
 };
-use crate::net::transport::MAX_CACHE_MESSAGE_BYTES;
 
+/// Before each message: whether it is compressed, and its length.
+const HEAD_BYTES: usize = 5;
 /// Items of all lists and maps in one message: twice what a full publish with all its headers has.
 const MAX_ITEMS: usize = 131_072;
 /// An item takes two bytes at least, so a message of this length cannot have too many.
@@ -31,8 +31,12 @@ const HARMLESS_BYTES: usize = 2 * MAX_ITEMS;
 pub(super) struct Bounded {
     inner: Body,
     kind: MessageDescriptor,
-    /// Pays for large messages while they arrive.
-    allowance: Option<Arc<Allowance>>,
+    declaration: &'static Declaration,
+    /// Pays for messages while they arrive; none if the node does not ask who calls.
+    payer: Option<Caller>,
+    /// Of the message that is arriving.
+    charge: Option<Charge>,
+    has_begun: bool,
     state: State,
 }
 
@@ -43,11 +47,12 @@ enum State {
         seen: usize,
     },
     /// It needs no look: it is short, or so long that its service refuses it by its head.
-    Passing { left: usize },
+    Passing {
+        left: usize,
+    },
     Copying {
         message: Vec<u8>,
         length: usize,
-        _charge: Option<Charge>,
     },
 }
 
@@ -62,12 +67,16 @@ impl Bounded {
     pub(super) const fn new(
         inner: Body,
         kind: MessageDescriptor,
-        allowance: Option<Arc<Allowance>>,
+        declaration: &'static Declaration,
+        payer: Option<Caller>,
     ) -> Self {
         Self {
             inner,
             kind,
-            allowance,
+            declaration,
+            payer,
+            charge: None,
+            has_begun: false,
             state: State::START,
         }
     }
@@ -82,8 +91,8 @@ impl Bounded {
                         data.advance(1);
                     }
                     if *seen == HEAD_BYTES {
-                        let [_, length @ ..] = *bytes;
-                        self.state = self.begin(u32::from_be_bytes(length) as usize)?;
+                        let [flag, length @ ..] = *bytes;
+                        self.state = self.begin(flag, u32::from_be_bytes(length) as usize)?;
                     }
                 }
                 State::Passing { left } => {
@@ -91,18 +100,16 @@ impl Bounded {
                     data.advance(passed);
                     *left -= passed;
                     if *left == 0 {
-                        self.state = State::START;
+                        (self.state, self.charge) = (State::START, None);
                     }
                 }
-                State::Copying {
-                    message, length, ..
-                } => {
+                State::Copying { message, length } => {
                     let (own, rest) = data.split_at(data.len().min(*length - message.len()));
                     message.extend_from_slice(own);
                     data = rest;
                     if message.len() == *length {
                         check(&self.kind, message)?;
-                        self.state = State::START;
+                        (self.state, self.charge) = (State::START, None);
                     }
                 }
             }
@@ -110,16 +117,31 @@ impl Bounded {
         Ok(())
     }
 
-    fn begin(&self, length: usize) -> Result<State, Status> {
-        if length <= HARMLESS_BYTES || length > MAX_CACHE_MESSAGE_BYTES {
+    fn begin(&mut self, flag: u8, length: usize) -> Result<State, Fault> {
+        let is_second = std::mem::replace(&mut self.has_begun, true);
+        if length > self.declaration.max_request_bytes {
             return Ok(State::Passing { left: length });
         }
-        let charge = self.allowance.as_ref().map(|own| own.arriving(length));
-        Ok(State::Copying {
-            _charge: charge.transpose()?,
-            message: Vec::new(),
-            length,
-        })
+        match &self.payer {
+            Some(payer) if !self.declaration.shape.streams_requests => {
+                if flag != 0 {
+                    let words = "must be identity: send messages as they are";
+                    return Err(Fault::invalid("grpc-encoding", words));
+                }
+                if is_second {
+                    let words = "must be one: this method takes no stream";
+                    return Err(Fault::invalid("message", words));
+                }
+                self.charge = payer.hold_request(self.declaration, length)?;
+            }
+            Some(payer) if length > HARMLESS_BYTES => self.charge = payer.hold_arriving(length)?,
+            Some(_) | None => {}
+        }
+        if length <= HARMLESS_BYTES {
+            return Ok(State::Passing { left: length });
+        }
+        let message = Vec::new();
+        Ok(State::Copying { message, length })
     }
 }
 
@@ -182,7 +204,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::auth::rpcs::Rpcs;
+    use crate::service::queues::entry::Queues;
 
     /// Sends an empty message, a small one and this one, in parts of that size.
     fn passes(request: &PublishRequest, part: usize) -> bool {
@@ -196,9 +218,12 @@ mod tests {
             wire.extend(u32::try_from(message.encoded_len()).unwrap().to_be_bytes());
             message.encode(&mut wire).unwrap();
         }
-        let rpcs = Rpcs::declared().unwrap();
-        let rpc = rpcs.get("lockstep.queue.v1.QueueService/Publish").unwrap();
-        let mut body = Bounded::new(Body::empty(), rpc.request.clone(), None);
+        static PUBLISH: Declaration = Declaration {
+            max_request_bytes: usize::MAX,
+            ..Queues::Publish.declaration
+        };
+        let kind = PUBLISH.descriptor().unwrap().input();
+        let mut body = Bounded::new(Body::empty(), kind, &PUBLISH, None);
         wire.chunks(part).all(|part| body.take(part).is_ok())
     }
 

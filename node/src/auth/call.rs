@@ -1,0 +1,205 @@
+//! A call of an operation, from the check of its right to its end.
+//!
+//! Invariants: once the rules have changed, nothing more is sent on a stream before its right is checked again.
+//! Administration is audited however it ends, even if its caller does not wait for the result.
+
+use std::{
+    pin::Pin,
+    sync::atomic::{AtomicBool, Ordering},
+    task::{Context, Poll, ready},
+};
+
+use futures::{Stream, StreamExt as _, stream::BoxStream};
+use lockstep_model::rule::Verb;
+use prost::Message;
+use serde_json::Value;
+use tokio::sync::watch;
+use tonic::{Code, Status};
+
+use super::{
+    caller::{Access, AuditGuard, Caller},
+    declaration::{Declaration, Need, Scope},
+    limits::Charge,
+    redaction::{MAX_SHOWN_BYTES, redacted},
+    rules::Rules,
+};
+use crate::error::{fault::Fault, reason::Reason};
+
+/// A call that has its right. Only an operation that has one runs.
+pub struct Call {
+    access: Access,
+    /// Set until the body has asked for the access, if it has to.
+    is_unchecked: AtomicBool,
+    /// The request counts as in flight until the result, or the end of a stream of responses.
+    bytes: Option<Charge>,
+    audit: AuditGuard,
+    /// Of a stream of responses, if callers are known.
+    right: Option<Right>,
+}
+
+impl Call {
+    /// Checks the right and the size of a request. For a stream of requests, `request` is empty.
+    ///
+    /// # Errors
+    /// If the caller lacks the right, or has too many bytes in flight.
+    pub fn begin<M: Message + Clone + 'static>(
+        caller: &Caller,
+        declaration: &Declaration,
+        scope: Scope<M>,
+        request: &M,
+    ) -> Result<Self, Fault> {
+        let Declaration { verb, shape, .. } = *declaration;
+        let mut call = Self {
+            access: caller.access(declaration.service, declaration.method),
+            is_unchecked: AtomicBool::new(declaration.is_checked_by_body),
+            bytes: None,
+            audit: AuditGuard::NONE,
+            right: None,
+        };
+        let Some(known) = caller.known() else {
+            return Ok(call);
+        };
+        if !shape.streams_requests {
+            let length = request.encoded_len();
+            // Padding must not keep administration out of the audit log.
+            if verb == Verb::Admin && length > MAX_SHOWN_BYTES {
+                let words = format!("must have at most {MAX_SHOWN_BYTES} bytes");
+                return Err(Fault::invalid("message", words));
+            }
+            call.bytes = caller.hold_request(declaration, length)?;
+        }
+        if shape.streams_responses {
+            let (access, request) = (call.access.clone(), request.clone());
+            // Subscribed before the check, so that no change falls between the two.
+            call.right = Some(Right {
+                changes: known.gate.rules.subscribe(),
+                access,
+                check: Box::new(move |access| scope(&request, &Need { access, verb })),
+                _bytes: call.bytes.take(),
+            });
+        }
+        let access = &call.access;
+        scope(request, &Need { access, verb })?;
+        if verb == Verb::Admin || caller.is_audited() {
+            let method = declaration.descriptor();
+            call.audit = access.audit(|| match method.filter(|_| !shape.streams_requests) {
+                Some(method) => redacted(&method.input(), &request.encode_to_vec()),
+                None => Value::Null,
+            });
+        }
+        Ok(call)
+    }
+
+    /// Who calls, and over which connection.
+    #[must_use]
+    pub fn caller(&self) -> &Caller {
+        &self.access
+    }
+
+    /// For the checks that the request alone does not allow.
+    #[must_use]
+    pub fn access(&self) -> &Access {
+        self.is_unchecked.store(false, Ordering::Relaxed);
+        &self.access
+    }
+
+    /// Audits the body's result, and withholds it if the body has skipped its checks.
+    ///
+    /// # Errors
+    /// Then, and if the body has failed.
+    pub fn finish<T, E: Failure>(&mut self, mut result: Result<T, E>) -> Result<T, E> {
+        if result.is_ok() && *self.is_unchecked.get_mut() {
+            let words =
+                "nobody has checked whether you may do this: that is a mistake in this node";
+            result = Err(Fault::permission_denied(words).into());
+        }
+        std::mem::replace(&mut self.audit, AuditGuard::NONE).finish(&result);
+        result
+    }
+
+    /// Has a stream of responses end with the right to it.
+    #[must_use]
+    pub fn authorize<T>(self, Responses(inner): Responses<T>) -> AuthorizedStream<T> {
+        AuthorizedStream {
+            inner: Some(inner),
+            right: self.right,
+        }
+    }
+}
+
+/// How an operation fails: with a [`Fault`], or with the [`Status`] of a client's stream.
+pub trait Failure: From<Fault> {
+    /// For the audit log.
+    fn code(&self) -> Code;
+}
+
+impl Failure for Fault {
+    fn code(&self) -> Code {
+        self.code
+    }
+}
+
+impl Failure for Status {
+    fn code(&self) -> Code {
+        Self::code(self)
+    }
+}
+
+/// A stream of responses, as an operation's body returns it.
+pub struct Responses<T>(BoxStream<'static, Result<T, Status>>);
+
+impl<T> Responses<T> {
+    /// Erases the type of a stream.
+    pub fn new(stream: impl Stream<Item = Result<T, Status>> + Send + 'static) -> Self {
+        Self(Box::pin(stream))
+    }
+}
+
+type Check = Box<dyn Fn(&Access) -> Result<(), Fault> + Send + Sync>;
+
+/// The right to a stream of responses.
+struct Right {
+    changes: watch::Receiver<Rules>,
+    access: Access,
+    check: Check,
+    _bytes: Option<Charge>,
+}
+
+impl Right {
+    /// Checks it again if the rules have changed, or the token has expired.
+    fn recheck(&mut self) -> Result<(), Fault> {
+        let has_expired = |known: &super::caller::Known| known.identity.has_expired();
+        if !self.changes.has_changed().unwrap_or_default()
+            && !self.access.known().is_some_and(has_expired)
+        {
+            return Ok(());
+        }
+        self.changes.mark_unchanged();
+        (self.check)(&self.access)
+    }
+}
+
+/// A stream of responses that ends with an error once its caller has lost the right to it.
+pub struct AuthorizedStream<T> {
+    /// None after that error.
+    inner: Option<BoxStream<'static, Result<T, Status>>>,
+    right: Option<Right>,
+}
+
+impl<T> Stream for AuthorizedStream<T> {
+    type Item = Result<T, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Some(inner) = &mut self.inner else {
+            return Poll::Ready(None);
+        };
+        let next = ready!(inner.poll_next_unpin(cx));
+        let Some(Err(fault)) = self.right.as_mut().map(Right::recheck) else {
+            return Poll::Ready(next);
+        };
+        self.inner = None;
+        // Not a denial: what is withheld may be the response to something that was done.
+        let fault = Fault::unavailable(Reason::Reauthenticate, fault.message);
+        Poll::Ready(Some(Err(fault.into())))
+    }
+}

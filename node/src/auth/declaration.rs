@@ -1,0 +1,119 @@
+//! What an operation declares: the right that it needs, and how it counts against its caller's limits.
+//!
+//! Invariant: a request that should name something and does not needs the right to everything.
+
+use std::sync::LazyLock;
+
+use lockstep_model::rule::{Service, Verb, What};
+use prost_reflect::{DescriptorPool, MethodDescriptor};
+
+use super::caller::Access;
+use crate::error::fault::Fault;
+
+/// The descriptors of all our protos. They were generated together with the code, so they decode.
+pub static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    DescriptorPool::decode(lockstep_proto::FILE_DESCRIPTOR_SET).unwrap_or_default()
+});
+
+/// Whether the requests and the responses of an operation are streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shape {
+    /// The client sends a stream.
+    pub streams_requests: bool,
+    /// The node sends a stream.
+    pub streams_responses: bool,
+}
+
+/// See the module.
+#[derive(Clone, Copy, Debug)]
+pub struct Declaration {
+    /// `package.Service/Method`.
+    pub path: &'static str,
+    /// The method alone, for the audit log.
+    pub method: &'static str,
+    /// The service of the right that it needs.
+    pub service: Service,
+    /// The verb of that right.
+    pub verb: Verb,
+    /// Which sides stream.
+    pub shape: Shape,
+    /// Size of the largest request, in protobuf.
+    pub max_request_bytes: usize,
+    /// It counts against the caller's rate.
+    pub is_paced: bool,
+    /// Its result is withheld unless its body has asked for [`super::Call::access`].
+    pub is_checked_by_body: bool,
+}
+
+impl Declaration {
+    /// For what keeps or gives back what a caller holds, which must work for a caller over its rate too.
+    #[must_use]
+    pub const fn unpaced(mut self) -> Self {
+        self.is_paced = false;
+        self
+    }
+
+    /// For what the request alone does not tell: who owns a session, or what the messages of a stream name.
+    #[must_use]
+    pub const fn checked_by_body(mut self) -> Self {
+        self.is_checked_by_body = true;
+        self
+    }
+
+    /// The method in the protos; none if they lack it.
+    #[must_use]
+    pub fn descriptor(&self) -> Option<MethodDescriptor> {
+        let (service, _) = self.path.split_once('/')?;
+        let service = DESCRIPTORS.get_service_by_name(service)?;
+        service.methods().find(|one| one.name() == self.method)
+    }
+}
+
+/// Says on which names a request of type `M` needs its operation's right.
+pub type Scope<M> = fn(&M, &Need<'_>) -> Result<(), Fault>;
+
+/// Checks a caller's right. Each method fails if the caller lacks it.
+pub struct Need<'a> {
+    pub(super) access: &'a Access,
+    pub(super) verb: Verb,
+}
+
+impl Need<'_> {
+    /// No right: every known caller may do it.
+    pub fn nothing(&self) -> Result<(), Fault> {
+        self.access.check_proof()
+    }
+
+    /// On any one name: for the caller's own session, or figures without names.
+    pub fn any(&self) -> Result<(), Fault> {
+        self.access.check(self.verb, &What::Something)
+    }
+
+    /// On everything that the service has.
+    pub fn all(&self) -> Result<(), Fault> {
+        self.access.check(self.verb, &What::All)
+    }
+
+    /// On this name.
+    pub fn name(&self, name: &str) -> Result<(), Fault> {
+        match name {
+            "" => self.all(),
+            name => self.access.check(self.verb, &What::Name(name.as_bytes())),
+        }
+    }
+
+    /// On each of these names.
+    pub fn names<'n>(&self, names: impl IntoIterator<Item = &'n String>) -> Result<(), Fault> {
+        let mut names = names.into_iter().peekable();
+        if names.peek().is_none() {
+            return self.all();
+        }
+        names.try_for_each(|name| self.name(name))
+    }
+
+    /// On all names with this prefix.
+    pub fn prefix(&self, prefix: &str) -> Result<(), Fault> {
+        self.access
+            .check(self.verb, &What::Prefix(prefix.as_bytes()))
+    }
+}

@@ -1,0 +1,214 @@
+//! Every gRPC call from a client: finds its method, identifies and admits its caller, counts it and times it.
+//!
+//! Invariant: a call that is refused here has cost nothing, and its request was not decoded.
+
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use futures::future::BoxFuture;
+use http_body_util::{BodyExt as _, Limited};
+use lockstep_proto::API_VERSION;
+use tokio::time::timeout;
+use tonic::{Code, Status, body::Body, service::Routes};
+use tower::{Service, ServiceExt as _};
+
+use super::{
+    bounded::Bounded,
+    methods::{Method, Methods},
+    unsent::Unsent,
+};
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    net::transport::origin::Remote,
+    service::Services,
+    telemetry::{metrics, traces::Span},
+};
+
+/// Calls that may wait for their answer at once on a node: each costs memory. Streams count until
+/// they are open; how many of those a connection may have is bounded by the transport.
+const MAX_CALLS: usize = 65_536;
+/// How much of a refused request is read. Few messages are larger.
+const MAX_DISCARDED_BYTES: usize = 1 << 20;
+/// How long its refusal waits for that: clients send head and message together.
+const DISCARD_LIMIT: Duration = Duration::from_secs(1);
+
+/// The service of the client port. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Dispatcher(Arc<Shared>);
+
+struct Shared {
+    methods: Methods,
+    /// Health and reflection. It also refuses what does not exist.
+    for_anyone: Routes,
+    services: Services,
+    running: AtomicUsize,
+}
+
+impl Dispatcher {
+    pub(super) fn new(methods: Methods, for_anyone: Routes, services: Services) -> Self {
+        Self(Arc::new(Shared {
+            methods,
+            for_anyone,
+            services,
+            running: AtomicUsize::new(0),
+        }))
+    }
+}
+
+/// Counts a running call for as long as it lives.
+struct Running<'a>(&'a AtomicUsize);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Service<http::Request<Body>> for Dispatcher {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let shared = Arc::clone(&self.0);
+        Box::pin(async move {
+            let response = shared.dispatch(request).await;
+            Ok(response.unwrap_or_else(|fault| Status::from(fault).into_http()))
+        })
+    }
+}
+
+impl Shared {
+    async fn dispatch(&self, request: http::Request<Body>) -> Result<http::Response<Body>, Fault> {
+        let remote = Remote::of(request.extensions());
+        remote.origin.is_private()?;
+        self.services.entry.check_addressee(request.headers())?;
+        let path = request.uri().path().trim_start_matches('/');
+        let Some(method) = self.methods.get(path) else {
+            // Strangers must not use up the calls of the whole node.
+            return Box::pin(serve_anyone(self.for_anyone.clone(), remote, request)).await;
+        };
+        let _running = Running(&self.running);
+        if self.running.fetch_add(1, Ordering::Relaxed) >= MAX_CALLS {
+            let words =
+                format!("{MAX_CALLS} calls are running on this node: try another, or later");
+            return Err(Fault::unavailable(Reason::Overloaded, words));
+        }
+        self.serve(method, &remote, request).await
+    }
+
+    async fn serve(
+        &self,
+        method: &Method,
+        remote: &Remote,
+        request: http::Request<Body>,
+    ) -> Result<http::Response<Body>, Fault> {
+        let (declaration, authorizer) = (method.declaration, &self.services.authorizer);
+        let (head, body) = request.into_parts();
+        let identifying = authorizer.identify_bearer(remote, &head.headers, declaration.method);
+        let mut caller = identifying.await?;
+        if !head.headers.contains_key(API_VERSION.0) {
+            caller = caller.unversioned();
+        }
+        let open = match caller.admit(declaration) {
+            Ok(open) => open,
+            Err(fault) => {
+                if !declaration.shape.streams_requests {
+                    Box::pin(discard(body)).await;
+                }
+                return Err(fault);
+            }
+        };
+        let payer = authorizer.authenticates().then(|| caller.clone());
+        let body = Bounded::new(body, method.request.clone(), declaration, payer.clone());
+        let (began, span) = (
+            Instant::now(),
+            Span::of_call(declaration.path, &head.headers),
+        );
+        let request = http::Request::from_parts(head, Body::new(body));
+        let response = blame_the_caller(span.around((method.handler)(caller, request)).await);
+        let code = count(declaration.path, &response, began);
+        if code != Code::Ok {
+            span.fail(code.description());
+            tracing::debug!(method = declaration.path, ?code, "call refused");
+        }
+        if payer.is_none() {
+            return Ok(response);
+        }
+        Ok(response.map(|inner| {
+            Body::new(Unsent {
+                inner,
+                payer: payer.filter(|_| declaration.is_paced),
+                _call: open,
+            })
+        }))
+    }
+}
+
+/// Reads a refused request to its end. HTTP/2 would count frames that arrive after the answer as protocol errors, and
+/// close the connection, with all other calls on it, after a few hundred.
+async fn discard(body: Body) {
+    let mut body = Limited::new(body, MAX_DISCARDED_BYTES);
+    let reading = async { while let Some(Ok(_)) = body.frame().await {} };
+    let _late = timeout(DISCARD_LIMIT, reading).await;
+}
+
+/// Answers a call that needs no identity, within its connection's budget.
+async fn serve_anyone(
+    routes: Routes,
+    remote: Remote,
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, Fault> {
+    let Ok(permit) = Arc::clone(&remote.budget.open_calls).try_acquire_owned() else {
+        let words = "this connection has too many calls of health and reflection open: end some";
+        return Err(Fault::unavailable(Reason::Overloaded, words));
+    };
+    let method = request.uri().path().trim_start_matches('/').to_owned();
+    let began = Instant::now();
+    let Ok(response) = routes.oneshot(request).await;
+    let response = blame_the_caller(response);
+    count(&method, &response, began);
+    // The answer may be a stream, which keeps the permit.
+    Ok(response.map(|body| {
+        Body::new(body.map_err(move |status| {
+            let _held = &permit;
+            status
+        }))
+    }))
+}
+
+/// Counts an answered call, and gives its code.
+fn count(method: &str, response: &http::Response<Body>, began: Instant) -> Code {
+    let code = response.headers().get(Status::GRPC_STATUS);
+    let code = code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
+    // Anyone can invent paths; metrics have a series only for methods that exist.
+    let known = if code == Code::Unimplemented {
+        "unknown"
+    } else {
+        method
+    };
+    metrics::get().call(known, code, began.elapsed().as_secs_f64());
+    code
+}
+
+/// Replaces the answer to bytes that are no message.
+fn blame_the_caller(response: http::Response<Body>) -> http::Response<Body> {
+    let fault = Status::from_header_map(response.headers())
+        .filter(|status| matches!(status.code(), Code::Internal | Code::OutOfRange))
+        .and_then(|status| Fault::undecodable(status.message()));
+    match fault {
+        Some(fault) => Status::from(fault).into_http(),
+        None => response,
+    }
+}

@@ -1,0 +1,172 @@
+//! The parts of a running node, and how the listeners, which open before the node is in a cluster, reach them.
+//!
+//! Invariant: until the node serves, every call is refused with what the node waits for.
+
+use std::{
+    ops::Deref,
+    sync::{Arc, OnceLock},
+};
+
+use http::HeaderMap;
+use lockstep_proto::cluster::v1::NodeLifecycle;
+use tonic::Code;
+
+use crate::{
+    cluster::{formation::Lobby, router::Router, status},
+    error::{fault::Fault, reason::Reason},
+    process::memory::Memory,
+    service::cache::coherence::Cache,
+    storage::Storage,
+};
+
+/// An optional header with the id of the cluster that a call is meant for, as 32 hexadecimal digits.
+const CLUSTER_ID: &str = "lockstep-cluster-id";
+
+/// The parts of a running node. It dereferences to the router, which nearly every user needs.
+pub struct NodeContext {
+    /// Takes requests to their shards' leaders.
+    pub router: Arc<Router>,
+    /// The node's cached lines, and the homes of the keys that it leads.
+    pub cache: Arc<Cache>,
+    /// What it keeps on disk.
+    pub storage: Arc<Storage>,
+    /// What it uses of its memory.
+    pub memory: Arc<Memory>,
+}
+
+impl Deref for NodeContext {
+    type Target = Router;
+
+    fn deref(&self) -> &Router {
+        &self.router
+    }
+}
+
+/// The way in. Cheap to clone.
+#[derive(Clone)]
+pub struct EntryPoint {
+    lobby: Arc<Lobby>,
+    context: Arc<OnceLock<Arc<NodeContext>>>,
+}
+
+impl EntryPoint {
+    /// Closed until [`EntryPoint::open`].
+    #[must_use]
+    pub fn new(lobby: Arc<Lobby>) -> Self {
+        Self {
+            lobby,
+            context: Arc::default(),
+        }
+    }
+
+    /// There is a cluster now.
+    pub fn open(&self, context: Arc<NodeContext>) {
+        // A second call would be a mistake in start-up; the first wins.
+        let _ = self.context.set(context);
+    }
+
+    /// The router.
+    ///
+    /// # Errors
+    /// If there is none yet, with what the node waits for.
+    pub fn router(&self) -> Result<Arc<Router>, Fault> {
+        Ok(Arc::clone(&self.running()?.router))
+    }
+
+    /// All parts of the node.
+    ///
+    /// # Errors
+    /// As [`Self::router`].
+    pub fn context(&self) -> Result<Arc<NodeContext>, Fault> {
+        self.running().cloned()
+    }
+
+    fn running(&self) -> Result<&Arc<NodeContext>, Fault> {
+        self.context.get().ok_or_else(|| {
+            Fault::unavailable(
+                Reason::NotInCluster,
+                format!(
+                    "this node is not part of a cluster yet: it waits for {}",
+                    self.lobby.waiting_for()
+                ),
+            )
+        })
+    }
+
+    /// Refuses a call that is meant for another cluster: the address may have changed hands since the caller looked.
+    ///
+    /// # Errors
+    /// If so.
+    pub fn check_addressee(&self, headers: &HeaderMap) -> Result<(), Fault> {
+        let Some(meant) = headers.get(CLUSTER_ID) else {
+            return Ok(());
+        };
+        let own = self.running()?.directory().cluster.to_string();
+        if meant.as_bytes().eq_ignore_ascii_case(own.as_bytes()) {
+            return Ok(());
+        }
+        let words = format!(
+            "this node belongs to cluster {own}, but the call is meant for {meant:?}: find out where that cluster's nodes are now"
+        );
+        Err(Fault::new(Code::FailedPrecondition, Reason::OtherCluster, words).with("cluster", own))
+    }
+
+    /// What this node says of itself.
+    #[must_use]
+    pub fn own_status(&self) -> status::Own {
+        status::Own {
+            ready: self.ready(),
+            security: self.lobby.security(),
+            space: self.lobby.storage().space(),
+        }
+    }
+
+    /// Checks that every node encrypts its disk. That then stays so: such nodes let no other kind join.
+    ///
+    /// # Errors
+    /// If one does not, or does not answer.
+    pub async fn demand_encryption(&self) -> Result<(), Fault> {
+        let nodes = status::cluster(&*self.router()?, self.own_status())
+            .await
+            .nodes;
+        for node in nodes
+            .iter()
+            .filter(|node| node.lifecycle() != NodeLifecycle::Lost)
+        {
+            let name = &node.name;
+            let silent = || {
+                Fault::unavailable(
+                    Reason::NodeUnreachable,
+                    format!("{name} does not say whether it encrypts its disk: try again"),
+                )
+            };
+            if node
+                .security
+                .as_ref()
+                .ok_or_else(silent)?
+                .encryption_key_id
+                .is_empty()
+            {
+                return Err(Fault::invalid(
+                    "settings.require_encryption",
+                    format!("{name} does not encrypt its disk: see encryption_key_file"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether this node is ready to serve.
+    ///
+    /// # Errors
+    /// With what is missing.
+    pub fn ready(&self) -> Result<(), status::NotReady> {
+        if let Some(why) = self.lobby.storage().not_writing() {
+            return Err(why);
+        }
+        match self.context.get() {
+            Some(node) => status::ready(node),
+            None => Err(format!("waiting for {}", self.lobby.waiting_for())),
+        }
+    }
+}

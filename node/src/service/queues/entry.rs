@@ -1,0 +1,90 @@
+//! The operations on queues, and the rights that they need.
+//!
+//! Invariant: whoever sends dead letters to another queue needs the right to that queue too.
+
+use lockstep_proto::queue::v1 as pb;
+
+use super::{readable, service::QueueServer};
+use crate::{
+    auth::{Caller, Need, Service},
+    error::fault::Fault,
+    net::transport::MAX_PUBLISH_MESSAGE_BYTES,
+    service::operation::operations,
+};
+
+operations! {
+    /// The entry to the queues. Cheap to clone.
+    pub struct Queues(QueueServer);
+    grpc = "lockstep.queue.v1.QueueService", rights = Queue, max_request_bytes = MAX_PUBLISH_MESSAGE_BYTES;
+
+    unary CreateQueue create_queue(pb::CreateQueueRequest) -> pb::CreateQueueResponse:
+        Admin, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref());
+    unary UpdateQueue update_queue(pb::UpdateQueueRequest) -> pb::UpdateQueueResponse:
+        Admin, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref());
+    unary DeleteQueue delete_queue(pb::DeleteQueueRequest) -> pb::DeleteQueueResponse:
+        Admin, |it, need| need.name(&it.name);
+    unary GetQueue get_queue(pb::GetQueueRequest) -> pb::GetQueueResponse:
+        Read, |it, need| need.name(&it.name);
+    unary ListQueues list_queues(pb::ListQueuesRequest) -> pb::ListQueuesResponse:
+        Read, |_, need| need.all();
+
+    unary Publish publish(pb::PublishRequest) -> pb::PublishResponse:
+        Use, |it, need| need.name(&it.queue);
+    bidirectional PublishStream publish_stream(pb::PublishStreamRequest) -> pb::PublishStreamResponse:
+        Use, |_, need| need.any(), checked_by_body;
+    unary CloseProducer close_producer(pb::CloseProducerRequest) -> pb::CloseProducerResponse:
+        Use, |it, need| need.name(&it.queue);
+
+    bidirectional Consume consume(pb::ConsumeRequest) -> pb::ConsumeResponse:
+        Use, |_, need| need.any(), checked_by_body;
+    unary Receive receive(pb::ReceiveRequest) -> pb::ReceiveResponse:
+        Use, |it, need| need.name(&it.queue);
+    unary Settle settle(pb::SettleRequest) -> pb::SettleResponse:
+        Use, |it, need| need.name(&it.queue), unpaced;
+
+    unary Peek peek(pb::PeekRequest) -> pb::PeekResponse:
+        Read, |it, need| need.name(&it.queue);
+    unary Purge purge(pb::PurgeRequest) -> pb::PurgeResponse:
+        Admin, |it, need| need.name(&it.queue);
+    unary Redrive redrive(pb::RedriveRequest) -> pb::RedriveResponse:
+        Admin, |it, need| need.name(&it.queue);
+    unary RedriveDeadLetter redrive_dead_letter(pb::RedriveDeadLetterRequest) -> pb::RedriveDeadLetterResponse:
+        Admin, |it, need| need.name(&it.queue);
+    unary DeleteDeadLetter delete_dead_letter(pb::DeleteDeadLetterRequest) -> pb::DeleteDeadLetterResponse:
+        Admin, |it, need| need.name(&it.queue);
+    unary PurgeDeadLetters purge_dead_letters(pb::PurgeDeadLettersRequest) -> pb::PurgeDeadLettersResponse:
+        Admin, |it, need| need.name(&it.queue);
+}
+
+impl Queues {
+    /// Lists up to `limit` queues that the caller may read, whose names begin with `prefix` and sort behind `after`. The
+    /// page's token is the next `after`.
+    ///
+    /// # Errors
+    /// If the caller is over a limit, `after` is no name, or the meta shard has no leader.
+    pub async fn list_readable(
+        &self,
+        caller: &Caller,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<pb::ListQueuesResponse, Fault> {
+        let _open = caller.admit(&Self::ListQueues.declaration)?;
+        caller.check_proof()?;
+        let access = caller.access(Service::Queue, "ListQueues");
+        let router = self.0.entry.router()?;
+        Box::pin(readable::list(&router, &access, prefix, after, limit)).await
+    }
+}
+
+fn with_dead_letters(
+    need: &Need<'_>,
+    name: &str,
+    settings: Option<&pb::QueueSettings>,
+) -> Result<(), Fault> {
+    need.name(name)?;
+    match settings.map(|settings| settings.dead_letter_queue.as_str()) {
+        None | Some("") => Ok(()),
+        Some(other) => need.name(other),
+    }
+}
