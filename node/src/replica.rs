@@ -260,40 +260,50 @@ impl Replica {
     ///
     /// # Errors
     /// If it does not lead, or loses the lead meanwhile.
-    pub async fn execute(&self, request: Request) -> Result<Response, RequestError> {
-        if !self.leads() {
-            return Err(self.not_leader());
-        }
-        let grows = match &request {
-            Request::Command(command) => command.grows(),
-            Request::Store { .. } => true,
-            Request::Body(_) | Request::Query(_) | Request::KeepAlive(_) | Request::AwaitEnd(_) => {
-                false
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "a declared `Send` is proved once, not at every caller"
+    )]
+    pub fn execute(
+        &self,
+        request: Request,
+    ) -> impl Future<Output = Result<Response, RequestError>> + Send {
+        async move {
+            if !self.leads() {
+                return Err(self.not_leader());
             }
-        };
-        if grows && let Some(refusal) = self.refuses_growth() {
-            return Err(refusal);
-        }
-        match request {
-            Request::Command(command) => {
-                if let Command::Session(SessionCommand::Resume { session }) = &command
-                    && !self.clock.postpone(*session, BootTime::now())
-                {
-                    return Err(RequestError::NoSession);
+            let grows = match &request {
+                Request::Command(command) => command.grows(),
+                Request::Store { .. } => true,
+                Request::Body(_)
+                | Request::Query(_)
+                | Request::KeepAlive(_)
+                | Request::AwaitEnd(_) => false,
+            };
+            if grows && let Some(refusal) = self.refuses_growth() {
+                return Err(refusal);
+            }
+            match request {
+                Request::Command(command) => {
+                    if let Command::Session(SessionCommand::Resume { session }) = &command
+                        && !self.clock.postpone(*session, BootTime::now())
+                    {
+                        return Err(RequestError::NoSession);
+                    }
+                    self.proposer.propose(command).await.map(Response::Reply)
                 }
-                self.proposer.propose(command).await.map(Response::Reply)
-            }
-            Request::Store { command, bodies } => {
-                let stored = Box::pin(self.proposer.store(command, bodies)).await;
-                stored.map(Response::Reply)
-            }
-            Request::Body(body) => Box::pin(self.body(&body)).await.map(Response::Body),
-            Request::Query(query) => Box::pin(self.read(&query)).await.map(Response::Answer),
-            Request::KeepAlive(session) => Box::pin(self.keep_alive(session))
-                .await
-                .map(Response::KeptAlive),
-            Request::AwaitEnd(session) => {
-                Box::pin(self.await_end(session)).await.map(Response::Reply)
+                Request::Store { command, bodies } => {
+                    let stored = Box::pin(self.proposer.store(command, bodies)).await;
+                    stored.map(Response::Reply)
+                }
+                Request::Body(body) => Box::pin(self.body(&body)).await.map(Response::Body),
+                Request::Query(query) => Box::pin(self.read(&query)).await.map(Response::Answer),
+                Request::KeepAlive(session) => Box::pin(self.keep_alive(session))
+                    .await
+                    .map(Response::KeptAlive),
+                Request::AwaitEnd(session) => {
+                    Box::pin(self.await_end(session)).await.map(Response::Reply)
+                }
             }
         }
     }
@@ -340,29 +350,35 @@ impl Replica {
     ///
     /// # Errors
     /// If it does not lead, or no quorum answers in time.
-    pub async fn confirm_leadership(&self) -> Result<(), RequestError> {
-        let began = BootTime::now();
-        let leader = self.raft.metrics().borrow_watched().vote.leader_id;
-        let confirmed = async {
-            let read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
-            read.ok()?;
-            // openraft may have counted an answer for a message that was sent after the answered one.
-            let voters = {
-                let metrics = self.raft.metrics();
-                let metrics = metrics.borrow_watched();
-                if metrics.vote.leader_id != leader {
-                    return None;
-                }
-                let members = metrics.membership_config.membership();
-                members.get_joint_config().clone()
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "a declared `Send` is proved once, not at every caller"
+    )]
+    pub fn confirm_leadership(&self) -> impl Future<Output = Result<(), RequestError>> + Send {
+        async move {
+            let began = BootTime::now();
+            let leader = self.raft.metrics().borrow_watched().vote.leader_id;
+            let confirmed = async {
+                let read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
+                read.ok()?;
+                // openraft may have counted an answer for a message that was sent after the answered one.
+                let voters = {
+                    let metrics = self.raft.metrics();
+                    let metrics = metrics.borrow_watched();
+                    if metrics.vote.leader_id != leader {
+                        return None;
+                    }
+                    let members = metrics.membership_config.membership();
+                    members.get_joint_config().clone()
+                };
+                self.confirmations
+                    .quorum_since(began, leader, &voters)
+                    .await;
+                Some(())
             };
-            self.confirmations
-                .quorum_since(began, leader, &voters)
-                .await;
-            Some(())
-        };
-        let confirmed = timeout(READ_TIMEOUT, confirmed).await;
-        confirmed.ok().flatten().ok_or_else(|| self.not_leader())
+            let confirmed = timeout(READ_TIMEOUT, confirmed).await;
+            confirmed.ok().flatten().ok_or_else(|| self.not_leader())
+        }
     }
 
     async fn keep_alive(&self, session: SessionId) -> Result<Millis, RequestError> {

@@ -133,35 +133,45 @@ impl Router {
     ///
     /// # Errors
     /// If no leader answers in time, or the outcome is unknown and the request not repeatable.
-    pub async fn execute(&self, shard: ShardId, request: &Request) -> Result<Response, RouteError> {
-        check_version(request, || self.directory.version())?;
-        let mut since = Instant::now();
-        let mut began = since;
-        let mut pause = MIN_PAUSE;
-        let mut hint = None;
-        let mut tries = Tries::new(shard, request);
-        loop {
-            let error = match self.attempt(shard, request, hint.take()).await {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
-            };
-            if began.elapsed() > LONG_ATTEMPT {
-                since = Instant::now();
-                pause = MIN_PAUSE;
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "a declared `Send` is proved once, not at every caller"
+    )]
+    pub fn execute(
+        &self,
+        shard: ShardId,
+        request: &Request,
+    ) -> impl Future<Output = Result<Response, RouteError>> + Send {
+        async move {
+            check_version(request, || self.directory.version())?;
+            let mut since = Instant::now();
+            let mut began = since;
+            let mut pause = MIN_PAUSE;
+            let mut hint = None;
+            let mut tries = Tries::new(shard, request);
+            loop {
+                let error = match self.attempt(shard, request, hint.take()).await {
+                    Ok(response) => return Ok(response),
+                    Err(error) => error,
+                };
+                if began.elapsed() > LONG_ATTEMPT {
+                    since = Instant::now();
+                    pause = MIN_PAUSE;
+                }
+                match tries.failed(error) {
+                    Next::Try(leader) => hint = leader,
+                    Next::GiveUp(error) => return Err(error),
+                }
+                if since.elapsed() > PATIENCE {
+                    return Err(tries.late());
+                }
+                if hint.is_none() {
+                    let jitter = rand::rng().random_range(0.5..1.0);
+                    sleep(pause.mul_f64(jitter)).await;
+                    pause = (pause * 2).min(MAX_PAUSE);
+                }
+                began = Instant::now();
             }
-            match tries.failed(error) {
-                Next::Try(leader) => hint = leader,
-                Next::GiveUp(error) => return Err(error),
-            }
-            if since.elapsed() > PATIENCE {
-                return Err(tries.late());
-            }
-            if hint.is_none() {
-                let jitter = rand::rng().random_range(0.5..1.0);
-                sleep(pause.mul_f64(jitter)).await;
-                pause = (pause * 2).min(MAX_PAUSE);
-            }
-            began = Instant::now();
         }
     }
 
@@ -220,10 +230,20 @@ impl Router {
     ///
     /// # Errors
     /// As [`Router::execute`].
-    pub async fn command(&self, shard: ShardId, command: Command) -> Result<Reply, RouteError> {
-        match self.execute(shard, &Request::Command(command)).await? {
-            Response::Reply(reply) => Ok(reply),
-            other => Err(mismatch(&other)),
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "a declared `Send` is proved once, not at every caller"
+    )]
+    pub fn command(
+        &self,
+        shard: ShardId,
+        command: Command,
+    ) -> impl Future<Output = Result<Reply, RouteError>> + Send {
+        async move {
+            match self.execute(shard, &Request::Command(command)).await? {
+                Response::Reply(reply) => Ok(reply),
+                other => Err(mismatch(&other)),
+            }
         }
     }
 
@@ -265,14 +285,20 @@ impl Router {
     ///
     /// # Errors
     /// As [`Router::execute`].
-    pub async fn query(
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "a declared `Send` is proved once, not at every caller"
+    )]
+    pub fn query(
         &self,
         shard: ShardId,
         query: Query,
-    ) -> Result<lockstep_model::Answer, RouteError> {
-        match self.execute(shard, &Request::Query(query)).await? {
-            Response::Answer(answer) => Ok(answer),
-            other => Err(mismatch(&other)),
+    ) -> impl Future<Output = Result<lockstep_model::Answer, RouteError>> + Send {
+        async move {
+            match self.execute(shard, &Request::Query(query)).await? {
+                Response::Answer(answer) => Ok(answer),
+                other => Err(mismatch(&other)),
+            }
         }
     }
 
