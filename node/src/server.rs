@@ -21,6 +21,7 @@ use crate::{
     frontend::{
         grpc, http,
         peer::{MembersOnly, PeerServer, disconnect_removed},
+        redis::{self, RedisInterpreter},
     },
     net::{
         directory::Directory,
@@ -231,9 +232,14 @@ async fn open_listeners(
     let services = Services::new(config, entry, &security.authorizer, stop);
     let serving = grpc::serve(clients, services.clone(), stop.clone());
     tasks.spawn(listener("the listener for clients", serving));
-    let serving = http::serve(health, services, Arc::clone(storage), stop.clone());
+    let serving = http::serve(health, services.clone(), Arc::clone(storage), stop.clone());
     let serving = async { serving.await.map_err(anyhow::Error::new) };
     tasks.spawn(listener("the listener for HTTP", serving));
+    if let Some(address) = config.redis_listen {
+        let acceptor = transport::listen(address, transport::REDIS, shares.front_end, tls).await?;
+        let serving = redis::serve(acceptor, services, stop.clone());
+        tasks.spawn(listener("the listener for Redis", serving));
+    }
     tracing::info!(
         name = config.name,
         version = crate::VERSION,
@@ -305,6 +311,10 @@ async fn start(
         config.timing.leader_lease(),
         config.cache_bytes,
     ));
+    // Also without `redis_listen`: this node may lead a shard that clients of others write to.
+    cache
+        .programs
+        .register(Arc::new(RedisInterpreter::default()));
     let router = Arc::new(Router::new(directory, peers));
     let node = Arc::new(NodeContext {
         router: Arc::clone(&router),

@@ -90,6 +90,12 @@ pub const HTTP: ListenerPolicy = ListenerPolicy {
     idle: Some(HTTP_IDLE),
 };
 
+/// Connections of Redis clients, which are never pinged: see [`Connection::allow_idle`].
+pub const REDIS: ListenerPolicy = ListenerPolicy {
+    name: "redis",
+    ..CLIENTS
+};
+
 /// Why a listener could not be opened.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address} for {what}: {source}; is another process using it?")]

@@ -54,6 +54,7 @@ pub struct Shard {
 
 mod connections;
 mod queue_refusals;
+mod redis;
 mod snapshots;
 
 pub use self::{connections::Connections, queue_refusals::QueueRefusals, snapshots::Snapshots};
@@ -76,6 +77,8 @@ pub struct Metrics {
     pub certificate_expiry: Gauge<u64, AtomicU64>,
     /// Of the listeners.
     pub connections: Connections,
+    /// Of the Redis port.
+    pub redis: redis::Redis,
     /// Made, sent and received.
     pub snapshots: Snapshots,
     /// Refusals of queues.
@@ -145,6 +148,7 @@ impl Metrics {
         let snapshots = Snapshots::default();
         snapshots.register(&mut registry);
         Self {
+            redis: redis::Redis::registered(&mut registry),
             registry,
             calls,
             latency,

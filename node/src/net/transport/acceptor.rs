@@ -10,6 +10,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
 use parking_lot::Mutex;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
@@ -30,6 +31,9 @@ const LEAVING: usize = 32;
 /// Pause after the system refused to accept a connection: descriptors only become free when
 /// connections end.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// Silence after which TCP probes a connection, as in Redis. HTTP's own checks come sooner.
+const KEEPALIVE: Duration = Duration::from_secs(300);
 
 /// What a listener is for, and how long its connections may be silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,6 +208,7 @@ impl Acceptor {
     fn admit(&mut self, stream: TcpStream, from: SocketAddr) -> Option<Connection> {
         // A socket that is closed already fails at the first read.
         let _ = stream.set_nodelay(true);
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE));
         let Some(slot) = ConnectionSlot::take(&self.room) else {
             metrics::get()
                 .connections

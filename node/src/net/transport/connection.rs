@@ -227,6 +227,15 @@ impl Connection {
         }
     }
 
+    /// For a protocol other than HTTP, whose pools open connections long before they use them. TCP keepalive notices a
+    /// dead client. Until its caller is known, it may still have to make room.
+    pub fn allow_idle(&mut self) {
+        if let Some(silence) = &mut self.slot.silence {
+            silence.deadline = None;
+            silence.head.matched = EMPTY_LINE.len();
+        }
+    }
+
     /// Who is at the other end.
     #[must_use]
     pub const fn remote(&self) -> &Remote {

@@ -1,0 +1,52 @@
+//! The Redis protocol, on the cache. Database N is the namespace `redis-N`.
+//!
+//! A connection parses commands (`request`), checks them (`session`), and groups those that arrived together into a
+//! `batch`. A batch that only reads runs here; any other goes as one `program` to the node that leads its shard.
+//!
+//! Invariant: neither Lua nor Redis's replies enter the log; only the writes that come of them do.
+
+mod batch;
+mod commands;
+mod connection;
+mod fault;
+mod glob;
+mod lru;
+mod number;
+mod program;
+mod reply;
+mod request;
+mod script;
+mod session;
+mod store;
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+pub use self::program::RedisInterpreter;
+use crate::{net::transport::Acceptor, service::Services};
+
+/// Serves Redis's clients until `stop` is cancelled, and then lets them finish the commands that are running.
+///
+/// # Errors
+/// Never: a connection that fails is closed.
+pub async fn serve(
+    mut acceptor: Acceptor,
+    services: Services,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    let (connections, services) = (TaskTracker::new(), Arc::new(services));
+    let buffers = Arc::new(Semaphore::new(connection::MAX_NODE_BUFFER_BYTES));
+    let mut id = 0;
+    while let Some((stream, _)) = stop.run_until_cancelled(acceptor.next()).await {
+        id += 1;
+        let session = session::Session::new(Arc::clone(&services), stream.remote().clone(), id);
+        let serving = connection::serve(stream, session, Arc::clone(&buffers), stop.child_token());
+        connections.spawn(Box::pin(serving));
+    }
+    drop(acceptor);
+    connections.close();
+    connections.wait().await;
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! The commands of a connection that run together: one program, and at most one log entry.
+//!
+//! Invariants: every step gets exactly one reply, in order. Steps run again only if they surely had no effect.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+
+use super::{
+    fault::may_be_of_a_neighbor,
+    program::{self, Call, Finished, Step},
+    reply::{Error, Protocol},
+};
+use crate::{
+    auth::Charge,
+    error::{fault::Fault, reason::Reason},
+    process::clock,
+    service::cache::program::{Database, MAX_KEYS, Program, View},
+    telemetry::metrics,
+};
+
+/// Most commands of a pipeline in one batch, so that other connections get their turn.
+const MAX_CALLS: usize = 1_024;
+/// Most scripts of a pipeline in one batch, for the same reason.
+const MAX_SCRIPTS: usize = 64;
+/// Most bytes of a pipeline in one batch. A larger command is alone in its batch.
+const MAX_BYTES: usize = 1 << 20;
+/// How often a program may turn out to need keys that it has not declared.
+const MAX_DISCOVERIES: usize = 16;
+
+/// How much of a batch some commands take.
+#[derive(Clone, Copy, Debug, Default)]
+struct Size {
+    calls: usize,
+    keys: usize,
+    scripts: usize,
+    bytes: usize,
+}
+
+impl Size {
+    fn of(step: &Step) -> Self {
+        Self {
+            calls: step.calls().len().max(1),
+            keys: step.keys().count(),
+            scripts: step
+                .calls()
+                .iter()
+                .filter(|call| call.command.uses_lua())
+                .count(),
+            bytes: step
+                .calls()
+                .iter()
+                .map(|call| bytes_of(&call.request))
+                .sum(),
+        }
+    }
+
+    const fn plus(self, other: Self) -> Self {
+        Self {
+            calls: self.calls + other.calls,
+            keys: self.keys + other.keys,
+            scripts: self.scripts + other.scripts,
+            bytes: self.bytes + other.bytes,
+        }
+    }
+}
+
+/// The memory that a command takes.
+pub(super) fn bytes_of(request: &[Bytes]) -> usize {
+    request.iter().map(Bytes::len).sum::<usize>() + size_of_val(request)
+}
+
+/// Commands that wait for the rest of their pipeline.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) steps: Vec<Step>,
+    size: Size,
+    /// Against the caller's limit of bytes in flight.
+    charges: Vec<Charge>,
+}
+
+impl Batch {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    pub(super) fn has_room_for(&self, step: &Step) -> bool {
+        let size = self.size.plus(Size::of(step));
+        size.calls <= MAX_CALLS
+            && size.keys <= MAX_KEYS
+            && size.scripts <= MAX_SCRIPTS
+            && size.bytes <= MAX_BYTES
+    }
+
+    pub(super) fn push(&mut self, step: Step, charge: Option<Charge>) {
+        self.size = self.size.plus(Size::of(&step));
+        self.steps.push(step);
+        self.charges.extend(charge);
+    }
+}
+
+/// Why steps have no replies.
+pub(super) enum Failure {
+    /// The namespace was deleted. Nothing was carried out.
+    Gone(Fault),
+    /// Nothing was carried out, and fewer steps might succeed.
+    TooMuch(Error),
+    Other(Error),
+}
+
+impl From<Fault> for Failure {
+    fn from(fault: Fault) -> Self {
+        if matches!(
+            fault.reason,
+            Reason::NamespaceGone | Reason::NamespaceNotFound
+        ) {
+            Self::Gone(fault)
+        } else if may_be_of_a_neighbor(&fault) {
+            Self::TooMuch(fault.into())
+        } else {
+            Self::Other(fault.into())
+        }
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Gone(fault) => fault.into(),
+            Failure::TooMuch(error) | Failure::Other(error) => error,
+        }
+    }
+}
+
+pub(super) fn too_many_keys() -> Error {
+    Error::new(format_args!(
+        "a command, transaction or script may use {MAX_KEYS} keys: split it"
+    ))
+}
+
+fn calls(steps: &[Step]) -> impl Iterator<Item = &Call> {
+    steps.iter().flat_map(Step::calls)
+}
+
+/// False for such as `PING`.
+pub(super) fn needs_database(step: &Step) -> bool {
+    step.keys().next().is_some() || step.calls().iter().any(|call| call.command.uses_lua())
+}
+
+/// Runs the steps atomically, and returns their replies. `database` may be missing if no step needs it.
+pub(super) async fn run(
+    steps: &[Step],
+    database: Option<&Database>,
+    protocol: Protocol,
+) -> Result<Vec<u8>, Failure> {
+    let began = Instant::now();
+    let may_block = calls(steps).any(|call| call.command.uses_lua());
+    let is_read = !calls(steps).any(|call| call.command.needs_leader());
+    let mut keys: Vec<Bytes> = steps.iter().flat_map(Step::keys).cloned().collect();
+    for _ in 0..=MAX_DISCOVERIES {
+        keys.sort_unstable();
+        keys.dedup();
+        if keys.len() > MAX_KEYS {
+            return Err(Failure::TooMuch(too_many_keys()));
+        }
+        let finished = match database {
+            None => program::run(
+                steps,
+                &mut View::detached(Vec::new(), clock::now().0),
+                protocol,
+                None,
+            ),
+            Some(database) if is_read => {
+                let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+                program::run(steps, &mut database.read(&keys).await?, protocol, None)
+            }
+            Some(database) => {
+                let program = Program {
+                    keys: keys.iter().map(|key| key.to_vec()).collect(),
+                    code: program::encode(steps, protocol),
+                    may_block,
+                };
+                let unknown = || {
+                    Failure::Other(Error::new(
+                        "the shard's leader runs another release: try again",
+                    ))
+                };
+                Finished::decode(database.run(program).await?).ok_or_else(unknown)?
+            }
+        };
+        match finished {
+            Finished::Replies(replies) => {
+                metrics::get().redis.ran(is_read, began.elapsed());
+                return Ok(replies);
+            }
+            Finished::TooLarge(error) => return Err(Failure::TooMuch(error)),
+            Finished::Needs(more) => keys.extend(more),
+        }
+    }
+    Err(Failure::TooMuch(Error::new(
+        "the script keeps using keys that it does not declare: pass them in KEYS",
+    )))
+}

@@ -1,0 +1,250 @@
+//! Commands on strings.
+//!
+//! Invariant: mistakes are found in the order in which Redis finds them, so both give the same error.
+
+use bytes::Bytes;
+use lockstep_model::cache::{
+    id::{CacheValue, Kind, MAX_VALUE_BYTES},
+    operation::Ttl,
+};
+
+use super::{
+    expiry::{self, Unit},
+    split, word,
+};
+use crate::frontend::redis::{
+    number::{self, Float},
+    reply::{Error, Outcome, Reply},
+    store::Store,
+};
+
+/// The options of `SET` and `GETEX`.
+#[derive(Default)]
+struct Options<'a> {
+    /// `XX` or `NX`.
+    must_exist: Option<bool>,
+    get: bool,
+    /// `KEEPTTL` of `SET`, `PERSIST` of `GETEX`.
+    no_time: bool,
+    time: Option<(Unit, &'a Bytes)>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(args: &'a [Bytes], is_set: bool) -> Result<Self, Error> {
+        let (mut options, mut args) = (Self::default(), args.iter());
+        while let Some(option) = args.next() {
+            match word(option).as_str() {
+                "nx" if is_set && options.must_exist != Some(true) => {
+                    options.must_exist = Some(false)
+                }
+                "xx" if is_set && options.must_exist != Some(false) => {
+                    options.must_exist = Some(true)
+                }
+                "get" if is_set => options.get = true,
+                "keepttl" if is_set && options.time.is_none() => options.no_time = true,
+                "persist" if !is_set && options.time.is_none() => options.no_time = true,
+                other => {
+                    let fits = |unit: &Unit| {
+                        !options.no_time && options.time.is_none_or(|(old, _)| old == *unit)
+                    };
+                    let time = Unit::of_option(other).filter(fits).zip(args.next());
+                    options.time = Some(time.ok_or(Error::SYNTAX)?);
+                }
+            }
+        }
+        Ok(options)
+    }
+}
+
+fn string(store: &mut Store<'_>, key: &[u8]) -> Result<Option<CacheValue>, Error> {
+    store.value(key, Kind::Bytes)
+}
+
+fn bytes_of(value: Option<&CacheValue>) -> &[u8] {
+    value.map_or(&[], CacheValue::as_bytes)
+}
+
+/// Replaces the value, or deletes the key if its deadline has passed.
+fn replace(store: &mut Store<'_>, key: &[u8], value: &[u8], ttl: Option<Ttl>) -> Result<(), Error> {
+    match ttl {
+        Some(ttl) => store.put(key, Kind::Bytes, value, ttl),
+        None => store.delete(key).map(drop),
+    }
+}
+
+/// Changes the value, and keeps its TTL.
+fn update(store: &mut Store<'_>, key: &[u8], value: &[u8]) -> Result<(), Error> {
+    store.put(key, Kind::Bytes, value, Ttl::Unchanged)
+}
+
+pub(super) fn get(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([key], _) = split(args)?;
+    string(store, key).map(Reply::value)
+}
+
+pub(super) fn mget(store: &mut Store<'_>, keys: &[Bytes]) -> Outcome {
+    let values = keys
+        .iter()
+        .map(|key| Reply::value(string(store, key).unwrap_or_default()));
+    Ok(Reply::Array(values.collect()))
+}
+
+pub(super) fn set(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([key, value], options) = split(args)?;
+    let options = Options::parse(options, true)?;
+    let ttl = match options.time {
+        Some((unit, time)) => unit.ttl(time, store.unix_ms(), "set")?,
+        None if options.no_time => Some(Ttl::Unchanged),
+        None => Some(Ttl::Usual),
+    };
+    let old = options.get.then(|| get(store, args)).transpose()?;
+    if options
+        .must_exist
+        .is_some_and(|must| must != store.exists(key))
+    {
+        return Ok(old.unwrap_or(Reply::Nil));
+    }
+    replace(store, key, value, ttl)?;
+    Ok(old.unwrap_or(Reply::OK))
+}
+
+pub(super) fn setex(store: &mut Store<'_>, args: &[Bytes], unit: Unit, command: &str) -> Outcome {
+    let ([key, time, value], _) = split(args)?;
+    let ttl = unit.ttl(time, store.unix_ms(), command)?;
+    replace(store, key, value, ttl).map(|()| Reply::OK)
+}
+
+pub(super) fn getset(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let old = get(store, args)?;
+    mset(store, args).map(|_| old)
+}
+
+pub(super) fn getdel(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([key], _) = split(args)?;
+    let old = get(store, args)?;
+    store.delete(key).map(|_| old)
+}
+
+pub(super) fn getex(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([key], options) = split(args)?;
+    let options = Options::parse(options, false)?;
+    let Some(value) = string(store, key)? else {
+        return Ok(Reply::Nil);
+    };
+    if let Some((unit, time)) = options.time {
+        let ttl = unit.ttl(time, store.unix_ms(), "getex")?;
+        expiry::apply(store, key, ttl)?;
+    } else if options.no_time {
+        expiry::persist(store, args)?;
+    }
+    Ok(Reply::Value(value))
+}
+
+pub(super) fn mset(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let (pairs, []) = args.as_chunks::<2>() else {
+        return Err(Error::arity("mset"));
+    };
+    // The largest value goes first: if it is refused, nothing is written.
+    let largest = pairs.iter().max_by_key(|[_, value]| value.len());
+    for [key, value] in largest.filter(|_| pairs.len() > 1).into_iter().chain(pairs) {
+        store.put(key, Kind::Bytes, value, Ttl::Usual)?;
+    }
+    Ok(Reply::OK)
+}
+
+pub(super) fn msetnx(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let (pairs, []) = args.as_chunks::<2>() else {
+        return Err(Error::arity("msetnx"));
+    };
+    if pairs.iter().any(|[key, _]| store.exists(key)) {
+        return Ok(Reply::flag(false));
+    }
+    mset(store, args).map(|_| Reply::flag(true))
+}
+
+pub(super) fn increment(store: &mut Store<'_>, args: &[Bytes], by: i64) -> Outcome {
+    let ([key], _) = split(args)?;
+    let old = string(store, key)?.map_or(Ok(0), |old| number::argument(old.as_bytes()))?;
+    let new = old.checked_add(by).ok_or(Error::OVERFLOW)?;
+    update(store, key, new.to_string().as_bytes())?;
+    Ok(Reply::Integer(new))
+}
+
+pub(super) fn incrby(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([_, by], _) = split(args)?;
+    increment(store, args, number::argument(by)?)
+}
+
+pub(super) fn decrby(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([_, by], _) = split(args)?;
+    let by = number::argument(by)?.checked_neg();
+    increment(
+        store,
+        args,
+        by.ok_or(Error::fixed("ERR decrement would overflow"))?,
+    )
+}
+
+pub(super) fn incrbyfloat(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([key, by], _) = split(args)?;
+    let old = string(store, key)?;
+    let old = Float::parse(old.as_ref().map_or(b"0", CacheValue::as_bytes));
+    let (old, by) = old.zip(Float::parse(by)).ok_or(Error::NOT_FLOAT)?;
+    let new = old.plus(by)?;
+    update(store, key, new.as_bytes())?;
+    Ok(Reply::bulk(new))
+}
+
+pub(super) fn append(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([key, tail], _) = split(args)?;
+    let new = [bytes_of(string(store, key)?.as_ref()), tail].concat();
+    update(store, key, &new)?;
+    Ok(Reply::count(new.len()))
+}
+
+pub(super) fn strlen(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([key], _) = split(args)?;
+    Ok(Reply::count(bytes_of(string(store, key)?.as_ref()).len()))
+}
+
+pub(super) fn getrange(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([key, first, last], _) = split(args)?;
+    let (first, last) = (number::argument(first)?, number::argument(last)?);
+    let value = string(store, key)?;
+    let bytes = bytes_of(value.as_ref());
+    if first < 0 && last < 0 && first > last {
+        return Ok(Reply::bulk(""));
+    }
+    let position = |index: i64| {
+        let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
+        if index < 0 {
+            bytes.len().saturating_sub(distance)
+        } else {
+            distance
+        }
+    };
+    let end = position(last).saturating_add(1).min(bytes.len());
+    Ok(Reply::bulk(
+        bytes.get(position(first)..end).unwrap_or_default().to_vec(),
+    ))
+}
+
+pub(super) fn setrange(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([key, offset, patch], _) = split(args)?;
+    let offset = usize::try_from(number::argument(offset)?);
+    let offset = offset.map_err(|_| Error::new("offset is out of range"))?;
+    let mut bytes = bytes_of(string(store, key)?.as_ref()).to_vec();
+    if !patch.is_empty() {
+        let end = offset.saturating_add(patch.len());
+        if end > MAX_VALUE_BYTES {
+            let words = format!("string exceeds maximum allowed size ({MAX_VALUE_BYTES} bytes)");
+            return Err(Error::new(words));
+        }
+        bytes.resize(end.max(bytes.len()), 0);
+        if let Some(place) = bytes.get_mut(offset..end) {
+            place.copy_from_slice(patch);
+        }
+        update(store, key, &bytes)?;
+    }
+    Ok(Reply::count(bytes.len()))
+}

@@ -1,0 +1,53 @@
+//! Lockstep's refusals as Redis's errors.
+//!
+//! Invariant: `TRYAGAIN` is only said of a command that was surely not carried out.
+
+use tonic::Code;
+
+use super::reply::Error;
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    telemetry::metrics,
+};
+
+const FULL: [Reason; 3] = [Reason::NamespaceFull, Reason::MemoryLow, Reason::DiskLow];
+const TRANSIENT: [Reason; 5] = [
+    Reason::Overloaded,
+    Reason::NoLeader,
+    Reason::NotInCluster,
+    Reason::RightsNotReady,
+    Reason::LimitExceeded,
+];
+
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Self {
+        let (reason, words) = (fault.reason, &fault.message);
+        metrics::get().refused(reason.as_str());
+        let text = if reason == Reason::NotOneShard {
+            format!("CROSSSLOT {words}")
+        } else if FULL.contains(&reason) {
+            format!("OOM command not allowed: {words}")
+        } else if TRANSIENT.contains(&reason) {
+            format!("TRYAGAIN {words}")
+        } else if reason == Reason::Reauthenticate {
+            format!("NOAUTH {words}")
+        } else if reason == Reason::TlsRequired {
+            "ERR this port speaks TLS: use a rediss:// URL and the cluster's CA certificate"
+                .to_owned()
+        } else if fault.code == Code::PermissionDenied {
+            format!("NOPERM {words}")
+        } else {
+            format!("ERR {} {words}", reason.as_str())
+        };
+        Self(text.into())
+    }
+}
+
+/// True if the refusal may be due to another command of the same batch, and nothing was carried out.
+pub(super) fn may_be_of_a_neighbor(fault: &Fault) -> bool {
+    FULL.contains(&fault.reason)
+        || matches!(
+            fault.reason,
+            Reason::NotOneShard | Reason::TransactionTooLarge
+        )
+}

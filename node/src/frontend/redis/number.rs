@@ -1,0 +1,92 @@
+//! Numbers as Redis reads and writes them.
+//!
+//! Invariant: an integer has one spelling, so `INCR` refuses `+1`, `01` and ` 1`.
+
+use super::reply::Error;
+
+/// The decimals that `INCRBYFLOAT` keeps, as in Redis.
+const DECIMALS: usize = 17;
+/// Longest text of a float: the digits of the largest one, with a margin.
+const MAX_FLOAT_BYTES: usize = 512;
+
+/// None unless the text is the canonical spelling of an `i64`.
+pub(super) fn integer(text: &[u8]) -> Option<i64> {
+    let is_canonical = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
+    let text = str::from_utf8(text).ok().filter(|_| is_canonical)?;
+    text.parse().ok()
+}
+
+/// An argument that must be an integer.
+pub(super) fn argument(text: &[u8]) -> Result<i64, Error> {
+    integer(text).ok_or(Error::NOT_INTEGER)
+}
+
+/// A number of `INCRBYFLOAT`. Redis adds in `long double`, which gives 0.3 for 0.1 + 0.2; `f64` would not, so numbers
+/// below 10^21 are added as decimals.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Float {
+    binary: f64,
+    decimal: Option<i128>,
+}
+
+impl Float {
+    pub(super) fn parse(text: &[u8]) -> Option<Self> {
+        let text = str::from_utf8(text)
+            .ok()
+            .filter(|text| text.len() <= MAX_FLOAT_BYTES)?;
+        let binary = text.parse().ok().filter(|binary: &f64| !binary.is_nan())?;
+        let decimal = fixed_point(text).or_else(|| fixed_point(&binary.to_string()));
+        Some(Self { binary, decimal })
+    }
+
+    pub(super) const fn is_finite(self) -> bool {
+        self.binary.is_finite()
+    }
+
+    /// The text of the sum.
+    pub(super) fn plus(self, other: Self) -> Result<String, Error> {
+        let both = self.decimal.zip(other.decimal);
+        if let Some(sum) = both.and_then(|(one, other)| one.checked_add(other)) {
+            let digits = format!("{:0width$}", sum.unsigned_abs(), width = DECIMALS + 1);
+            let (whole, fraction) = digits.split_at(digits.len() - DECIMALS);
+            let sign = if sum < 0 { "-" } else { "" };
+            return Ok(trimmed(&format!("{sign}{whole}.{fraction}")).to_owned());
+        }
+        let sum = self.binary + other.binary;
+        let text = sum.is_finite().then(|| sum.to_string());
+        text.ok_or(Error::fixed("ERR increment would produce NaN or Infinity"))
+    }
+}
+
+/// In units of the last decimal. None if the text has an exponent, or is too large.
+fn fixed_point(text: &str) -> Option<i128> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    if text.contains(['e', 'E']) {
+        return None;
+    }
+    let fraction = fraction.get(..DECIMALS).unwrap_or(fraction);
+    format!("{whole}{fraction:0<DECIMALS$}").parse().ok()
+}
+
+/// Without the zeros at the end of a fraction.
+fn trimmed(text: &str) -> &str {
+    if text.contains('.') {
+        text.trim_end_matches('0').trim_end_matches('.')
+    } else {
+        text
+    }
+}
+
+/// C's `%.<digits>g`.
+pub(super) fn general(number: f64, digits: u8) -> String {
+    let decimals = digits.saturating_sub(1);
+    let scientific = format!("{number:.*e}", usize::from(decimals));
+    let Some((mantissa, exponent)) = scientific.split_once('e') else {
+        return scientific.to_lowercase();
+    };
+    let exponent: i32 = exponent.parse().unwrap_or_default();
+    match usize::try_from(i32::from(decimals) - exponent) {
+        Ok(decimals) if exponent >= -4 => trimmed(&format!("{number:.decimals$}")).to_owned(),
+        Ok(_) | Err(_) => format!("{}e{exponent:+03}", trimmed(mantissa)),
+    }
+}

@@ -1,0 +1,386 @@
+//! Runs commands on a view of keys, and carries them to the node that leads their shard.
+//!
+//! A program's code is a sequence of commands in RESP: `HELLO` with the version of the replies, then the client's
+//! commands. `WATCH` with a key and its version precedes its `MULTI`. `SCAN` saves or looks up a cursor. Nodes of
+//! different releases exchange this code and [`Finished`].
+//!
+//! Invariant: a run that does not end in [`Finished::Replies`] has written nothing.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use lockstep_model::{
+    cache::id::{NamespaceId, Version},
+    codec::{decode_versioned, encode_versioned},
+};
+use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    commands::{self, Action, Command, SessionCommand, arguments},
+    lru::Lru,
+    reply::{self, Error, MAX_REPLY_BYTES, Protocol, Reply},
+    request::{self, Args},
+    script::{Scripts, Stopped, cpu_time},
+    store::Store,
+};
+use crate::service::cache::program::{Interpreter, View};
+
+/// All cursors of a node: some ten thousand.
+const MAX_CURSOR_BYTES: usize = 4 << 20;
+/// What a cursor costs beside its key.
+const CURSOR_BYTES: usize = 128;
+/// Clients in JavaScript and Lua keep a cursor in a float.
+const CURSOR_BITS: u32 = 53;
+/// The CPU time after which a program starts no more scripts.
+const MAX_SCRIPTS_TIME: Duration = Duration::from_secs(1);
+
+/// A command with its name and arguments.
+pub(super) struct Call {
+    pub(super) command: &'static Command,
+    pub(super) request: Args,
+}
+
+/// A key as `WATCH` saw it.
+pub(super) struct Watched {
+    pub(super) key: Bytes,
+    pub(super) version: Version,
+    pub(super) had_value: bool,
+}
+
+/// What has one reply.
+pub(super) enum Step {
+    Single(Call),
+    Transaction {
+        watched: Vec<Watched>,
+        calls: Vec<Call>,
+    },
+}
+
+impl Step {
+    pub(super) fn calls(&self) -> &[Call] {
+        match self {
+            Self::Single(call) => std::slice::from_ref(call),
+            Self::Transaction { calls, .. } => calls,
+        }
+    }
+
+    fn watched(&self) -> &[Watched] {
+        match self {
+            Self::Single(_) => &[],
+            Self::Transaction { watched, .. } => watched,
+        }
+    }
+
+    /// With repetitions.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        let used = self
+            .calls()
+            .iter()
+            .flat_map(|call| call.command.keys_in(arguments(&call.request)));
+        used.chain(self.watched().iter().map(|watched| &watched.key))
+    }
+}
+
+/// The code of a program.
+pub(super) fn encode(steps: &[Step], protocol: Protocol) -> Vec<u8> {
+    let mut code = Vec::new();
+    request::encode(
+        &[
+            "hello",
+            if protocol == Protocol::Resp3 {
+                "3"
+            } else {
+                "2"
+            },
+        ],
+        &mut code,
+    );
+    for step in steps {
+        for watched in step.watched() {
+            let (version, had_value) = (
+                encode_versioned(&watched.version),
+                [u8::from(watched.had_value)],
+            );
+            request::encode(
+                &[&b"watch"[..], &watched.key, &version, &had_value],
+                &mut code,
+            );
+        }
+        let is_transaction = matches!(step, Step::Transaction { .. });
+        if is_transaction {
+            request::encode(&["multi"], &mut code);
+        }
+        step.calls()
+            .iter()
+            .for_each(|call| request::encode(&call.request, &mut code));
+        if is_transaction {
+            request::encode(&["exec"], &mut code);
+        }
+    }
+    code
+}
+
+fn decode(requests: impl Iterator<Item = Args>) -> Option<Vec<Step>> {
+    let (mut steps, mut watched, mut queued) = (Vec::new(), Vec::new(), None::<Vec<Call>>);
+    for request in requests {
+        let command = commands::find(&request).ok()?;
+        match (command.name, arguments(&request)) {
+            ("watch", [key, version, had_value]) => watched.push(Watched {
+                key: key.clone(),
+                version: decode_versioned(version).ok()?,
+                had_value: had_value[..] == [1],
+            }),
+            ("multi", _) => queued = Some(Vec::new()),
+            ("exec", _) => steps.push(Step::Transaction {
+                watched: std::mem::take(&mut watched),
+                calls: queued.take()?,
+            }),
+            _ => match &mut queued {
+                Some(calls) => calls.push(Call { command, request }),
+                None => steps.push(Step::Single(Call { command, request })),
+            },
+        }
+    }
+    Some(steps)
+}
+
+/// The code that saves a position of `SCAN`, and the cursor that names it. The same position has the same cursor, so
+/// saving it twice does no harm.
+pub(super) fn save_cursor(after: &[u8]) -> (Vec<u8>, u64) {
+    let (mut code, cursor) = (
+        Vec::new(),
+        (xxh3_64(after) >> (u64::BITS - CURSOR_BITS)).max(1),
+    );
+    request::encode(&[&b"scan"[..], &cursor.to_be_bytes(), after], &mut code);
+    (code, cursor)
+}
+
+/// The code whose output is the position of a cursor, or empty if it is not known.
+pub(super) fn find_cursor(cursor: u64) -> Vec<u8> {
+    let mut code = Vec::new();
+    request::encode(&[&b"scan"[..], &cursor.to_be_bytes()], &mut code);
+    code
+}
+
+/// How a run ended.
+#[derive(Debug)]
+pub(super) enum Finished {
+    /// One for each step.
+    Replies(Vec<u8>),
+    /// Scripts used these keys without declaring them.
+    Needs(Vec<Bytes>),
+    /// The steps together pass a bound.
+    TooLarge(Error),
+}
+
+impl Finished {
+    /// The tag is at the end, so that replies are not copied.
+    fn encode(self) -> Vec<u8> {
+        let (mut bytes, tag) = match self {
+            Self::Replies(replies) => (replies, b'='),
+            Self::Needs(keys) => {
+                let mut bytes = Vec::new();
+                request::encode(&keys, &mut bytes);
+                (bytes, b'?')
+            }
+            Self::TooLarge(error) => (error.0.into_owned().into_bytes(), b'!'),
+        };
+        bytes.push(tag);
+        bytes
+    }
+
+    pub(super) fn decode(mut bytes: Vec<u8>) -> Option<Self> {
+        match bytes.pop()? {
+            b'=' => Some(Self::Replies(bytes)),
+            b'?' => request::decode_all(&bytes)?.pop().map(Self::Needs),
+            b'!' => Some(Self::TooLarge(Error(String::from_utf8(bytes).ok()?.into()))),
+            _ => None,
+        }
+    }
+}
+
+/// Runs the programs of Redis's clients on the node that leads their shard.
+pub struct RedisInterpreter {
+    scripts: Scripts,
+    cursors: Mutex<Lru<(NamespaceId, u64), Arc<[u8]>>>,
+}
+
+impl Default for RedisInterpreter {
+    fn default() -> Self {
+        Self {
+            scripts: Scripts::default(),
+            cursors: Mutex::new(Lru::new(MAX_CURSOR_BYTES)),
+        }
+    }
+}
+
+impl Interpreter for RedisInterpreter {
+    fn run(&self, code: &[u8], view: &mut View) -> Vec<u8> {
+        // The sender refuses an empty output.
+        self.interpret(code, view).unwrap_or_default()
+    }
+}
+
+impl RedisInterpreter {
+    fn interpret(&self, code: &[u8], view: &mut View) -> Option<Vec<u8>> {
+        let mut requests = request::decode_all(code)?.into_iter();
+        let head = requests.next()?;
+        let ([name, first], rest) = head.split_first_chunk()?;
+        if name == "scan" {
+            let key = (
+                view.namespace(),
+                u64::from_be_bytes(first[..].try_into().ok()?),
+            );
+            let mut cursors = self.cursors.lock();
+            if let [after] = rest {
+                cursors.insert(key, after[..].into(), after.len() + CURSOR_BYTES);
+            }
+            return cursors.get(key).map(|after| after.to_vec());
+        }
+        let protocol = if first == "3" {
+            Protocol::Resp3
+        } else {
+            Protocol::Resp2
+        };
+        Some(run(&decode(requests)?, view, protocol, Some(&self.scripts)).encode())
+    }
+}
+
+/// Runs the steps in order. Without `scripts`, none may use Lua.
+pub(super) fn run(
+    steps: &[Step],
+    view: &mut View,
+    protocol: Protocol,
+    scripts: Option<&Scripts>,
+) -> Finished {
+    let mut runner = Runner {
+        protocol,
+        database: view.namespace(),
+        scripts,
+        stopped: BTreeMap::new(),
+        position: 0,
+        scripts_began: None,
+    };
+    loop {
+        let (mut store, mut replies) = (Store::of_view(view), Vec::new());
+        runner.position = 0;
+        let ran = steps
+            .iter()
+            .try_for_each(|step| runner.step(step, &mut store, &mut replies));
+        let missing: BTreeSet<Bytes> = store.missing;
+        if missing.is_empty() && ran.is_ok() {
+            return Finished::Replies(replies);
+        }
+        view.discard();
+        match ran {
+            Err(Interrupted::TooLarge(error)) if missing.is_empty() => {
+                return Finished::TooLarge(error);
+            }
+            // Only all writes can be undone, so everything runs again without that script.
+            Err(Interrupted::Script(Stopped(error))) if missing.is_empty() => {
+                runner.stopped.insert(runner.position, error);
+            }
+            Ok(()) | Err(_) => return Finished::Needs(missing.into_iter().collect()),
+        }
+    }
+}
+
+enum Interrupted {
+    Script(Stopped),
+    TooLarge(Error),
+}
+
+struct Runner<'a> {
+    protocol: Protocol,
+    database: NamespaceId,
+    scripts: Option<&'a Scripts>,
+    /// The errors of scripts that earlier runs stopped, by position.
+    stopped: BTreeMap<usize, Error>,
+    /// Counts the calls of a run.
+    position: usize,
+    /// In the thread's CPU time.
+    scripts_began: Option<Duration>,
+}
+
+impl Runner<'_> {
+    fn step(
+        &mut self,
+        step: &Step,
+        store: &mut Store<'_>,
+        to: &mut Vec<u8>,
+    ) -> Result<(), Interrupted> {
+        if let Step::Transaction { watched, calls } = step {
+            let is_unchanged = |it: &Watched| {
+                store
+                    .entry(&it.key)
+                    .is_unchanged_since(it.version, it.had_value)
+            };
+            if !watched.iter().all(is_unchanged) {
+                Reply::NilArray.encode(self.protocol, to);
+                self.position += calls.len();
+                return Ok(());
+            }
+            reply::header(b'*', calls.len(), to);
+        }
+        for call in step.calls() {
+            self.position += 1;
+            let reply = self.call(call, store)?;
+            if let Some(error) = store.overflow.take() {
+                return Err(Interrupted::TooLarge(error));
+            }
+            if to.len() + reply.size() > MAX_REPLY_BYTES {
+                return Err(Interrupted::TooLarge(Error::reply_too_large()));
+            }
+            reply.encode(self.protocol, to);
+        }
+        Ok(())
+    }
+
+    fn call(&mut self, call: &Call, store: &mut Store<'_>) -> Result<Reply, Interrupted> {
+        let args = arguments(&call.request);
+        let first = args.first().map_or(&[][..], |first| first);
+        if call.command.uses_lua() {
+            let now = cpu_time();
+            if now.saturating_sub(*self.scripts_began.get_or_insert(now)) > MAX_SCRIPTS_TIME {
+                let limit = MAX_SCRIPTS_TIME.as_millis();
+                let words =
+                    format!("the scripts of a transaction may use {limit} ms of CPU time together");
+                return Err(Interrupted::TooLarge(Error::new(words)));
+            }
+        }
+        let (script, may_write) = match (call.command.action, self.scripts) {
+            (Action::Pure(function) | Action::Read(function) | Action::Write(function), _) => {
+                return Ok(function(store, args).into());
+            }
+            (Action::Script, Some(scripts)) => {
+                return Ok(scripts.command(self.database, args).into());
+            }
+            (Action::Eval { may_write }, Some(scripts)) => {
+                (scripts.load(self.database, first), may_write)
+            }
+            (Action::EvalSha { may_write }, Some(scripts)) => {
+                (scripts.find(self.database, first), may_write)
+            }
+            (Action::Session(SessionCommand::Unwatch), _) => return Ok(Reply::OK),
+            (Action::Session(_), _) | (_, None) => {
+                return Ok(Reply::Error(Error::NOT_IN_TRANSACTION));
+            }
+        };
+        match self
+            .stopped
+            .get(&self.position)
+            .cloned()
+            .map_or(script, Err)
+        {
+            Ok(script) => script
+                .run(store, args, may_write)
+                .map_err(Interrupted::Script),
+            Err(error) => Ok(Reply::Error(error)),
+        }
+    }
+}

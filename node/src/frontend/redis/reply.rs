@@ -1,0 +1,230 @@
+//! Replies, and their encoding in RESP2 and RESP3.
+//!
+//! Invariant: a status or an error is one line, whatever text it quotes.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use lockstep_model::{cache::id::CacheValue, text};
+
+use super::number;
+
+/// Largest reply to a command, a transaction or a script: twice the largest value.
+pub(super) const MAX_REPLY_BYTES: usize = 32 << 20;
+/// How much of a client's text an error quotes.
+const MAX_QUOTED_BYTES: usize = 128;
+
+/// The version of RESP that a connection or a script has chosen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Protocol {
+    #[default]
+    Resp2,
+    Resp3,
+}
+
+/// An error reply. Clients decide by its first word.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Error(pub(super) Cow<'static, str>);
+
+impl Error {
+    pub(super) const SYNTAX: Self = Self::fixed("ERR syntax error");
+    pub(super) const NOT_INTEGER: Self = Self::fixed("ERR value is not an integer or out of range");
+    pub(super) const NOT_FLOAT: Self = Self::fixed("ERR value is not a valid float");
+    pub(super) const OVERFLOW: Self = Self::fixed("ERR increment or decrement would overflow");
+    pub(super) const NOT_IN_TRANSACTION: Self =
+        Self::fixed("ERR Command not allowed inside a transaction");
+    pub(super) const WRONG_TYPE: Self =
+        Self::fixed("WRONGTYPE Operation against a key holding the wrong kind of value");
+
+    /// With its first word.
+    pub(super) const fn fixed(text: &'static str) -> Self {
+        Self(Cow::Borrowed(text))
+    }
+
+    /// With the first word `ERR`.
+    pub(super) fn new(words: impl std::fmt::Display) -> Self {
+        Self(format!("ERR {words}").into())
+    }
+
+    pub(super) fn arity(command: &str) -> Self {
+        Self::new(format_args!(
+            "wrong number of arguments for '{command}' command"
+        ))
+    }
+
+    pub(super) fn subcommand(command: &str, name: &[u8]) -> Self {
+        let name = quote(name);
+        Self::new(format_args!(
+            "unknown subcommand '{name}'. Lockstep does not serve {command} {name}"
+        ))
+    }
+
+    pub(super) fn reply_too_large() -> Self {
+        Self::new(format_args!(
+            "a reply may have {MAX_REPLY_BYTES} bytes: ask for less at a time"
+        ))
+    }
+}
+
+/// A client's bytes, short and safe for a terminal.
+pub(super) fn quote(bytes: &[u8]) -> String {
+    text::printable(&String::from_utf8_lossy(
+        bytes.get(..MAX_QUOTED_BYTES).unwrap_or(bytes),
+    ))
+}
+
+/// What a command answers.
+#[derive(Clone, Debug)]
+pub(super) enum Reply {
+    Status(Cow<'static, str>),
+    Error(Error),
+    Integer(i64),
+    Bulk(Bytes),
+    /// A bulk string that shares a key's value.
+    Value(CacheValue),
+    /// Text for people: a verbatim string in RESP3.
+    Text(String),
+    Double(f64),
+    Boolean(bool),
+    Nil,
+    /// What an aborted transaction answers.
+    NilArray,
+    Array(Vec<Self>),
+    Map(Vec<(Self, Self)>),
+}
+
+/// A command's reply or error.
+pub(super) type Outcome = Result<Reply, Error>;
+
+impl Reply {
+    pub(super) const OK: Self = Self::status("OK");
+
+    pub(super) const fn status(text: &'static str) -> Self {
+        Self::Status(Cow::Borrowed(text))
+    }
+
+    pub(super) fn bulk(bytes: impl Into<Bytes>) -> Self {
+        Self::Bulk(bytes.into())
+    }
+
+    pub(super) fn count(count: impl TryInto<i64>) -> Self {
+        Self::Integer(count.try_into().unwrap_or(i64::MAX))
+    }
+
+    /// 1 or 0.
+    pub(super) fn flag(is: bool) -> Self {
+        Self::Integer(is.into())
+    }
+
+    pub(super) fn value(value: Option<CacheValue>) -> Self {
+        value.map_or(Self::Nil, Self::Value)
+    }
+
+    /// About how many bytes its encoding has.
+    pub(super) fn size(&self) -> usize {
+        const FRAME: usize = 8;
+        FRAME
+            + match self {
+                Self::Status(text) | Self::Error(Error(text)) => text.len(),
+                Self::Bulk(bytes) => bytes.len(),
+                Self::Value(value) => value.as_bytes().len(),
+                Self::Text(text) => text.len(),
+                Self::Integer(_)
+                | Self::Double(_)
+                | Self::Boolean(_)
+                | Self::Nil
+                | Self::NilArray => 0,
+                Self::Array(items) => items.iter().map(Self::size).sum(),
+                Self::Map(pairs) => pairs
+                    .iter()
+                    .map(|(key, value)| key.size() + value.size())
+                    .sum(),
+            }
+    }
+
+    pub(super) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
+        let is_resp3 = protocol == Protocol::Resp3;
+        match self {
+            Self::Status(text) => line(b'+', text, to),
+            Self::Error(error) => line(b'-', &error.0, to),
+            Self::Integer(number) => integer(b':', *number, to),
+            Self::Bulk(bytes) => bulk(bytes, to),
+            Self::Value(value) => bulk(value.as_bytes(), to),
+            Self::Text(text) if is_resp3 => {
+                header(b'=', text.len() + 4, to);
+                to.extend([b"txt:", text.as_bytes(), b"\r\n"].concat());
+            }
+            Self::Text(text) => bulk(text.as_bytes(), to),
+            Self::Double(double) if is_resp3 => line(b',', &number::general(*double, 17), to),
+            Self::Double(double) => bulk(number::general(*double, 17).as_bytes(), to),
+            Self::Boolean(is) if is_resp3 => line(b'#', if *is { "t" } else { "f" }, to),
+            Self::Boolean(is) => integer(b':', (*is).into(), to),
+            Self::Nil | Self::NilArray if is_resp3 => to.extend_from_slice(b"_\r\n"),
+            Self::Nil => to.extend_from_slice(b"$-1\r\n"),
+            Self::NilArray => to.extend_from_slice(b"*-1\r\n"),
+            Self::Array(items) => {
+                header(b'*', items.len(), to);
+                items.iter().for_each(|item| item.encode(protocol, to));
+            }
+            Self::Map(pairs) => {
+                if is_resp3 {
+                    header(b'%', pairs.len(), to);
+                } else {
+                    header(b'*', 2 * pairs.len(), to);
+                }
+                for (key, value) in pairs {
+                    key.encode(protocol, to);
+                    value.encode(protocol, to);
+                }
+            }
+        }
+    }
+}
+
+impl From<Outcome> for Reply {
+    fn from(outcome: Outcome) -> Self {
+        outcome.unwrap_or_else(Self::Error)
+    }
+}
+
+fn line(mark: u8, text: &str, to: &mut Vec<u8>) {
+    to.push(mark);
+    to.extend(text.bytes().map(|byte| {
+        if matches!(byte, b'\r' | b'\n') {
+            b' '
+        } else {
+            byte
+        }
+    }));
+    to.extend_from_slice(b"\r\n");
+}
+
+/// Without `fmt`, which would take a large part of a `GET`.
+fn integer(mark: u8, number: i64, to: &mut Vec<u8>) {
+    to.push(mark);
+    if number < 0 {
+        to.push(b'-');
+    }
+    let (start, mut rest) = (to.len(), number.unsigned_abs());
+    loop {
+        to.push(b'0' + (rest % 10) as u8);
+        rest /= 10;
+        if rest == 0 {
+            break;
+        }
+    }
+    to.get_mut(start..).unwrap_or_default().reverse();
+    to.extend_from_slice(b"\r\n");
+}
+
+/// Appends the line that announces an aggregate or a string.
+pub(super) fn header(mark: u8, length: usize, to: &mut Vec<u8>) {
+    integer(mark, i64::try_from(length).unwrap_or(i64::MAX), to);
+}
+
+/// Appends a bulk string.
+pub(super) fn bulk(bytes: &[u8], to: &mut Vec<u8>) {
+    header(b'$', bytes.len(), to);
+    to.extend_from_slice(bytes);
+    to.extend_from_slice(b"\r\n");
+}

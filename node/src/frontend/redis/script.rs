@@ -1,0 +1,175 @@
+//! `EVAL`, `EVALSHA` and `SCRIPT`, and the compiled scripts that this node keeps.
+//!
+//! Invariant: a script is known only in the database that loaded it. It may be forgotten at any time; clients then get
+//! `NOSCRIPT`, and load it again.
+
+mod convert;
+mod json;
+mod sandbox;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use lockstep_model::cache::id::NamespaceId;
+use parking_lot::Mutex;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+
+pub(super) use self::sandbox::{Stopped, cpu_time};
+use super::{
+    commands::{is_flush_mode, script_arguments, split, word},
+    lru::Lru,
+    reply::{Error, Outcome, Reply, quote},
+    store::Store,
+};
+
+/// Longest script. Compiling cannot be interrupted, so this bounds its time.
+const MAX_SCRIPT_BYTES: usize = 128 << 10;
+/// All compiled scripts of a node.
+const MAX_CACHED_BYTES: usize = 16 << 20;
+/// What a cached script costs beside its bytecode.
+const ENTRY_BYTES: usize = 256;
+
+type Sha = [u8; 20];
+
+fn sha1(bytes: &[u8]) -> Sha {
+    let sum = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
+    sum.as_ref().try_into().unwrap_or_default()
+}
+
+/// A compiled script.
+pub(super) struct Script {
+    sha: Sha,
+    bytecode: Vec<u8>,
+    may_write: bool,
+}
+
+impl Script {
+    fn compile(source: &[u8]) -> Result<Self, Error> {
+        if source.len() > MAX_SCRIPT_BYTES {
+            return Err(Error::new(format_args!(
+                "a script may have {MAX_SCRIPT_BYTES} bytes"
+            )));
+        }
+        let (may_write, body) = if source.starts_with(b"#!") {
+            let end =
+                memchr::memchr(b'\n', source).ok_or(Error::fixed("ERR Invalid script shebang"))?;
+            let (shebang, body) = source.split_at(end);
+            (
+                shebang_allows_writes(&String::from_utf8_lossy(shebang))?,
+                body,
+            )
+        } else {
+            (true, source)
+        };
+        Ok(Self {
+            sha: sha1(source),
+            bytecode: sandbox::compile(body)?,
+            may_write,
+        })
+    }
+
+    /// Runs it with the arguments of `EVAL`.
+    pub(super) fn run(
+        &self,
+        store: &mut Store<'_>,
+        args: &[Bytes],
+        may_write: bool,
+    ) -> Result<Reply, Stopped> {
+        match script_arguments(args) {
+            Ok((keys, values)) => {
+                sandbox::run(self, store, keys, values, may_write && self.may_write)
+            }
+            Err(error) => Ok(Reply::Error(error)),
+        }
+    }
+}
+
+fn shebang_allows_writes(shebang: &str) -> Result<bool, Error> {
+    let unexpected = |what: &str, text: &str| {
+        Err(Error::new(format_args!(
+            "{what}: {}",
+            quote(text.as_bytes())
+        )))
+    };
+    let mut words = shebang.split_whitespace();
+    let engine = words.next().unwrap_or_default();
+    if engine != "#!lua" {
+        return unexpected("Unexpected engine in script shebang", engine);
+    }
+    let mut may_write = true;
+    for option in words {
+        let Some(flags) = option.strip_prefix("flags=") else {
+            return unexpected("Unknown lua shebang option", option);
+        };
+        for flag in flags.split(',') {
+            match flag {
+                "no-writes" => may_write = false,
+                // They are about states that a node is never in.
+                "" | "allow-oom" | "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
+                other => return unexpected("Unexpected flag in script shebang", other),
+            }
+        }
+    }
+    Ok(may_write)
+}
+
+/// The scripts of the databases whose home is this node.
+pub(super) struct Scripts(Mutex<Lru<(NamespaceId, Sha), Arc<Script>>>);
+
+impl Default for Scripts {
+    fn default() -> Self {
+        Self(Mutex::new(Lru::new(MAX_CACHED_BYTES)))
+    }
+}
+
+impl Scripts {
+    /// Compiles a script, unless it is known.
+    pub(super) fn load(&self, database: NamespaceId, source: &[u8]) -> Result<Arc<Script>, Error> {
+        let key = (database, sha1(source));
+        if let Some(known) = self.0.lock().get(key) {
+            return Ok(known);
+        }
+        let script = Arc::new(Script::compile(source)?);
+        self.0.lock().insert(
+            key,
+            Arc::clone(&script),
+            script.bytecode.len() + ENTRY_BYTES,
+        );
+        Ok(script)
+    }
+
+    /// By its SHA-1 in hex.
+    pub(super) fn find(&self, database: NamespaceId, name: &[u8]) -> Result<Arc<Script>, Error> {
+        let mut sha = Sha::default();
+        let decoded = hex::decode_to_slice(name, &mut sha).ok();
+        let found = decoded.and_then(|()| self.0.lock().get((database, sha)));
+        found.ok_or(Error::fixed(
+            "NOSCRIPT No matching script. Please use EVAL.",
+        ))
+    }
+
+    /// The command `SCRIPT`.
+    pub(super) fn command(&self, database: NamespaceId, args: &[Bytes]) -> Outcome {
+        let ([name], args) = split(args)?;
+        match (word(name).as_str(), args) {
+            ("load", [source]) => Ok(Reply::bulk(hex::encode(self.load(database, source)?.sha))),
+            ("exists", [_, ..]) => {
+                let known = args
+                    .iter()
+                    .map(|name| Reply::flag(self.find(database, name).is_ok()));
+                Ok(Reply::Array(known.collect()))
+            }
+            ("flush", _) if is_flush_mode(args) => {
+                self.0.lock().remove_if(|(of, _)| *of == database);
+                Ok(Reply::OK)
+            }
+            ("flush", _) => Err(Error::new("SCRIPT FLUSH only support SYNC|ASYNC option")),
+            // A script ends, or is stopped, before the next command of its database runs.
+            ("kill", []) => Err(Error::fixed("NOTBUSY No scripts in execution right now.")),
+            (known @ ("load" | "exists" | "kill"), _) => {
+                Err(Error::arity(&format!("script|{known}")))
+            }
+            _ => Err(Error::subcommand("SCRIPT", name)),
+        }
+    }
+}

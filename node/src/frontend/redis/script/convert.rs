@@ -1,0 +1,164 @@
+//! Converts between replies and Lua's values, by Redis's rules.
+//!
+//! Invariant: no metamethod runs, and tables that share or contain themselves cannot make a reply of unbounded size.
+
+use bytes::Bytes;
+use mlua::{IntoLua, Lua, Table, Value};
+
+use crate::frontend::redis::{
+    number,
+    reply::{Error, MAX_REPLY_BYTES, Protocol, Reply},
+    request::{Args, Limits},
+};
+
+/// How deep tables may nest in a reply or in JSON.
+pub(super) const MAX_DEPTH: usize = 64;
+
+/// The arguments of `redis.call`.
+pub(super) fn request(values: &[Value]) -> Result<Args, Error> {
+    let mut bytes = 0;
+    let argument = |value: &Value| {
+        let argument = match (value.as_string(), number_of(value)) {
+            (Some(text), _) => Bytes::copy_from_slice(&text.as_bytes()),
+            (None, Some(number)) => number::general(number, 17).into(),
+            (None, None) => {
+                return Err(Error::new(
+                    "Lua redis lib command arguments must be strings or integers",
+                ));
+            }
+        };
+        bytes += argument.len();
+        if bytes > Limits::CLIENT.bytes {
+            return Err(Error::new(format_args!(
+                "a command may have {} bytes",
+                Limits::CLIENT.bytes
+            )));
+        }
+        Ok(argument)
+    };
+    values.iter().map(argument).collect()
+}
+
+/// Lua 5.1 has only floats; mlua shows the whole ones as integers.
+pub(super) fn number_of(value: &Value) -> Option<f64> {
+    value
+        .as_number()
+        .or_else(|| value.as_integer().map(|whole| whole as f64))
+}
+
+pub(super) fn to_lua(lua: &Lua, reply: Reply, protocol: Protocol) -> mlua::Result<Value> {
+    let is_resp3 = protocol == Protocol::Resp3;
+    let string = |bytes: &[u8]| lua.create_string(bytes).map(Value::String);
+    let tagged = |tag: &str, value: Value| lua.create_table_from([(tag, value)]).map(Value::Table);
+    match reply {
+        Reply::Status(text) => tagged("ok", string(text.as_bytes())?),
+        Reply::Error(error) => tagged("err", string(error.0.as_bytes())?),
+        Reply::Integer(whole) => Ok(Value::Number(whole as f64)),
+        Reply::Bulk(bytes) => string(&bytes),
+        Reply::Value(value) => string(value.as_bytes()),
+        Reply::Text(text) => string(text.as_bytes()),
+        Reply::Double(double) => tagged("double", Value::Number(double)),
+        Reply::Boolean(is) => Ok(Value::Boolean(is)),
+        Reply::Nil | Reply::NilArray if is_resp3 => Ok(Value::Nil),
+        Reply::Nil | Reply::NilArray => Ok(Value::Boolean(false)),
+        Reply::Map(pairs) if is_resp3 => {
+            let map = lua.create_table()?;
+            for (key, value) in pairs {
+                map.raw_set(to_lua(lua, key, protocol)?, to_lua(lua, value, protocol)?)?;
+            }
+            tagged("map", Value::Table(map))
+        }
+        Reply::Map(pairs) => {
+            let flat = pairs.into_iter().flat_map(|(key, value)| [key, value]);
+            to_lua(lua, Reply::Array(flat.collect()), protocol)
+        }
+        Reply::Array(items) => {
+            let array = lua.create_table()?;
+            for (index, item) in (1..).zip(items) {
+                array.raw_seti(index, to_lua(lua, item, protocol)?)?;
+            }
+            array.into_lua(lua)
+        }
+    }
+}
+
+/// What a script returned. Fails if it is too large.
+pub(super) fn from_lua(value: &Value, protocol: Protocol) -> mlua::Result<Reply> {
+    let mut conversion = Conversion {
+        protocol,
+        room: MAX_REPLY_BYTES,
+    };
+    conversion.reply(value, 0)
+}
+
+struct Conversion {
+    protocol: Protocol,
+    room: usize,
+}
+
+impl Conversion {
+    fn spend(&mut self, bytes: usize) -> mlua::Result<()> {
+        let room = self.room.checked_sub(bytes);
+        self.room = room.ok_or_else(|| {
+            mlua::Error::runtime(format!("a reply may have {MAX_REPLY_BYTES} bytes"))
+        })?;
+        Ok(())
+    }
+
+    fn reply(&mut self, value: &Value, depth: usize) -> mlua::Result<Reply> {
+        // More than an item takes in memory, so that converting is short too.
+        self.spend(128)?;
+        if let Some(number) = number_of(value) {
+            return Ok(Reply::Integer(number as i64));
+        }
+        if let Some(text) = value.as_string() {
+            self.spend(text.as_bytes().len())?;
+            return Ok(Reply::bulk(text.as_bytes().to_vec()));
+        }
+        Ok(match (value.as_table(), value.as_boolean()) {
+            (Some(_), _) if depth == MAX_DEPTH => {
+                Reply::Error(Error::new("reached lua stack limit"))
+            }
+            (Some(table), _) => self.table(table, depth + 1)?,
+            (None, Some(is)) if self.protocol == Protocol::Resp3 => Reply::Boolean(is),
+            (None, Some(true)) => Reply::Integer(1),
+            (None, Some(false) | None) => Reply::Nil,
+        })
+    }
+
+    fn text(&mut self, table: &Table, field: &str) -> mlua::Result<Option<String>> {
+        let text = table
+            .raw_get::<Value>(field)?
+            .as_string()
+            .map(mlua::LuaString::to_string_lossy);
+        self.spend(text.as_ref().map_or(0, String::len))?;
+        Ok(text)
+    }
+
+    fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<Reply> {
+        if let Some(text) = self.text(table, "err")? {
+            return Ok(Reply::Error(Error(text.into())));
+        }
+        if let Some(text) = self.text(table, "ok")? {
+            return Ok(Reply::Status(text.into()));
+        }
+        if let Some(double) = number_of(&table.raw_get("double")?) {
+            return Ok(Reply::Double(double));
+        }
+        if let Value::Table(map) = table.raw_get("map")? {
+            let mut pairs = Vec::new();
+            map.for_each(|key: Value, value: Value| {
+                pairs.push((self.reply(&key, depth)?, self.reply(&value, depth)?));
+                Ok(())
+            })?;
+            return Ok(Reply::Map(pairs));
+        }
+        let mut items = Vec::new();
+        loop {
+            match table.raw_get(items.len() + 1)? {
+                Value::Nil => return Ok(Reply::Array(items)),
+                item => items.push(self.reply(&item, depth)?),
+            }
+        }
+    }
+}

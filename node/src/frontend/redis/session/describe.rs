@@ -1,0 +1,110 @@
+//! `INFO`, `COMMAND` and `FUNCTION`: what the server says of itself.
+//!
+//! Invariant: no answer needs the cluster or a right, because clients ask before they use a connection.
+
+use bytes::Bytes;
+
+use crate::frontend::redis::{
+    commands::{self, Action, COMMANDS, Command, Keys, arguments, is_flush_mode, split, word},
+    reply::{Error, Outcome, Reply},
+};
+
+/// The Redis whose replies are copied. Clients choose their commands by it.
+pub(super) const REDIS_VERSION: &str = "7.0.0";
+/// Most names that `COMMAND INFO` looks up: more than Redis has commands.
+const MAX_DESCRIBED: usize = 1_024;
+
+pub(super) fn info(args: &[Bytes]) -> Reply {
+    let server = format!(
+        "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nlockstep_version:{}\r\nos:Linux\r\narch_bits:{}",
+        crate::VERSION,
+        usize::BITS
+    );
+    let sections = [
+        ("Server", server.as_str()),
+        ("Persistence", "loading:0"),
+        ("Replication", "role:master\r\nconnected_slaves:0"),
+        ("Cluster", "cluster_enabled:0"),
+    ];
+    let is_wanted = |name: &str| {
+        let names = [name, "default", "all", "everything"].map(str::as_bytes);
+        args.is_empty()
+            || args
+                .iter()
+                .any(|asked| names.iter().any(|name| asked.eq_ignore_ascii_case(name)))
+    };
+    let wanted = sections.iter().filter(|(name, _)| is_wanted(name));
+    let texts: Vec<String> = wanted
+        .map(|(name, lines)| format!("# {name}\r\n{lines}\r\n"))
+        .collect();
+    Reply::Text(texts.join("\r\n"))
+}
+
+pub(super) fn command(args: &[Bytes]) -> Outcome {
+    let all = || Reply::Array(COMMANDS.iter().map(description).collect());
+    let [name, args @ ..] = args else {
+        return Ok(all());
+    };
+    Ok(match (word(name).as_str(), args) {
+        ("count", []) => Reply::count(COMMANDS.len()),
+        ("list", []) => Reply::Array(
+            COMMANDS
+                .iter()
+                .map(|command| Reply::bulk(command.name))
+                .collect(),
+        ),
+        ("docs", _) => Reply::Map(Vec::new()),
+        ("info", []) => all(),
+        ("info", names) if names.len() <= MAX_DESCRIBED => Reply::Array(
+            names
+                .iter()
+                .map(|name| commands::named(name).map_or(Reply::Nil, description))
+                .collect(),
+        ),
+        ("getkeys", request @ [_, ..]) => {
+            let keys = commands::find(request)?.keys_in(arguments(request));
+            let keys: Vec<Reply> = keys.cloned().map(Reply::Bulk).collect();
+            if keys.is_empty() {
+                return Err(Error::new("The command has no key arguments"));
+            }
+            Reply::Array(keys)
+        }
+        ("count" | "list" | "info" | "getkeys", _) => return Err(Error::SYNTAX),
+        _ => return Err(Error::subcommand("COMMAND", name)),
+    })
+}
+
+fn description(command: &Command) -> Reply {
+    let flag = match command.action {
+        Action::Read(_) => Some("readonly"),
+        Action::Write(_) => Some("write"),
+        Action::Eval { .. } | Action::EvalSha { .. } => Some("movablekeys"),
+        Action::Pure(_) | Action::Script | Action::Session(_) => None,
+    };
+    let (first, last, step) = match command.keys {
+        Keys::Nothing | Keys::Counted => (0, 0, 0),
+        Keys::First => (1, 1, 1),
+        Keys::All => (1, (command.arity - 1).max(-1), 1),
+        Keys::Pairs => (1, -1, 2),
+    };
+    let mut fields = vec![
+        Reply::bulk(command.name),
+        Reply::Integer(command.arity.into()),
+        Reply::Array(flag.map(Reply::status).into_iter().collect()),
+    ];
+    fields.extend([first, last, step].map(|position: i8| Reply::Integer(position.into())));
+    // ACL categories, tips, key specifications and subcommands.
+    fields.extend(std::iter::repeat_n(Reply::Array(Vec::new()), 4));
+    Reply::Array(fields)
+}
+
+/// There are no functions, so flushing them succeeds. Tools do that to reset a server.
+pub(super) fn function(args: &[Bytes]) -> Outcome {
+    let ([name], args) = split(args)?;
+    if word(name) == "flush" && is_flush_mode(args) {
+        return Ok(Reply::OK);
+    }
+    Err(Error::new(
+        "unknown command 'function': Lockstep has no functions; use EVAL",
+    ))
+}

@@ -1,0 +1,225 @@
+//! `HELLO`, `AUTH`, `RESET` and `CLIENT`: who is on a connection, and what it speaks.
+//!
+//! Invariant: a command that fails changes nothing about the connection.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tonic::Code;
+
+use super::{Session, describe::REDIS_VERSION};
+use crate::{
+    auth::Caller,
+    error::fault::Fault,
+    frontend::redis::{
+        commands::{Action, Command, SessionCommand, split, word},
+        number,
+        reply::{Error, Outcome, Protocol, Reply, quote},
+    },
+    net::transport::origin::Origin,
+    telemetry::metrics,
+};
+
+pub(super) const NO_AUTH: Error = Error::fixed("NOAUTH Authentication required.");
+/// Longest name of a connection.
+const MAX_NAME_BYTES: usize = 1_024;
+
+pub(super) const fn is_open_to_strangers(command: &Command) -> bool {
+    use SessionCommand::{Auth, Hello, Quit, Reset};
+    matches!(command.action, Action::Session(Auth | Hello | Quit | Reset))
+}
+
+/// `error` if the caller is not known. Any other refusal keeps its own words.
+fn unknown(fault: Fault, error: impl FnOnce(&str) -> Error) -> Error {
+    if fault.code != Code::Unauthenticated {
+        return fault.into();
+    }
+    metrics::get().refused(fault.reason.as_str());
+    error(&fault.message)
+}
+
+fn wrong_password(why: &str) -> Error {
+    Error(format!("WRONGPASS invalid username-password pair: {why}").into())
+}
+
+fn check_name(name: &[u8]) -> Result<(), Error> {
+    if name.len() > MAX_NAME_BYTES {
+        return Err(Error::new(format_args!(
+            "a client's name may have {MAX_NAME_BYTES} bytes"
+        )));
+    }
+    if !name.iter().all(u8::is_ascii_graphic) {
+        return Err(Error::new(
+            "Client names cannot contain spaces, newlines or special characters.",
+        ));
+    }
+    Ok(())
+}
+
+impl Session {
+    /// Identifies a caller that needs no `AUTH`, so that its first command may already be large.
+    pub(in crate::frontend::redis) async fn begin(&mut self) {
+        if !self.services.authorizer.authenticates()
+            || matches!(self.remote.origin, Origin::Certified(_))
+        {
+            // The first command tries again, and gets the error.
+            let _refused = self.identify_by_certificate("connect").await;
+        }
+    }
+
+    pub(super) async fn identify_by_certificate(
+        &mut self,
+        command: &'static str,
+    ) -> Result<(), Error> {
+        let caller = self
+            .services
+            .authorizer
+            .identify(&self.remote, None, command)
+            .await;
+        self.adopt(caller.map_err(|fault| unknown(fault, |_| NO_AUTH))?)
+    }
+
+    fn adopt(&mut self, caller: Caller) -> Result<(), Error> {
+        let stream = caller.stream()?;
+        self.caller = Some((caller, stream));
+        Ok(())
+    }
+
+    /// The password is a token, which names its user itself.
+    async fn log_in(
+        &mut self,
+        user: &[u8],
+        token: &[u8],
+        command: &'static str,
+    ) -> Result<(), Error> {
+        let token = String::from_utf8_lossy(token);
+        let caller = self
+            .services
+            .authorizer
+            .identify(&self.remote, Some(&token), command)
+            .await;
+        let caller = caller.map_err(|fault| unknown(fault, wrong_password))?;
+        if user != b"default" && caller.name().is_none_or(|name| name.as_bytes() != user) {
+            return Err(wrong_password(
+                "the user must be `default`, or the owner of the token",
+            ));
+        }
+        self.adopt(caller)
+    }
+
+    pub(super) async fn auth(&mut self, args: &[Bytes]) -> Outcome {
+        let (user, token) = match args {
+            [_] if !self.services.authorizer.authenticates() => {
+                return Err(Error::new(
+                    "AUTH <password> called without any password configured for the default user. This node has no auth_dir.",
+                ));
+            }
+            [token] => (&b"default"[..], token),
+            [user, token] => (&user[..], token),
+            _ => return Err(Error::SYNTAX),
+        };
+        self.log_in(user, token, "auth").await.map(|()| Reply::OK)
+    }
+
+    pub(super) async fn hello(&mut self, args: &[Bytes]) -> Outcome {
+        let protocol = match args.first().map(|version| number::integer(version)) {
+            None => self.protocol,
+            Some(Some(2)) => Protocol::Resp2,
+            Some(Some(3)) => Protocol::Resp3,
+            Some(Some(_)) => return Err(Error::fixed("NOPROTO unsupported protocol version")),
+            Some(None) => {
+                return Err(Error::new(
+                    "Protocol version is not an integer or out of range",
+                ));
+            }
+        };
+        let (mut options, mut login, mut name) = (args.get(1..).unwrap_or_default(), None, None);
+        while let [option, rest @ ..] = options {
+            options = match (word(option).as_str(), rest) {
+                ("auth", [user, token, rest @ ..]) => {
+                    login = Some((user, token));
+                    rest
+                }
+                ("setname", [new, rest @ ..]) => {
+                    check_name(new)?;
+                    name = Some(new);
+                    rest
+                }
+                _ => {
+                    return Err(Error::new(format_args!(
+                        "Syntax error in HELLO option '{}'",
+                        quote(option)
+                    )));
+                }
+            };
+        }
+        match login {
+            Some((user, token)) => self.log_in(user, token, "hello").await?,
+            None if self.caller.is_none() => self.identify_by_certificate("hello").await?,
+            None => {}
+        }
+        if let Some(name) = name {
+            self.set_name(name);
+        }
+        self.protocol = protocol;
+        let fields = [
+            ("server", Reply::bulk("redis")),
+            ("version", Reply::bulk(REDIS_VERSION)),
+            (
+                "proto",
+                Reply::Integer(if protocol == Protocol::Resp3 { 3 } else { 2 }),
+            ),
+            ("id", Reply::count(self.id)),
+            ("mode", Reply::bulk("standalone")),
+            ("role", Reply::bulk("master")),
+            ("modules", Reply::Array(Vec::new())),
+        ];
+        Ok(Reply::Map(
+            fields
+                .map(|(name, value)| (Reply::bulk(name), value))
+                .into(),
+        ))
+    }
+
+    fn set_name(&mut self, name: &[u8]) {
+        self.name = (!name.is_empty()).then(|| Bytes::copy_from_slice(name));
+    }
+
+    pub(super) async fn reset(&mut self) -> Reply {
+        let replies = std::mem::take(&mut self.replies);
+        *self = Self::new(Arc::clone(&self.services), self.remote.clone(), self.id);
+        self.replies = replies;
+        self.begin().await;
+        Reply::status("RESET")
+    }
+
+    pub(super) fn client(&mut self, args: &[Bytes]) -> Outcome {
+        let ([name], args) = split(args)?;
+        match (word(name).as_str(), args) {
+            ("id", []) => Ok(Reply::count(self.id)),
+            ("getname", []) => Ok(self.name.clone().map_or(Reply::Nil, Reply::Bulk)),
+            ("setname", [name]) => {
+                check_name(name)?;
+                self.set_name(name);
+                Ok(Reply::OK)
+            }
+            ("setinfo", [what, value]) if matches!(word(what).as_str(), "lib-name" | "lib-ver") => {
+                tracing::debug!(
+                    self.id,
+                    what = word(what),
+                    value = quote(value),
+                    "a Redis client"
+                );
+                Ok(Reply::OK)
+            }
+            ("setinfo", [what, _]) => Err(Error::new(format_args!(
+                "Unrecognized option '{}'",
+                quote(what)
+            ))),
+            (known @ ("id" | "getname" | "setname" | "setinfo"), _) => {
+                Err(Error::arity(&format!("client|{known}")))
+            }
+            _ => Err(Error::subcommand("CLIENT", name)),
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! Databases, and the commands that go through all or very many of their keys.
+//!
+//! Invariant: these commands work piece by piece, and are not atomic. A key that exists throughout is found.
+
+use bytes::Bytes;
+use futures::future::join_all;
+use lockstep_model::cache::id::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use lockstep_proto::cache::v1 as pb;
+use tonic::Code;
+
+use super::{Session, handshake::NO_AUTH};
+use crate::{
+    auth::{Service, Verb},
+    error::{fault::Fault, reason::Reason},
+    frontend::redis::{
+        commands::{arguments, is_flush_mode, scan, split},
+        glob::Glob,
+        number,
+        program::{self, Call, Step},
+        reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
+    },
+    service::cache::program::{Database, MAX_KEYS, Page, Program},
+};
+
+/// Each is a namespace once it is used.
+const DATABASES: u8 = 64;
+/// The keys that one `SCAN` looks at. Its `COUNT` is a hint, and each page costs up to three round trips.
+const PAGE_KEYS: std::ops::RangeInclusive<usize> = 100..=1_000;
+
+fn namespace_of(number: u8) -> String {
+    format!("redis-{number}")
+}
+
+/// The database that a connection uses.
+pub(super) struct Selected {
+    pub(super) namespace: String,
+    database: Option<Database>,
+}
+
+impl Selected {
+    pub(super) fn new(number: u8) -> Self {
+        Self {
+            namespace: namespace_of(number),
+            database: None,
+        }
+    }
+
+    /// None if it has to be opened.
+    pub(super) fn fresh(&self) -> Option<&Database> {
+        self.database
+            .as_ref()
+            .filter(|database| database.is_fresh())
+    }
+
+    pub(super) fn forget(&mut self) {
+        self.database = None;
+    }
+}
+
+async fn page(
+    database: &Database,
+    pattern: Glob<'_>,
+    after: &[u8],
+    limit: usize,
+) -> Result<Page, Fault> {
+    let prefix = pattern.prefix();
+    database
+        .scan(prefix.get(..MAX_KEY_BYTES).unwrap_or(prefix), after, limit)
+        .await
+}
+
+/// Cursors are kept where programs run, because the connections of a pool reach different nodes.
+async fn ask_leader(database: &Database, code: Vec<u8>) -> Result<Vec<u8>, Fault> {
+    let program = Program {
+        keys: Vec::new(),
+        code,
+        may_block: false,
+    };
+    database.run(program).await
+}
+
+impl Session {
+    /// None if there is no such namespace.
+    async fn open(&self, namespace: &str) -> Result<Option<Database>, Fault> {
+        match Database::open(&self.services.entry.context()?, namespace).await {
+            Err(fault) if fault.reason == Reason::NamespaceNotFound => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    /// The selected database, which its first use creates.
+    pub(super) async fn database(&mut self) -> Result<Database, Fault> {
+        if let Some(database) = self.selected.fresh() {
+            return Ok(database.clone());
+        }
+        let database = match self.open(&self.selected.namespace).await? {
+            Some(database) => database,
+            None => Box::pin(self.create()).await?,
+        };
+        Ok(self.selected.database.insert(database).clone())
+    }
+
+    async fn create(&self) -> Result<Database, Fault> {
+        let name = &self.selected.namespace;
+        let settings = pb::NamespaceSettings {
+            one_shard: true,
+            write_policy: pb::WritePolicy::Through.into(),
+            max_value_bytes: MAX_VALUE_BYTES.try_into().unwrap_or_default(),
+            ..pb::NamespaceSettings::default()
+        };
+        let request = pb::CreateNamespaceRequest {
+            name: name.clone(),
+            settings: Some(settings),
+            manager: String::new(),
+        };
+        let caller = self
+            .caller()
+            .ok_or_else(|| Fault::unauthenticated("send AUTH first"))?;
+        match self.services.cache.create_namespace(caller, request).await {
+            Err(fault) if fault.code == Code::PermissionDenied => {
+                let words = format!("the namespace {name} does not exist, and {}", fault.message);
+                Err(Fault::permission_denied(words))
+            }
+            Err(fault) if fault.code != Code::AlreadyExists => Err(fault),
+            Ok(_) | Err(_) => Database::open(&self.services.entry.context()?, name).await,
+        }
+    }
+
+    pub(super) fn select(&mut self, args: &[Bytes]) -> Outcome {
+        let ([number], _) = split(args)?;
+        let number = u8::try_from(number::argument(number)?)
+            .ok()
+            .filter(|&number| number < DATABASES);
+        let selected = Selected::new(number.ok_or(Error::fixed("ERR DB index is out of range"))?);
+        if selected.namespace != self.selected.namespace {
+            if self.transaction.is_watching() {
+                return Err(Error::new(
+                    "a transaction works on one database: send UNWATCH before SELECT",
+                ));
+            }
+            self.selected = selected;
+        }
+        Ok(Reply::OK)
+    }
+
+    pub(super) async fn dbsize(&mut self) -> Outcome {
+        self.may("dbsize", false)?;
+        Ok(Reply::count(self.database().await?.count().await?))
+    }
+
+    pub(super) async fn flush(&self, args: &[Bytes], all: bool) -> Outcome {
+        if !is_flush_mode(args) {
+            return Err(Error::SYNTAX);
+        }
+        let (command, names) = if all {
+            ("flushall", (0..DATABASES).map(namespace_of).collect())
+        } else {
+            ("flushdb", vec![self.selected.namespace.clone()])
+        };
+        self.may(command, true)?;
+        let access = self
+            .caller()
+            .ok_or(NO_AUTH)?
+            .access(Service::Cache, command);
+        let opened = join_all(names.iter().map(|name| self.open(name))).await;
+        let (mut databases, mut flushed) = (Vec::new(), Vec::new());
+        for (name, database) in names.iter().zip(opened) {
+            if let Some(database) = database? {
+                access.may(Verb::Use, [name.as_str()])?;
+                databases.push(database);
+                flushed.push(name);
+            }
+        }
+        let audit = access.audit(|| serde_json::json!({ "namespaces": flushed }));
+        let results = join_all(databases.iter().map(Database::flush)).await;
+        let result: Result<(), Fault> = results.into_iter().collect();
+        audit.finish(&result);
+        Ok(result.map(|()| Reply::OK)?)
+    }
+
+    pub(super) async fn keys(&mut self, args: &[Bytes]) -> Outcome {
+        self.may("keys", false)?;
+        let ([pattern], _) = split(args)?;
+        let (pattern, database) = (Glob::new(pattern)?, self.database().await?);
+        let (mut found, mut bytes, mut next) = (Vec::new(), 0, Some(Vec::new()));
+        while let Some(after) = next {
+            let page = page(&database, pattern, &after, *PAGE_KEYS.end()).await?;
+            for (key, _) in page
+                .keys
+                .into_iter()
+                .filter(|(key, _)| pattern.matches(key))
+            {
+                bytes += key.len() + size_of::<Reply>();
+                found.push(Reply::bulk(key));
+            }
+            if bytes > MAX_REPLY_BYTES {
+                return Err(Error::new(format_args!(
+                    "a reply may have {MAX_REPLY_BYTES} bytes: use SCAN"
+                )));
+            }
+            next = page.next;
+        }
+        Ok(Reply::Array(found))
+    }
+
+    pub(super) async fn scan(&mut self, args: &[Bytes]) -> Outcome {
+        self.may("scan", false)?;
+        let ([cursor], options) = split(args)?;
+        let (cursor, options) = (scan::cursor(cursor)?, scan::Options::parse(options)?);
+        let database = self.database().await?;
+        // A lost cursor starts over: `SCAN` may return a key twice.
+        let after = match cursor {
+            0 => Vec::new(),
+            cursor => ask_leader(&database, program::find_cursor(cursor)).await?,
+        };
+        let limit = options.count.clamp(*PAGE_KEYS.start(), *PAGE_KEYS.end());
+        let page = page(&database, options.pattern, &after, limit).await?;
+        let mut next = 0;
+        if let Some(after) = page.next {
+            let (code, cursor) = program::save_cursor(&after);
+            ask_leader(&database, code).await?;
+            next = cursor;
+        }
+        let found = page
+            .keys
+            .into_iter()
+            .filter(|(key, kind)| options.selects(key, *kind));
+        let found = found.map(|(key, _)| Reply::bulk(key)).collect();
+        Ok(Reply::Array(vec![
+            Reply::bulk(next.to_string()),
+            Reply::Array(found),
+        ]))
+    }
+
+    /// Answers `DEL`, `EXISTS`, `MGET` and the like with more keys than one program may have.
+    pub(super) async fn run_in_pieces(&mut self, call: &Call) -> Result<(), Error> {
+        let (mut total, mut items) = (0, Vec::new());
+        for keys in arguments(&call.request).chunks(MAX_KEYS) {
+            let request = call.request.iter().take(1).chain(keys).cloned().collect();
+            let reply = self.run(&[Step::Single(Call { request, ..*call })]).await?;
+            // A count, or the length of an array and its items.
+            let end = memchr::memchr(b'\n', &reply).map_or(0, |end| end + 1);
+            let (head, rest) = reply.split_at(end);
+            let head = head.trim_ascii_end();
+            let Some(count) = head.get(1..).and_then(number::integer) else {
+                self.replies.extend(reply);
+                return Ok(());
+            };
+            total += usize::try_from(count).unwrap_or_default();
+            items.extend_from_slice(rest);
+            if items.len() > MAX_REPLY_BYTES {
+                return Err(Error::reply_too_large());
+            }
+        }
+        reply::header(
+            if items.is_empty() { b':' } else { b'*' },
+            total,
+            &mut self.replies,
+        );
+        self.replies.extend(items);
+        Ok(())
+    }
+}
