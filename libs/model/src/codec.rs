@@ -9,13 +9,13 @@
 //! Integers are LEB128 varints (as in Protocol Buffers), signed ones zigzagged first; session ids
 //! are eight bytes, little-endian, because they are random and a varint would be longer.
 
+pub(crate) mod name_error;
 mod primitives;
 mod reader;
 pub mod sections;
 
+use name_error::NameError;
 pub use reader::Reader;
-
-use crate::types::id::name_error::NameError;
 
 /// The version of every top-level encoding, and its first byte. Raise it when a layout changes, and
 /// keep the decoders of all older versions.
@@ -134,15 +134,15 @@ pub fn decode_versioned<T: Decode>(bytes: &[u8]) -> Result<T, DecodeError> {
 
 /// Encodes a struct as its fields in the given order.
 macro_rules! fields {
-    ($name:ident { $($field:ident),* }) => {
-        impl Encode for $name {
+    ($name:ident $(<$parameter:ident>)? { $($field:ident),* }) => {
+        impl$(<$parameter: Encode>)? Encode for $name$(<$parameter>)? {
             fn encode_into(&self, out: &mut Vec<u8>) {
                 let Self { $($field),* } = self;
                 $($field.encode_into(out);)*
             }
         }
 
-        impl Decode for $name {
+        impl$(<$parameter: Decode>)? Decode for $name$(<$parameter>)? {
             fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
                 Ok(Self { $($field: Decode::decode_from(input)?),* })
             }

@@ -16,8 +16,8 @@ mod types;
 
 // Modules that other crates name directly.
 pub use self::{
-    collections::live_bodies, meta::accounts, meta::placement, session::kernel, shard::applied,
-    shard::backup, shard::command, shard::machine, shard::outcome, shard::query, shard::reply,
+    collections::live_bodies, meta::accounts, meta::backup, meta::placement, session::kernel,
+    shard::applied, shard::command, shard::machine, shard::outcome, shard::query, shard::reply,
     shard::snapshot, types::body, types::clock, types::cluster_version, types::id, types::name,
     types::page, types::request, types::ring, types::rule, types::subject, types::text,
     types::value,

@@ -13,7 +13,6 @@
 mod acquire;
 mod break_cycles;
 pub mod change;
-pub mod chase;
 pub mod command;
 mod conversion;
 pub mod deadlock;
@@ -43,15 +42,11 @@ use self::{
     command::LockCommand,
     deadlock::Deadlock,
     lock::Lock,
+    reply::{Kernel, Outcome, Refusal, Reply},
     wait::{Goal, WaitKey, WaitingRequest},
 };
 use crate::{
     collections::{cow_map::CowMap, rows::Rows},
-    session::kernel::Kernel,
-    shard::{
-        outcome::Outcome,
-        reply::{Refusal, Reply},
-    },
     types::id::{FencingToken, LockName, Owner, Revision, Serial, SessionId, ShardTime, WaitEpoch},
 };
 

@@ -4,6 +4,7 @@
 //! settings never change. Every shard has its voters, and every voter is a node of the registry.
 
 pub mod accounts;
+pub mod backup;
 mod change;
 mod codec;
 pub mod command;
@@ -36,18 +37,14 @@ use queues::QueueTable;
 
 use crate::{
     codec::{DecodeError, check_bounds},
-    meta::accounts::{AccountChange, Accounts},
-    shard::{
-        applied::Applied,
-        backup::{BackupAnswer, BackupQuery, Found, Progress},
-        command::{Batch, Command},
-        outcome::Outcome,
-        query::{Answer, Query},
+    meta::{
+        accounts::{AccountChange, Accounts},
+        backup::{Progress, RestoreCommand, ShardSummary},
         reply::{Refusal, Reply},
     },
     types::{
         cluster_version::ClusterVersion,
-        id::{ClusterId, NodeId, ShardId, ShardTime},
+        id::{ClusterId, NodeId, ShardId},
     },
 };
 
@@ -86,53 +83,18 @@ impl Meta {
         Self::default()
     }
 
-    /// Applies one committed batch: one outcome per command, in order, and never an effect. The
-    /// batch's time decides nothing here.
-    pub fn apply(&mut self, batch: Batch) -> Applied {
-        let outcomes = batch
-            .commands
-            .into_iter()
-            .map(|command| match command {
-                Command::Meta(command) => Outcome::Done(self.admit(command)),
-                Command::Restore(command) => {
-                    Outcome::Done(self.change(|founded| founded.apply_restore(command)))
-                }
-                Command::Session(_)
-                | Command::Lock(_)
-                | Command::Queue(_)
-                | Command::Cache(_)
-                | Command::Clock(_)
-                | Command::Expire => Outcome::Done(Reply::Refused(Refusal::WrongShard)),
-            })
-            .collect();
-        Applied {
-            outcomes,
-            ..Applied::default()
-        }
+    pub(crate) fn restore(&mut self, command: RestoreCommand) -> Reply {
+        self.change(|founded| founded.apply_restore(command))
     }
 
-    /// Answers a question from the present state.
-    #[must_use]
-    pub fn query(&self, query: &Query) -> Answer {
-        match query {
-            Query::Meta(query) => Answer::Meta(self.answer(query)),
-            Query::Backup(BackupQuery::Summary) => {
-                let summary = self.founded.as_ref().map(Founded::summary);
-                Answer::Backup(BackupAnswer {
-                    now: ShardTime(0),
-                    requires_encryption: false,
-                    found: Found::Summary(summary.unwrap_or_default()),
-                })
-            }
-            Query::Backup(_)
-            | Query::Session(_)
-            | Query::Lock(_)
-            | Query::Queue(_)
-            | Query::Cache(_) => Answer::WrongShard,
-        }
+    pub(crate) fn summary(&self) -> ShardSummary {
+        self.founded
+            .as_ref()
+            .map(Founded::summary)
+            .unwrap_or_default()
     }
 
-    fn answer(&self, query: &MetaQuery) -> MetaAnswer {
+    pub(crate) fn answer(&self, query: &MetaQuery) -> MetaAnswer {
         let shown = self.founded.as_ref().filter(|it| !it.is_importing());
         let queues = shown.map(|founded| &founded.queues);
         let namespaces = shown.map(|founded| &founded.namespaces);
@@ -193,9 +155,9 @@ impl Meta {
     }
 
     /// Applies a command, unless a restore is in its way.
-    fn admit(&mut self, command: MetaCommand) -> Reply {
+    pub(crate) fn admit(&mut self, command: MetaCommand) -> Reply {
         match self.founded.as_mut().map(|it| it.note_use(&command)) {
-            Some(Err(refusal)) => refusal.into(),
+            Some(Err(refusal)) => Reply::Refused(refusal.into()),
             Some(Ok(())) | None => self.apply_one(command),
         }
     }

@@ -7,7 +7,7 @@ mod end_reason;
 pub mod kernel;
 pub(crate) mod labels;
 mod query;
-mod reply;
+pub(crate) mod reply;
 mod touch;
 
 pub use command::{DEFAULT_SESSION_TTL, MAX_SESSION_TTL, MIN_SESSION_TTL, SessionCommand};

@@ -4,9 +4,10 @@
 //! service before the kernel ends it; and each pending request is known to exactly one service.
 
 pub mod applied;
-pub mod backup;
+pub mod chase;
 pub mod command;
 pub mod machine;
+mod meta;
 pub mod outcome;
 pub mod query;
 pub mod reply;
@@ -18,12 +19,12 @@ use crate::{
     cache::{Memory, memory::Place},
     codec::{Decode, DecodeError, Encode, Reader, sections},
     collections::rows::{Scope, last},
-    locks::Locks,
+    locks::{Locks, reply::Kernel},
+    meta::backup::Progress,
     queue::{self, Queues},
-    session::{SessionCommand, kernel::Kernel},
+    session::SessionCommand,
     shard::{
         applied::Applied,
-        backup::Progress,
         command::{Batch, Command},
         outcome::{Effect, Outcome},
         reply::{Refusal, Reply},
@@ -100,15 +101,14 @@ impl Shard {
             .map(|command| self.execute(index, command))
             .collect();
         let next_deadline = self.next_deadline();
+        let mut effects: Vec<Effect> = self.kernel.take_effects().map(Effect::from).collect();
         if next_deadline != deadline {
-            self.kernel.effect(Effect::NextDeadline(next_deadline));
+            effects.push(Effect::NextDeadline(next_deadline));
         }
-        for effect in self.queues.finish() {
-            self.kernel.effect(Effect::Queue(effect));
-        }
+        effects.extend(self.queues.finish().into_iter().map(Effect::Queue));
         Applied {
             outcomes,
-            effects: self.kernel.take_effects(),
+            effects,
             changes: self.locks.take_changes(),
         }
     }
@@ -127,7 +127,7 @@ impl Shard {
         match command {
             Command::Restore(command) => Outcome::Done(self.apply_restore(index, command)),
             Command::Session(command) => Outcome::Done(self.apply_to_sessions(command)),
-            Command::Lock(command) => locks.apply(kernel, command),
+            Command::Lock(command) => locks.apply(kernel, command).map(Reply::from),
             Command::Queue(command) => Outcome::Done(
                 queues
                     .execute(command)
@@ -167,7 +167,7 @@ impl Shard {
         }
         let reply = kernel.apply(command);
         locks.settle(kernel);
-        reply
+        reply.into()
     }
 
     /// The earliest deadline of a wait for a lock: when to propose [`Command::Expire`]. What is due in

@@ -17,11 +17,11 @@ use std::{
 
 use lockstep_model::{
     Answer, NodeId, Party, SessionId, ShardId, ShardTime, WaitEpoch,
-    locks::{
+    locks::deadlock::Edge,
+    shard::{
+        Shard,
         chase::{Chase, Question},
-        deadlock::Edge,
     },
-    shard::Shard,
 };
 
 use crate::locks::{

@@ -219,7 +219,7 @@ impl Client {
             session,
             serial,
             grants: Vec::new(),
-            refusal: Refusal::Session(refusal),
+            refusal: Refusal::Session(refusal).into(),
         });
         Some(Request::Lock(asked.name.clone(), undo))
     }

@@ -256,7 +256,7 @@ impl SmallWorld {
                 session,
                 serial: request.serial,
                 grants: vec![GiveBack { name, token }],
-                refusal: Refusal::Lock(LockRefusal::NoSuchWait),
+                refusal: Refusal::Lock(LockRefusal::NoSuchWait).into(),
             }),
         }
     }

@@ -15,13 +15,8 @@ use crate::{
         command::LockSpec,
         lock::{Hold, Lock, MAX_HOLDS, MAX_WAITERS, ReentryError, Waiter},
         mode::Mode,
-        reply::{Grant, LockRefusal, LockReply},
+        reply::{Grant, Kernel, LockRefusal, LockReply, Outcome, Refusal, Reply},
         wait::{Acquisition, Goal},
-    },
-    session::kernel::Kernel,
-    shard::{
-        outcome::Outcome,
-        reply::{Refusal, Reply},
     },
     types::{
         id::{FencingToken, LockName, Owner, Serial, SessionId},

@@ -15,11 +15,9 @@ use crate::{
         },
         lock::{Hold, Lock},
         mode::Usage,
-        reply::LockRefusal,
+        reply::{Kernel, LockRefusal, Refusal, Reply},
         wait::{Goal, WaitingRequest},
     },
-    session::kernel::Kernel,
-    shard::reply::{Refusal, Reply},
     types::id::{LockName, Owner, Party, Serial, SessionId, ShardTime, WaitEpoch},
 };
 

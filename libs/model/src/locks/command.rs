@@ -5,14 +5,11 @@
 
 mod codec;
 
-use super::{deadlock::Edge, mode::Mode};
-use crate::{
-    shard::reply::Refusal,
-    types::{
-        id::{FencingToken, LockName, Owner, Serial, SessionId, WaitEpoch},
-        request::{RequestId, Wait},
-        value::Value,
-    },
+use super::{deadlock::Edge, mode::Mode, reply::Refusal};
+use crate::types::{
+    id::{FencingToken, LockName, Owner, Serial, SessionId, WaitEpoch},
+    request::{RequestId, Wait},
+    value::Value,
 };
 
 /// Most locks in one acquisition: they are taken one after another, and each makes the whole wait

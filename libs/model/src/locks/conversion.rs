@@ -15,13 +15,8 @@ use crate::{
         change::ChangeKind,
         lock::{Hold, Upgrader},
         mode::Mode,
-        reply::{Grant, LockRefusal, LockReply},
+        reply::{Grant, Kernel, LockRefusal, LockReply, Outcome, Refusal, Reply},
         wait::Goal,
-    },
-    session::kernel::Kernel,
-    shard::{
-        outcome::Outcome,
-        reply::{Refusal, Reply},
     },
     types::{
         id::{FencingToken, LockName},

@@ -8,7 +8,7 @@
 //!
 //! Circles within a shard are found where they close, in `apply` (see the shard). Those that span
 //! shards are found by a [`Walk`] along the edges from one session home to the next (Chandy, Misra,
-//! Haas, "Distributed deadlock detection", 1983, with the walk in the place of probes); a [`Chase`](super::chase::Chase)
+//! Haas, "Distributed deadlock detection", 1983, with the walk in the place of probes); a [`Chase`](crate::shard::chase::Chase)
 //! says what to ask on the way, and what to do about a circle.
 //!
 //! Invariants: every edge names its wait by a [`WaitEpoch`] and its hold by a token, neither of which

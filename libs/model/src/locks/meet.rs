@@ -10,11 +10,9 @@ use crate::{
     locks::{
         lock::{Lock, MAX_WAITERS, Waiter},
         mode::Mode,
-        reply::{Grant, LockRefusal, LockReply},
+        reply::{Grant, Kernel, LockRefusal, LockReply, Refusal, Reply},
         wait::{Acquisition, Goal},
     },
-    session::kernel::Kernel,
-    shard::reply::{Refusal, Reply},
     types::id::{FencingToken, LockName, Serial, SessionId},
 };
 

@@ -2,14 +2,13 @@
 //!
 //! Invariant: a hold is removed in one place, and every way in which holds change is noted once.
 
-use super::Locks;
+use super::{Locks, reply::Kernel};
 use crate::{
     locks::{
         change::{Change, ChangeKind},
         lock::{Hold, Lock},
         mode::Mode,
     },
-    session::kernel::Kernel,
     types::id::{FencingToken, LockName, Revision},
 };
 

@@ -4,12 +4,12 @@ use std::ops::Bound;
 
 use super::{
     Locks, Step,
+    reply::{Kernel, Outcome},
     wait::{Goal, WaitKey, WaitingRequest},
 };
 use crate::{
     codec::Encode,
-    session::kernel::{self, Kernel},
-    shard::outcome::Outcome,
+    session::kernel,
     types::{
         id::{Serial, SessionId, ShardTime},
         request::{RequestId, Wait},

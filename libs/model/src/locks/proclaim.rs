@@ -6,11 +6,10 @@
 use super::{
     Locks, Step,
     once::{Kind, fingerprint},
+    reply::{Kernel, Outcome, Reply},
 };
 use crate::{
     locks::change::ChangeKind,
-    session::kernel::Kernel,
-    shard::{outcome::Outcome, reply::Reply},
     types::{
         id::{FencingToken, LockName},
         request::{RequestId, Wait},

@@ -14,15 +14,11 @@ use crate::{
         command::GiveBack,
         lock::{Hold, Upgrader},
         mode::Mode,
-        reply::{Grant, LockRefusal, LockReply},
+        reply::{Grant, Kernel, LockRefusal, LockReply, Outcome, Refusal, Reply},
     },
     session::{
         SessionRefusal,
-        kernel::{Abandoned, Kernel, MAX_IN_FLIGHT},
-    },
-    shard::{
-        outcome::Outcome,
-        reply::{Refusal, Reply},
+        kernel::{Abandoned, MAX_IN_FLIGHT},
     },
     types::{
         id::{FencingToken, LockName, Owner, Serial, SessionId},
@@ -62,7 +58,7 @@ impl Locks {
         grants: &[GiveBack],
         refusal: Refusal,
     ) -> Reply {
-        let abandoned = match kernel.abandon(session, serial, refusal.clone()) {
+        let abandoned = match kernel.abandon(session, serial, Reply::Refused(refusal.clone())) {
             Ok(abandoned) => abandoned,
             Err(absent) => return absent,
         };

@@ -5,8 +5,52 @@
 use super::mode::{Mode, Usage};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
+    session::{SessionRefusal, kernel},
     types::id::{FencingToken, LockName, ShardId},
 };
+
+/// The sessions, with the answers that they keep.
+pub(crate) type Kernel = kernel::Kernel<Reply>;
+/// The outcome of a command about locks.
+pub(crate) type Outcome = kernel::Outcome<Reply>;
+
+/// What a command about locks comes to.
+#[derive(Clone, Debug)]
+pub(crate) enum Reply {
+    Done,
+    Refused(Refusal),
+    Lock(LockReply),
+}
+
+/// Those variants of [`crate::Refusal`] that a command about locks can meet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The command is outside its bounds.
+    Malformed {
+        /// What is wrong.
+        what: String,
+    },
+    /// The shard has no locks.
+    WrongShard,
+    /// Its session, or its serial.
+    Session(SessionRefusal),
+    /// The locks.
+    Lock(LockRefusal),
+}
+
+impl kernel::Stored for Reply {}
+
+impl From<SessionRefusal> for Reply {
+    fn from(refusal: SessionRefusal) -> Self {
+        Self::Refused(Refusal::Session(refusal))
+    }
+}
+
+impl From<LockRefusal> for Refusal {
+    fn from(refusal: LockRefusal) -> Self {
+        Self::Lock(refusal)
+    }
+}
 
 /// The answer to a command about locks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,6 +206,20 @@ pub enum LockRefusal {
         shard: ShardId,
     },
 }
+
+// Logs and snapshots have these with the tags of `crate::Reply` and `crate::Refusal`.
+tagged!(Reply, "reply", {
+    1 => Done,
+    2 => Refused(refusal),
+    4 => Lock(reply),
+});
+
+tagged!(Refusal, "refusal", {
+    1 => Malformed { what },
+    2 => WrongShard,
+    3 => Session(refusal),
+    4 => Lock(refusal),
+});
 
 tagged!(LockReply, "lock reply", {
     1 => Granted(inner),

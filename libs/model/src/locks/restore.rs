@@ -13,12 +13,13 @@ use super::{
     deadlock::{Deadlock, MAX_REMEMBERED},
     lock::{Arrival, Held, Hold, Lock, Upgrader, Waiter},
     mode::Mode,
+    reply::Kernel,
     wait::{Acquisition, Goal, WaitingRequest},
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, put_count},
     collections::rows::{Scope, decode_rows, last},
-    session::kernel::{Kernel, LAST_COUNT},
+    session::kernel::LAST_COUNT,
     types::id::{FencingToken, LockName, Serial, SessionId, Timestamp},
 };
 

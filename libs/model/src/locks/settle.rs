@@ -4,13 +4,12 @@
 //! is left that nobody holds or waits for. The work is bounded by the waits that it ends or moves
 //! on to a later lock in name order.
 
-use super::{Locks, Step, acquire::Turn};
+use super::{Locks, Step, acquire::Turn, reply::Kernel};
 use crate::{
     locks::{
         lock::{Upgrader, Waiter},
         wait::{Goal, WaitingRequest},
     },
-    session::kernel::Kernel,
     types::id::{LockName, Serial, SessionId},
 };
 

@@ -10,9 +10,7 @@
 
 use super::{LAST_START, Locks};
 use crate::{
-    locks::reply::LockRefusal,
-    session::kernel::Kernel,
-    shard::reply::{Refusal, Reply},
+    locks::reply::{Kernel, LockRefusal, Refusal, Reply},
     types::id::FencingToken,
 };
 

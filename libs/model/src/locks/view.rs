@@ -13,13 +13,11 @@ use super::{
         HolderView, LockAnswer, LockQuery, LockView, MAX_LISTED_HOLDERS, MAX_LISTED_WAITERS,
         WaiterView,
     },
+    reply::Kernel,
 };
-use crate::{
-    session::kernel::Kernel,
-    types::{
-        id::{FencingToken, LockName, SessionId},
-        page::Page,
-    },
+use crate::types::{
+    id::{FencingToken, LockName, SessionId},
+    page::Page,
 };
 
 impl Locks {

@@ -5,9 +5,10 @@
 
 use super::Locks;
 use crate::{
-    locks::{reply::LockRefusal, wait::Goal},
-    session::kernel::Kernel,
-    shard::reply::{Refusal, Reply},
+    locks::{
+        reply::{Kernel, LockRefusal, Refusal, Reply},
+        wait::Goal,
+    },
     types::id::{LockName, Serial, SessionId},
 };
 

@@ -6,8 +6,7 @@
 use super::{Founded, Lifecycle, MAX_NODES, NodeRecord};
 use crate::{
     codec::DecodeError,
-    meta::reply::{MetaRefusal, MetaReply},
-    shard::reply::{Refusal, Reply},
+    meta::reply::{MetaRefusal, MetaReply, Refusal, Reply},
     types::{
         cluster_version::ClusterVersion,
         id::{NodeId, ShardId},

@@ -4,15 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use crate::types::ring::{MAX_SHARDS, MIN_SHARDS};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds},
     types::id::{NodeId, ShardId},
 };
 
-/// Fewest data shards of a cluster.
-pub const MIN_SHARDS: u32 = 1;
-/// Most data shards of a cluster: bounds the tables that every node and every client keeps.
-pub const MAX_SHARDS: u32 = 1_024;
 /// Data shards of a cluster whose founders named no number.
 pub const DEFAULT_SHARDS: u32 = 8;
 /// Most voters of a shard. Five survive two losses; each further one slows every commit.

@@ -10,6 +10,26 @@ use crate::{
     types::id::{NodeId, ShardId},
 };
 
+/// What a command of the meta shard comes to.
+pub(crate) enum Reply {
+    Done,
+    Refused(Refusal),
+    Meta(MetaReply),
+}
+
+/// Why it was not done.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Refusal {
+    Malformed { what: String },
+    Meta(MetaRefusal),
+}
+
+impl From<MetaRefusal> for Refusal {
+    fn from(refusal: MetaRefusal) -> Self {
+        Self::Meta(refusal)
+    }
+}
+
 /// The answer to a command of the meta shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetaReply {

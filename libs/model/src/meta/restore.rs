@@ -5,8 +5,8 @@
 
 use super::{Founded, MAX_NAMESPACES, MAX_QUEUES, MetaCommand, MetaRefusal, QueueRecord};
 use crate::{
-    meta::accounts::Accounts,
-    shard::{
+    meta::{
+        accounts::Accounts,
         backup::{Phase, Piece, Progress, RestoreCommand, ShardSummary},
         reply::{Refusal, Reply},
     },

@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::{
+    Answer, Batch, Command, Outcome, Query, Refusal, Reply,
     codec::{decode_versioned, encode_versioned},
     locks::command::LockCommand,
     meta::{

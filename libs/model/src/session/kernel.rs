@@ -26,6 +26,7 @@ mod home;
 mod home_session;
 mod lifecycle;
 mod once;
+mod outcome;
 mod presence;
 mod requests;
 mod view;
@@ -35,6 +36,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use acked::MAX_ACKED_RANGES;
 pub use home_session::{EndingSession, HomeSession};
 pub(crate) use once::fingerprint;
+pub use outcome::Outcome;
+pub(crate) use outcome::{Effect, Stored};
 use presence::{Member, Presence, Role};
 pub(crate) use requests::Abandoned;
 pub use requests::{MAX_ABANDONED, MAX_IN_FLIGHT, MAX_NOTED};
@@ -42,8 +45,7 @@ pub use requests::{MAX_ABANDONED, MAX_IN_FLIGHT, MAX_NOTED};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds},
     collections::rows::{Rows, Scope, decode_rows},
-    session::SessionCommand,
-    shard::{outcome::Effect, reply::Reply},
+    session::{SessionCommand, reply::Reply},
     types::id::{Millis, Priority, SessionId, ShardId, ShardTime, Timestamp, TouchNumber},
 };
 
@@ -57,14 +59,14 @@ pub const MAX_TOMBSTONES: usize = 65_536;
 /// not written by a shard, and could not be continued without repeating one.
 pub(crate) const LAST_COUNT: u64 = u64::MAX >> 2;
 
-/// What the services of a shard share.
+/// What the services of a shard share. `R` is their reply.
 #[derive(Clone, Debug)]
-pub(crate) struct Kernel {
+pub(crate) struct Kernel<R> {
     id: ShardId,
     now: ShardTime,
     /// The wall clock of the current batch; not part of the state.
     wall: Timestamp,
-    sessions: Rows<SessionId, Presence>,
+    sessions: Rows<SessionId, Presence<R>>,
     /// The shards that still have to release ended sessions whose home this is.
     releases: BTreeSet<(ShardId, SessionId)>,
     /// When to forget which of the ended `sessions`.
@@ -74,7 +76,7 @@ pub(crate) struct Kernel {
     /// By home: touches up to this one cannot attach sessions that are unknown here.
     floors: BTreeMap<ShardId, TouchNumber>,
     /// The effects of the current batch; empty between batches.
-    effects: Vec<Effect>,
+    effects: Vec<Effect<R>>,
 }
 
 /// The number of sessions and of their requests.
@@ -87,7 +89,7 @@ pub(crate) struct SessionCounts {
     pub(crate) answers: usize,
 }
 
-impl Kernel {
+impl<R: Stored> Kernel<R> {
     /// Of a shard without sessions.
     pub(crate) const fn new(id: ShardId) -> Self {
         Self {
@@ -189,7 +191,7 @@ impl Kernel {
 
     /// True if there are no sessions here, not even ending ones.
     pub(crate) fn is_unused(&self) -> bool {
-        let ended = |presence: &Presence| matches!(presence, Presence::Ended { .. });
+        let ended = |presence: &Presence<R>| matches!(presence, Presence::Ended { .. });
         self.sessions.values().all(ended)
     }
 
@@ -198,14 +200,9 @@ impl Kernel {
         self.member(session).map(|member| member.role.rank())
     }
 
-    /// Adds something for the leader to do.
-    pub(crate) fn effect(&mut self, effect: Effect) {
-        self.effects.push(effect);
-    }
-
     /// Takes the effects of the current batch.
-    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
-        std::mem::take(&mut self.effects)
+    pub(crate) fn take_effects(&mut self) -> impl Iterator<Item = Effect<R>> {
+        std::mem::take(&mut self.effects).into_iter()
     }
 
     /// Looks at every session.
@@ -251,7 +248,7 @@ impl Kernel {
     }
 
     /// A session that may act here.
-    fn member(&self, session: SessionId) -> Option<&Member> {
+    fn member(&self, session: SessionId) -> Option<&Member<R>> {
         match self.sessions.get(&session)? {
             Presence::Open(member) => Some(member),
             Presence::Ending { .. } | Presence::Ended { .. } => None,
@@ -259,7 +256,7 @@ impl Kernel {
     }
 
     /// A session that may act here, to change it.
-    fn member_mut(&mut self, session: SessionId) -> Option<&mut Member> {
+    fn member_mut(&mut self, session: SessionId) -> Option<&mut Member<R>> {
         match self.sessions.get_mut(&session)? {
             Presence::Open(member) => Some(member),
             Presence::Ending { .. } | Presence::Ended { .. } => None,
@@ -268,7 +265,7 @@ impl Kernel {
 }
 
 /// Only what cannot be derived is written: tombstones and releases follow from the sessions.
-impl Kernel {
+impl<R: Stored> Kernel<R> {
     /// How many rows it has.
     pub(crate) fn rows(&self) -> usize {
         self.sessions.len()

@@ -8,6 +8,19 @@ use crate::{
     types::id::{Millis, Priority, SessionEpoch, SessionId, Timestamp},
 };
 
+/// What a command about sessions comes to.
+pub(crate) enum Reply {
+    Done,
+    Refused(Refusal),
+    Session(SessionReply),
+}
+
+/// Why it was not done.
+pub(crate) enum Refusal {
+    Malformed { what: String },
+    Session(SessionRefusal),
+}
+
 /// The answer to a command about a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionReply {

@@ -9,10 +9,10 @@ mod codec;
 use crate::{
     cache::CacheCommand,
     locks::command::LockCommand,
+    meta::backup::RestoreCommand,
     meta::command::MetaCommand,
     queue::QueueCommand,
     session::SessionCommand,
-    shard::backup::RestoreCommand,
     types::{
         body::Body,
         clock::ClockCommand,

@@ -2,19 +2,13 @@
 
 use crate::{
     queue::QueueEffect,
-    session::EndReason,
+    session::{EndReason, kernel},
     shard::reply::Reply,
     types::id::{Millis, Serial, SessionEpoch, SessionId, ShardTime},
 };
 
 /// The outcome of one command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// It is answered.
-    Done(Reply),
-    /// It waits; an [`Effect::Complete`] will follow, perhaps in the same batch.
-    Pending,
-}
+pub type Outcome = kernel::Outcome<Reply>;
 
 /// Something for the leader to do. Followers ignore effects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,4 +49,32 @@ pub enum Effect {
     NextDeadline(Option<ShardTime>),
     /// Of the queues.
     Queue(QueueEffect),
+}
+
+impl<R: Into<Reply>> From<kernel::Effect<R>> for Effect {
+    fn from(effect: kernel::Effect<R>) -> Self {
+        use kernel::Effect as Kernel;
+        match effect {
+            Kernel::Complete {
+                session,
+                serial,
+                reply,
+            } => Self::Complete {
+                session,
+                serial,
+                reply: reply.into(),
+            },
+            Kernel::SessionAlive {
+                session,
+                ttl,
+                epoch,
+            } => Self::SessionAlive {
+                session,
+                ttl,
+                epoch,
+            },
+            Kernel::SessionRevoked { session } => Self::SessionRevoked { session },
+            Kernel::SessionEnding { session, reason } => Self::SessionEnding { session, reason },
+        }
+    }
 }

@@ -7,10 +7,10 @@ use crate::{
     cache::{CacheAnswer, CacheQuery},
     codec::{Decode, DecodeError, Encode, Reader, decode_versioned, encode_versioned, tagged},
     locks::query::{LockAnswer, LockQuery},
+    meta::backup::{BackupAnswer, BackupQuery},
     meta::query::{MetaAnswer, MetaQuery},
     queue::{QueueAnswer, QueueQuery},
     session::{SessionAnswer, SessionQuery},
-    shard::backup::{BackupAnswer, BackupQuery},
 };
 
 /// A question. Encoded with [`Query::encode`].

@@ -6,10 +6,10 @@
 use crate::{
     cache::{CacheRefusal, CacheReply},
     codec::{Decode, DecodeError, Encode, Reader, decode_versioned, encode_versioned, tagged},
-    locks::reply::{LockRefusal, LockReply},
-    meta::reply::{MetaRefusal, MetaReply},
+    locks::reply::{self as locks, LockRefusal, LockReply},
+    meta::reply::{self as meta, MetaRefusal, MetaReply},
     queue::{QueueRefusal, QueueReply},
-    session::{SessionRefusal, SessionReply},
+    session::{SessionRefusal, SessionReply, reply as session},
 };
 
 /// The answer to a command. Encoded with [`Reply::encode`].
@@ -80,6 +80,50 @@ impl Reply {
 impl<R: Into<Refusal>> From<R> for Reply {
     fn from(refusal: R) -> Self {
         Self::Refused(refusal.into())
+    }
+}
+
+/// Converts the reply of a room, whose variants are some of ours.
+macro_rules! widen {
+    ($room:ident, $reply:ident, [$($refusal:ident),+] $(, $unit:ident)?) => {
+        impl From<$room::Reply> for Reply {
+            fn from(reply: $room::Reply) -> Self {
+                match reply {
+                    $room::Reply::Done => Self::Done,
+                    $room::Reply::Refused(refusal) => Self::Refused(refusal.into()),
+                    $room::Reply::$reply(reply) => Self::$reply(reply),
+                }
+            }
+        }
+
+        impl From<$room::Refusal> for Refusal {
+            fn from(refusal: $room::Refusal) -> Self {
+                match refusal {
+                    $room::Refusal::Malformed { what } => Self::Malformed { what },
+                    $($room::Refusal::$unit => Self::$unit,)?
+                    $($room::Refusal::$refusal(refusal) => Self::$refusal(refusal),)+
+                }
+            }
+        }
+    };
+}
+
+widen!(session, Session, [Session]);
+widen!(locks, Lock, [Session, Lock], WrongShard);
+widen!(meta, Meta, [Meta]);
+
+/// For [`UndoAcquire`](crate::LockCommand::UndoAcquire), which tells one shard how another refused an acquisition.
+impl From<Refusal> for locks::Refusal {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Malformed { what } => Self::Malformed { what },
+            Refusal::Session(refusal) => Self::Session(refusal),
+            Refusal::Lock(refusal) => Self::Lock(refusal),
+            // No other service answers an acquisition.
+            Refusal::WrongShard | Refusal::Meta(_) | Refusal::Queue(_) | Refusal::Cache(_) => {
+                Self::WrongShard
+            }
+        }
     }
 }
 

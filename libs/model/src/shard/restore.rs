@@ -6,12 +6,12 @@ use super::Shard;
 use crate::{
     cache::{CacheCommand, memory::Place},
     locks::{LAST_START, reply::LockRefusal},
+    meta::backup::{
+        BackupAnswer, BackupQuery, Begin, Found, Moment, Phase, Piece, Progress, RestoreCommand,
+        ShardSummary,
+    },
     queue::QueueCommand,
     shard::{
-        backup::{
-            BackupAnswer, BackupQuery, Begin, Found, Moment, Phase, Piece, Progress,
-            RestoreCommand, ShardSummary,
-        },
         command::Command,
         reply::{Refusal, Reply},
     },

@@ -71,7 +71,7 @@ impl Shard {
     /// Why a session whose home this is does not live on; none if it does.
     #[must_use]
     pub fn end_of(&self, session: SessionId) -> Option<Refusal> {
-        self.kernel.end_of(session)
+        self.kernel.end_of(session).map(Refusal::Session)
     }
 
     /// The sessions that have ended here while other shards are yet to release them, by id.

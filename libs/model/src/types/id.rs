@@ -4,11 +4,10 @@
 //! it is found, because its constructor is the only way to it.
 
 mod codec;
-pub(crate) mod name_error;
 
 use std::{fmt, str::FromStr};
 
-pub use name_error::{MAX_LOCK_NAME_BYTES, MAX_OWNER_BYTES, NameError, UNNAMED};
+pub use crate::codec::name_error::{MAX_LOCK_NAME_BYTES, MAX_OWNER_BYTES, NameError, UNNAMED};
 use smol_str::{SmolStr, format_smolstr};
 
 macro_rules! number {

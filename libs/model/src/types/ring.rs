@@ -29,10 +29,12 @@
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use crate::{
-    meta::record::{MAX_SHARDS, MIN_SHARDS},
-    types::id::{LockName, SessionId, ShardId},
-};
+use crate::types::id::{LockName, SessionId, ShardId};
+
+/// Fewest data shards of a cluster.
+pub const MIN_SHARDS: u32 = 1;
+/// Most data shards of a cluster: bounds the tables that every node and every client keeps.
+pub const MAX_SHARDS: u32 = 1_024;
 
 /// The version of the mapping from keys to shards, kept in the cluster's settings.
 pub const RING_VERSION: u32 = 1;

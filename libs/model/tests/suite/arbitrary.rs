@@ -459,7 +459,7 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
                 session,
                 serial,
                 grants,
-                refusal,
+                refusal: refusal.into(),
             })
         ),
         (request(), name(), token(), wait()).prop_map(|(request, name, token, wait)| {

@@ -6,10 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use lockstep_model::{
     Answer, Command, FencingToken, LockAnswer, LockCommand, LockName, LockQuery, Owner, Party,
     Priority, Query, Serial, SessionAnswer, SessionId, SessionQuery, ShardId, Timestamp, WaitEpoch,
-    locks::{
-        chase::{Chase, Question},
-        deadlock::{Blocked, Holds, MAX_ASKED, Waits},
-    },
+    locks::deadlock::{Blocked, Holds, MAX_ASKED, Waits},
+    shard::chase::{Chase, Question},
 };
 
 /// Who waits for whom: sessions, each opened before the next.

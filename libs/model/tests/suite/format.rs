@@ -399,7 +399,8 @@ fn every_command() -> Batch {
             }],
             refusal: Refusal::Lock(LockRefusal::Unavailable {
                 name: "m".to_owned(),
-            }),
+            })
+            .into(),
         }),
         Command::Lock(LockCommand::Upgrade {
             request,

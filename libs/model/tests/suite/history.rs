@@ -157,7 +157,7 @@ impl Past {
                         session: holder,
                         serial: request.serial,
                         grants: self.grants(name, token, action),
-                        refusal: Refusal::Lock(LockRefusal::NoSuchWait),
+                        refusal: Refusal::Lock(LockRefusal::NoSuchWait).into(),
                     }),
                 }
             }
@@ -317,7 +317,8 @@ fn undo(action: &Action, naive: &Naive) -> Option<Command> {
             .collect(),
         refusal: Refusal::Lock(LockRefusal::Unavailable {
             name: "elsewhere".to_owned(),
-        }),
+        })
+        .into(),
     }))
 }
 

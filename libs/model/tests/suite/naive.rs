@@ -393,7 +393,7 @@ impl Naive {
                 grants,
                 refusal,
             }) => {
-                return self.undo_acquire(*session, *serial, grants, refusal);
+                return self.undo_acquire(*session, *serial, grants, &refusal.clone().into());
             }
             Command::Expire => {
                 let mut over: Vec<_> = self.waiting.iter().collect();

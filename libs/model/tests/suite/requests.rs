@@ -204,7 +204,8 @@ fn undo_of(serial: u64) -> Command {
         grants: vec![],
         refusal: Refusal::Lock(LockRefusal::Unavailable {
             name: "elsewhere".to_owned(),
-        }),
+        })
+        .into(),
     })
 }
 
@@ -320,7 +321,7 @@ fn abandon(serial: u64, grants: Vec<GiveBack>) -> Command {
         session: A,
         serial: Serial(serial),
         grants,
-        refusal: Refusal::Session(SessionRefusal::Abandoned { serial }),
+        refusal: Refusal::Session(SessionRefusal::Abandoned { serial }).into(),
     })
 }
 

@@ -275,7 +275,7 @@ pub async fn undo(
             session,
             serial,
             grants: grants.clone(),
-            refusal: refusal.clone(),
+            refusal: refusal.clone().into(),
         });
         let fault = match router.session_command(session, shard, command).await {
             Ok(

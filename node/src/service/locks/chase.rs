@@ -17,10 +17,8 @@ use std::{
 use futures::future::join_all;
 use lockstep_model::{
     Answer, Machine, Millis, Party, Reply, ShardId, WaitEpoch,
-    locks::{
-        chase::{Abort, Chase, Question},
-        deadlock::{Waits, words},
-    },
+    locks::deadlock::{Waits, words},
+    shard::chase::{Abort, Chase, Question},
 };
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;

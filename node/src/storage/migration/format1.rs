@@ -151,7 +151,7 @@ fn lock_command(tag: u8, input: &mut Reader<'_>) -> Result<LockCommand, DecodeEr
             session: get(input)?,
             serial: get(input)?,
             grants: give_backs(input)?,
-            refusal: refusal(input)?,
+            refusal: refusal(input)?.into(),
         },
         13 => LockCommand::Upgrade {
             request: request(input)?,

@@ -1,14 +1,12 @@
 //! Mistakes in the search for deadlocks.
 //!
-//! Invariant: they are planted around the model's [`Chase`](lockstep_model::locks::chase::Chase), in what it
+//! Invariant: they are planted around the model's [`Chase`](lockstep_model::shard::chase::Chase), in what it
 //! is told and in what is sent for it.
 
 use lockstep_model::{
     Answer, Command, LockAnswer, LockCommand, LockQuery, Query, ShardId,
-    locks::{
-        chase::{Abort, Confirm},
-        deadlock::Edge,
-    },
+    locks::deadlock::Edge,
+    shard::chase::{Abort, Confirm},
 };
 
 use super::Bug;

@@ -2,14 +2,13 @@
 
 use std::{collections::BTreeSet, ops::Bound};
 
-use super::{EndingSession, HomeSession, Kernel, presence::Presence};
+use super::{EndingSession, HomeSession, Kernel, Stored, presence::Presence};
 use crate::{
     session::{EndReason, SessionRefusal},
-    shard::reply::Refusal,
     types::id::{SessionId, ShardId},
 };
 
-impl Kernel {
+impl<R: Stored> Kernel<R> {
     /// The open sessions whose home this is, by id: a new leader starts its clock with them.
     pub(crate) fn home_sessions(&self) -> impl Iterator<Item = HomeSession> + '_ {
         self.sessions
@@ -27,20 +26,17 @@ impl Kernel {
     }
 
     /// Why a session whose home this is no longer lives; `None` if it does.
-    pub(crate) fn end_of(&self, session: SessionId) -> Option<Refusal> {
+    pub(crate) fn end_of(&self, session: SessionId) -> Option<SessionRefusal> {
         let reason = match self.sessions.get(&session) {
             Some(Presence::Open(member)) => match member.role.home() {
                 Some(home) if home.revoked => EndReason::Closed,
                 Some(_) => return None,
-                None => return Some(Refusal::Session(SessionRefusal::NoSession { session })),
+                None => return Some(SessionRefusal::NoSession { session }),
             },
             Some(Presence::Ending { reason, .. } | Presence::Ended { reason, .. }) => *reason,
-            None => return Some(Refusal::Session(SessionRefusal::NoSession { session })),
+            None => return Some(SessionRefusal::NoSession { session }),
         };
-        Some(Refusal::Session(SessionRefusal::SessionEnded {
-            session,
-            reason,
-        }))
+        Some(SessionRefusal::SessionEnded { session, reason })
     }
 
     /// The sessions that have ended here but still have to be released by other shards, by id.

@@ -6,21 +6,18 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Kernel, MAX_TOMBSTONES, TOMBSTONE_LIFE,
+    Effect, Kernel, MAX_TOMBSTONES, Stored, TOMBSTONE_LIFE,
     presence::{Home, Member, Presence, Role},
 };
 use crate::{
     session::{
         EndReason, Labels, MAX_SESSION_TTL, MIN_SESSION_TTL, SessionRefusal, SessionReply, Touch,
-    },
-    shard::{
-        outcome::Effect,
         reply::{Refusal, Reply},
     },
     types::id::{Millis, Priority, SessionEpoch, SessionId, ShardId, ShardTime, TouchNumber},
 };
 
-impl Kernel {
+impl<R: Stored> Kernel<R> {
     pub(super) fn open_session(
         &mut self,
         session: SessionId,

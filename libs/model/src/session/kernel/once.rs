@@ -5,14 +5,10 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Abandoned, Kernel, presence::Presence, requests::Admission};
+use super::{Abandoned, Effect, Kernel, Outcome, Stored, presence::Presence, requests::Admission};
 use crate::{
     codec::Encode,
     session::SessionRefusal,
-    shard::{
-        outcome::{Effect, Outcome},
-        reply::{Refusal, Reply},
-    },
     types::{
         id::{FencingToken, Serial, SessionId},
         request::{RequestId, Wait},
@@ -31,7 +27,7 @@ pub(crate) fn fingerprint(kind: u8, content: &[&dyn Encode]) -> u64 {
     xxh3_64(&bytes)
 }
 
-impl Kernel {
+impl<R: Stored> Kernel<R> {
     /// Runs `operation` if the request is new, and otherwise returns its earlier outcome. A pending
     /// operation calls [`Kernel::complete`] once, later.
     pub(crate) fn once(
@@ -39,8 +35,8 @@ impl Kernel {
         request: RequestId,
         fingerprint: u64,
         wait: Wait,
-        operation: impl FnOnce(&mut Self) -> Outcome,
-    ) -> Outcome {
+        operation: impl FnOnce(&mut Self) -> Outcome<R>,
+    ) -> Outcome<R> {
         let RequestId {
             session,
             serial,
@@ -83,7 +79,7 @@ impl Kernel {
     }
 
     /// Answers a request that waited.
-    pub(crate) fn complete(&mut self, session: SessionId, serial: Serial, reply: Reply) {
+    pub(crate) fn complete(&mut self, session: SessionId, serial: Serial, reply: R) {
         if let Some(member) = self.member_mut(session)
             && let Some(fingerprint) = member.requests.pending.remove(&serial)
         {
@@ -115,8 +111,8 @@ impl Kernel {
         &mut self,
         session: SessionId,
         serial: Serial,
-        refusal: Refusal,
-    ) -> Result<Abandoned<'_>, Reply> {
+        refusal: R,
+    ) -> Result<Abandoned<'_, R>, R> {
         if !self.is_open(session) {
             return Err(self.absent(session));
         }
@@ -127,17 +123,15 @@ impl Kernel {
     }
 
     /// The answer to a session that may not act here.
-    pub(crate) fn absent(&self, session: SessionId) -> Reply {
-        Reply::Refused(match self.sessions.get(&session) {
+    pub(crate) fn absent(&self, session: SessionId) -> R {
+        R::from(match self.sessions.get(&session) {
             Some(Presence::Ending { reason, .. } | Presence::Ended { reason, .. }) => {
-                Refusal::Session(SessionRefusal::SessionEnded {
+                SessionRefusal::SessionEnded {
                     session,
                     reason: *reason,
-                })
+                }
             }
-            Some(Presence::Open(_)) | None => {
-                Refusal::Session(SessionRefusal::NotAttached { session })
-            }
+            Some(Presence::Open(_)) | None => SessionRefusal::NotAttached { session },
         })
     }
 }

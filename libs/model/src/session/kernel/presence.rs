@@ -6,7 +6,7 @@ mod codec;
 
 use std::collections::BTreeSet;
 
-use super::requests::Requests;
+use super::{Stored, requests::Requests};
 use crate::{
     session::{EndReason, Labels, Touch},
     types::id::{Millis, Priority, SessionEpoch, ShardId, ShardTime, Timestamp},
@@ -14,9 +14,9 @@ use crate::{
 
 /// The state of a session in a shard.
 #[derive(Clone, Debug)]
-pub(crate) enum Presence {
+pub(crate) enum Presence<R> {
     /// It may act.
-    Open(Member),
+    Open(Member<R>),
     /// It has ended here, in its home; other shards still have to release it.
     Ending {
         home: Home,
@@ -34,9 +34,9 @@ pub(crate) enum Presence {
 
 /// A session that may act here.
 #[derive(Clone, Debug)]
-pub(crate) struct Member {
+pub(crate) struct Member<R> {
     pub(crate) role: Role,
-    pub(crate) requests: Requests,
+    pub(crate) requests: Requests<R>,
 }
 
 /// Why a session may act here.
@@ -64,12 +64,12 @@ pub(crate) struct Home {
     pub(crate) touched: BTreeSet<ShardId>,
 }
 
-impl Member {
+impl<R: Stored> Member<R> {
     /// A session that has done nothing here yet.
     pub(crate) fn new(role: Role) -> Self {
         Self {
             role,
-            requests: Requests::default(),
+            requests: Requests::new(),
         }
     }
 }

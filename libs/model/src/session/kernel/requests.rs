@@ -7,11 +7,10 @@
 
 use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 
-use super::acked::Acked;
+use super::{Stored, acked::Acked};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields},
     session::SessionRefusal,
-    shard::reply::{Refusal, Reply},
     types::{
         id::{FencingToken, Serial},
         request::{AckedRanges, SerialRange},
@@ -30,12 +29,12 @@ pub const MAX_ABANDONED: usize = 64;
 pub const MAX_NOTED: usize = 64;
 
 /// The requests of a session in a shard.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Requests {
+#[derive(Clone, Debug)]
+pub(crate) struct Requests<R> {
     pub(crate) acked: Acked,
     /// Requests that a service still has to answer, with the fingerprints of their contents.
     pub(crate) pending: BTreeMap<Serial, u64>,
-    pub(crate) answers: BTreeMap<Serial, Answered>,
+    pub(crate) answers: BTreeMap<Serial, Answered<R>>,
     /// Abandoned acquisitions with serials that nodes assigned, latest last.
     pub(crate) abandoned: VecDeque<Serial>,
     /// What owners with a name were granted under serials that nodes assigned, latest last. It is part of
@@ -45,14 +44,14 @@ pub(crate) struct Requests {
 
 /// A request whose answer is kept.
 #[derive(Clone, Debug)]
-pub(crate) struct Answered {
+pub(crate) struct Answered<R> {
     /// The fingerprint of its content; `None` if it was abandoned before it arrived.
     pub(crate) fingerprint: Option<u64>,
-    pub(crate) reply: Reply,
+    pub(crate) reply: R,
 }
 
 /// How far an operation had come when it was abandoned.
-pub(crate) enum Abandoned<'a> {
+pub(crate) enum Abandoned<'a, R> {
     /// Nothing to undo: its client has the answer, or it was already refused or abandoned.
     Over,
     /// It had not arrived, and will be refused. For a serial that a node assigned, its earlier
@@ -63,22 +62,32 @@ pub(crate) enum Abandoned<'a> {
     /// Under a serial that a node assigned it was granted these.
     Noted(Vec<FencingToken>),
     /// It has this answer, which its service may replace with the refusal.
-    Answered(&'a mut Reply),
+    Answered(&'a mut R),
     /// No room is left to remember it.
     NoRoom,
 }
 
 /// What to do with a request.
-pub(crate) enum Admission {
+pub(crate) enum Admission<R> {
     /// Do it.
     New,
     /// It is waiting already.
     Waiting,
     /// This is the answer.
-    Answered(Reply),
+    Answered(R),
 }
 
-impl Requests {
+impl<R: Stored> Requests<R> {
+    pub(crate) fn new() -> Self {
+        Self {
+            acked: Acked::default(),
+            pending: BTreeMap::new(),
+            answers: BTreeMap::new(),
+            abandoned: VecDeque::new(),
+            noted: VecDeque::new(),
+        }
+    }
+
     /// Decides about a request, and forgets the answers that it acknowledges. `may_wait`: whether
     /// it might have to wait.
     pub(crate) fn admit(
@@ -88,15 +97,13 @@ impl Requests {
         acked: AckedRanges,
         fingerprint: u64,
         may_wait: bool,
-    ) -> Admission {
+    ) -> Admission<R> {
         self.forget(acked_below, acked);
         if let Some(first) = self.pending.get(&serial) {
             return if *first == fingerprint {
                 Admission::Waiting
             } else {
-                Admission::Answered(Reply::Refused(Refusal::Session(
-                    SessionRefusal::SerialReused { serial: serial.0 },
-                )))
+                Admission::Answered(R::from(SessionRefusal::SerialReused { serial: serial.0 }))
             };
         }
         if let Some(answered) = self.answers.get(&serial) {
@@ -104,39 +111,31 @@ impl Requests {
             return Admission::Answered(if first == fingerprint {
                 answered.reply.clone()
             } else {
-                Reply::Refused(Refusal::Session(SessionRefusal::SerialReused {
-                    serial: serial.0,
-                }))
+                R::from(SessionRefusal::SerialReused { serial: serial.0 })
             });
         }
         if self.acked.contains(serial) {
-            return Admission::Answered(Reply::Refused(Refusal::Session(
-                SessionRefusal::SerialForgotten {
-                    serial: serial.0,
-                    acked_below: self.acked.below.0,
-                },
-            )));
+            return Admission::Answered(R::from(SessionRefusal::SerialForgotten {
+                serial: serial.0,
+                acked_below: self.acked.below.0,
+            }));
         }
         if self.abandoned.contains(&serial) {
             let serial = serial.0;
-            return Admission::Answered(Reply::Refused(Refusal::Session(
-                SessionRefusal::Abandoned { serial },
-            )));
+            return Admission::Answered(R::from(SessionRefusal::Abandoned { serial }));
         }
         // A request that leaves nothing behind is admitted even then: it may be the release that
         // all others wait for.
         let is_kept = may_wait || !serial.is_ephemeral();
         if is_kept && self.pending.len() + self.answers.len() >= MAX_IN_FLIGHT {
             let limit = MAX_IN_FLIGHT;
-            return Admission::Answered(Reply::Refused(Refusal::Session(
-                SessionRefusal::TooManyInFlight { limit },
-            )));
+            return Admission::Answered(R::from(SessionRefusal::TooManyInFlight { limit }));
         }
         Admission::New
     }
 
     /// Keeps an answer for repetitions, unless its serial is ephemeral or already acknowledged.
-    pub(crate) fn keep(&mut self, serial: Serial, fingerprint: u64, reply: &Reply) {
+    pub(crate) fn keep(&mut self, serial: Serial, fingerprint: u64, reply: &R) {
         if !serial.is_ephemeral() && !self.acked.contains(serial) {
             self.answers.insert(
                 serial,
@@ -150,7 +149,7 @@ impl Requests {
 
     /// Records that an operation is over, and returns how far it had come. From now on a repetition
     /// gets `refusal`. The service has to end the wait or undo the answer.
-    pub(crate) fn abandon(&mut self, serial: Serial, refusal: Refusal) -> Abandoned<'_> {
+    pub(crate) fn abandon(&mut self, serial: Serial, refusal: R) -> Abandoned<'_, R> {
         if self.pending.contains_key(&serial) {
             return Abandoned::Waiting;
         }
@@ -167,7 +166,7 @@ impl Requests {
             Entry::Vacant(place) => {
                 place.insert(Answered {
                     fingerprint: None,
-                    reply: Reply::Refused(refusal),
+                    reply: refusal,
                 });
                 Abandoned::Unknown
             }
@@ -175,7 +174,7 @@ impl Requests {
     }
 
     /// No answers are kept for these; only the latest serials and grants are remembered.
-    fn abandon_ephemeral(&mut self, serial: Serial) -> Abandoned<'_> {
+    fn abandon_ephemeral(&mut self, serial: Serial) -> Abandoned<'_, R> {
         if self.abandoned.contains(&serial) {
             return Abandoned::Over;
         }
@@ -208,9 +207,9 @@ impl Requests {
     }
 }
 
-fields!(Answered { fingerprint, reply });
+fields!(Answered<R> { fingerprint, reply });
 
-impl Encode for Requests {
+impl<R: Encode> Encode for Requests<R> {
     fn encode_into(&self, out: &mut Vec<u8>) {
         self.acked.below.encode_into(out);
         self.acked.ranges().encode_into(out);
@@ -221,7 +220,7 @@ impl Encode for Requests {
     }
 }
 
-impl Decode for Requests {
+impl<R: Decode> Decode for Requests<R> {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let below = Decode::decode_from(input)?;
         let ranges = Decode::decode_from(input)?;

@@ -5,7 +5,7 @@
 use std::ops::Bound;
 
 use super::{
-    Kernel,
+    Kernel, Stored,
     presence::{Home, Presence},
 };
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-impl Kernel {
+impl<R: Stored> Kernel<R> {
     /// Answers a question about sessions.
     pub(crate) fn query(&self, query: &SessionQuery) -> SessionAnswer {
         match query {

@@ -11,9 +11,9 @@ use crate::{
     types::id::{FencingToken, Serial, ShardId},
 };
 
-fields!(Member { role, requests });
+fields!(Member<R> { role, requests });
 
-impl Encode for Presence {
+impl<R: Encode> Encode for Presence<R> {
     fn encode_into(&self, out: &mut Vec<u8>) {
         match self {
             Self::Open(member) if member.requests.noted.is_empty() => {
@@ -52,7 +52,7 @@ impl Encode for Presence {
     }
 }
 
-impl Decode for Presence {
+impl<R: Decode> Decode for Presence<R> {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(match input.byte()? {
             1 => Self::Open(Decode::decode_from(input)?),
@@ -68,7 +68,7 @@ impl Decode for Presence {
                 touch: Decode::decode_from(input)?,
             },
             4 => {
-                let mut member = Member::decode_from(input)?;
+                let mut member = Member::<R>::decode_from(input)?;
                 let noted: Vec<(Serial, Vec<FencingToken>)> =
                     bounded_list(input, "number of noted grants", 1, MAX_NOTED)?;
                 member.requests.noted = noted.into();

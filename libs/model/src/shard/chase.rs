@@ -18,9 +18,11 @@ mod question;
 pub use question::Question;
 use question::{blocked, is_confirmed, to_confirm, to_homes, to_shards};
 
-use super::deadlock::{Edge, Waits, Walk, victim};
 use crate::{
-    locks::command::LockCommand,
+    locks::{
+        command::LockCommand,
+        deadlock::{Edge, Waits, Walk, victim},
+    },
     shard::{command::Command, query::Answer},
     types::id::{Party, SessionId, ShardId},
 };
