@@ -10,8 +10,9 @@
 
 use std::{collections::BTreeMap, ops::Bound};
 
+use super::reply::{MetaRefusal, MetaReply};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader},
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds},
     types::{
         name::Name,
         number::LAST_COUNT,
@@ -26,30 +27,145 @@ pub const ENDED: u64 = 0;
 /// By how much ids and revisions are raised in a successor: more changes than a survivor can have missed.
 const GAP: u64 = 1 << 20;
 
-/// What stands in a register.
+/// What stands in a register. [`defined`] implements it.
 pub(super) trait Defined: Clone + PartialEq + Encode + Decode {
     /// What tells it from all others, earlier ones too.
     type Id: Copy + Default + Ord + Encode + Decode;
+    type Definition: PartialEq;
+    /// A change that not every shard is known to have.
+    type Untold;
+    /// Most of them in a cluster.
+    const MAX: usize;
+    /// Their number, in errors.
+    const COUNT: &'static str;
 
+    fn new(
+        id: Self::Id,
+        name: Name,
+        revision: u64,
+        manager: String,
+        definition: Self::Definition,
+    ) -> Self;
     fn id(&self) -> Self::Id;
     fn name(&self) -> &Name;
     /// Of its definition: grows with every change of anything in the register.
     fn revision(&self) -> u64;
     /// Who alone may change it; empty: anybody.
     fn manager(&self) -> &str;
+    fn definition(&self) -> &Self::Definition;
     /// An id that is so much greater.
     fn raise(id: Self::Id, by: u64) -> Self::Id;
     /// The same, as of another revision.
     fn at(self, revision: u64) -> Self;
+    fn untold(id: Self::Id, record: Option<Self>) -> Self::Untold;
+    fn reply(id: Self::Id, revision: u64) -> MetaReply;
+    fn refusal(name: Name, why: Obstacle) -> MetaRefusal;
 }
 
-/// Why something may not be changed.
-pub(super) enum Hindrance {
-    /// By this one it may.
-    Managed(String),
-    /// It has this revision by now.
-    OtherRevision(u64),
+/// What one kind of record adds to the rules of a register.
+pub(super) trait Rules: Defined {
+    /// True while it is checked for emptiness before its deletion: it cannot be changed, and stays untold.
+    fn is_closed(&self) -> bool {
+        false
+    }
+
+    /// Whether the record of this id, which may be a new one, may get this definition.
+    fn check_definition(
+        _all: &Register<Self>,
+        _id: Self::Id,
+        _definition: &Self::Definition,
+    ) -> Result<(), MetaRefusal> {
+        Ok(())
+    }
+
+    fn check_deletion(&self, _all: &Register<Self>) -> Result<(), MetaRefusal> {
+        Ok(())
+    }
+
+    fn check_decoded(&self) -> Result<(), DecodeError> {
+        Ok(())
+    }
 }
+
+/// Why a name cannot be defined or deleted.
+pub(super) enum Obstacle {
+    Leaving,
+    TooMany,
+    Missing,
+    Exists,
+    /// Only this manager may.
+    Managed(String),
+}
+
+/// Declares a record and its untold change, and names the variants of [`MetaReply`] and [`MetaRefusal`] that speak of it.
+macro_rules! defined {
+    (
+        $(#[$doc:meta])+
+        $record:ident { $id:ident: $id_type:ident, definition: $definition:ty },
+        untold: $untold:ident,
+        max: ($max:ident, $count:literal),
+        reply: $reply:ident,
+        refusals: [$leaving:ident, $too_many:ident, $missing:ident, $exists:ident, $managed:ident],
+    ) => {
+        $(#[$doc])+
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub struct $record {
+            /// Its id, for as long as it exists.
+            pub $id: $id_type,
+            /// Its name.
+            pub name: Name,
+            /// Of its definition: grows with every change of any record of its kind.
+            pub revision: u64,
+            /// Who alone may change it, such as a Kubernetes object; empty: anybody.
+            pub manager: String,
+            /// What it is.
+            pub definition: $definition,
+        }
+
+        /// A change that not every shard is known to have.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub struct $untold {
+            /// What has changed.
+            pub $id: $id_type,
+            /// Its record; none if it was deleted.
+            pub record: Option<$record>,
+        }
+
+        fields!($record { $id, name, revision, manager, definition });
+        fields!($untold { $id, record });
+
+        impl Defined for $record {
+            type Id = $id_type;
+            type Definition = $definition;
+            type Untold = $untold;
+            const MAX: usize = $max;
+            const COUNT: &'static str = $count;
+
+            fn new($id: $id_type, name: Name, revision: u64, manager: String, definition: $definition) -> Self {
+                Self { $id, name, revision, manager, definition }
+            }
+            fn id(&self) -> $id_type { self.$id }
+            fn name(&self) -> &Name { &self.name }
+            fn revision(&self) -> u64 { self.revision }
+            fn manager(&self) -> &str { &self.manager }
+            fn definition(&self) -> &$definition { &self.definition }
+            fn raise(id: $id_type, by: u64) -> $id_type { $id_type(id.0.saturating_add(by)) }
+            fn at(self, revision: u64) -> Self { Self { revision, ..self } }
+            fn untold($id: $id_type, record: Option<Self>) -> $untold { $untold { $id, record } }
+            fn reply($id: $id_type, revision: u64) -> MetaReply { MetaReply::$reply { $id, revision } }
+            fn refusal(name: Name, why: Obstacle) -> MetaRefusal {
+                match why {
+                    Obstacle::Leaving => MetaRefusal::$leaving { name },
+                    Obstacle::TooMany => MetaRefusal::$too_many { limit: $max },
+                    Obstacle::Missing => MetaRefusal::$missing { name },
+                    Obstacle::Exists => MetaRefusal::$exists { name },
+                    Obstacle::Managed(by) => MetaRefusal::$managed { name, by },
+                }
+            }
+        }
+    };
+}
+pub(super) use defined;
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +192,7 @@ impl<R: Defined> Default for Register<R> {
     }
 }
 
-impl<R: Defined> Register<R> {
+impl<R: Rules> Register<R> {
     /// How many names are taken.
     pub(super) fn len(&self) -> usize {
         self.names.len()
@@ -122,10 +238,12 @@ impl<R: Defined> Register<R> {
         self.revision
     }
 
-    /// Adds a record of a backup as it is; whoever restores it tells the shards. False if its id or name is taken.
+    /// Adds a record of a backup as it is; whoever restores it tells the shards. False if its id or name is taken,
+    /// or there is no room.
     pub(super) fn import(&mut self, record: R) -> bool {
         let is_free = self.by_id(record.id()).is_none() && !self.names.contains_key(record.name());
-        if !is_free || record.revision() > LAST_COUNT / 2 || !self.reserve(record.id()) {
+        let fits = self.len() < R::MAX && record.revision() <= LAST_COUNT / 2;
+        if !is_free || !fits || !self.reserve(record.id()) {
             return false;
         }
         self.revision = self.revision.max(record.revision());
@@ -143,23 +261,73 @@ impl<R: Defined> Register<R> {
         leaves_enough
     }
 
+    /// Makes a record, or changes the one whose definition has the `expected` revision.
+    pub(super) fn define(
+        &mut self,
+        name: Name,
+        manager: String,
+        definition: R::Definition,
+        expected: Option<u64>,
+    ) -> Result<MetaReply, MetaRefusal> {
+        let present = self.by_name(&name);
+        if present.is_some_and(R::is_closed) || self.leaving(&name).is_some() {
+            return Err(R::refusal(name, Obstacle::Leaving));
+        }
+        if let Some(present) = present
+            && *present.definition() == definition
+            && present.manager() == manager
+        {
+            return Ok(R::reply(present.id(), present.revision()));
+        }
+        let id = match (present, expected) {
+            (None, None) if self.len() >= R::MAX => {
+                return Err(R::refusal(name, Obstacle::TooMany));
+            }
+            (None, None) => R::raise(self.last, 1),
+            (None, Some(_)) => return Err(R::refusal(name, Obstacle::Missing)),
+            (Some(_), None) => return Err(R::refusal(name, Obstacle::Exists)),
+            (Some(present), Some(expected)) => {
+                check_manager(present, &manager)?;
+                let actual = present.revision();
+                if actual != expected {
+                    return Err(MetaRefusal::OtherRevision { expected, actual });
+                }
+                present.id()
+            }
+        };
+        R::check_definition(self, id, &definition)?;
+        let revision = self.put(|revision| R::new(id, name, revision, manager, definition));
+        Ok(R::reply(id, revision))
+    }
+
+    /// Deletes a record. One that is gone already stays so.
+    pub(super) fn delete(&mut self, id: R::Id, manager: &str) -> Result<MetaReply, MetaRefusal> {
+        if let Some(record) = self.by_id(id) {
+            check_manager(record, manager)?;
+            record.check_deletion(self)?;
+        }
+        Ok(self.remove(id))
+    }
+
     /// Takes one out. Its name stays taken until all shards have heard of it.
-    pub(super) fn remove(&mut self, id: R::Id) {
+    pub(super) fn remove(&mut self, id: R::Id) -> MetaReply {
         if let Some(record) = self.records.remove(&id) {
             self.untold.insert(id, Some(record.name().clone()));
             self.revision += 1;
         }
+        R::reply(id, self.revision)
     }
 
     /// All shards have heard of a definition of this revision; or of its end, if that is [`ENDED`].
-    pub(super) fn told(&mut self, id: R::Id, revision: u64) {
+    pub(super) fn told(&mut self, id: R::Id, revision: u64) -> MetaReply {
         let is_last = match self.records.get(&id) {
-            Some(record) => record.revision() <= revision,
+            Some(record) => !record.is_closed() && record.revision() <= revision,
             None => revision == ENDED,
         };
         if is_last && let Some(Some(name)) = self.untold.remove(&id) {
             self.names.remove(&name);
         }
+        R::reply(id, revision)
     }
 
     /// Records by name, after one, as many as fit on a page.
@@ -171,9 +339,11 @@ impl<R: Defined> Register<R> {
     }
 
     /// The first changes that not every shard is known to have; without a record, what was deleted.
-    pub(super) fn untold(&self, limit: u32) -> impl Iterator<Item = (R::Id, Option<R>)> + '_ {
+    pub(super) fn untold(&self, limit: u32) -> Vec<R::Untold> {
         let untold = self.untold.iter().take(limit.min(MAX_PAGE) as usize);
-        untold.map(|(id, _)| (*id, self.records.get(id).cloned()))
+        untold
+            .map(|(id, _)| R::untold(*id, self.records.get(id).cloned()))
+            .collect()
     }
 
     /// That of a cluster that is made of what is left of this one. Its shards may have heard of less than this; or of
@@ -192,25 +362,12 @@ impl<R: Defined> Register<R> {
 }
 
 /// Whether `manager` may change something.
-pub(super) fn check_manager(record: &impl Defined, manager: &str) -> Result<(), Hindrance> {
+pub(super) fn check_manager<R: Defined>(record: &R, manager: &str) -> Result<(), MetaRefusal> {
     if record.manager().is_empty() || record.manager() == manager {
-        Ok(())
-    } else {
-        Err(Hindrance::Managed(record.manager().to_owned()))
+        return Ok(());
     }
-}
-
-/// Whether `manager` may change something that it has seen in this revision.
-pub(super) fn check_change(
-    record: &impl Defined,
-    manager: &str,
-    expected: u64,
-) -> Result<(), Hindrance> {
-    check_manager(record, manager)?;
-    match record.revision() {
-        revision if revision == expected => Ok(()),
-        revision => Err(Hindrance::OtherRevision(revision)),
-    }
+    let why = Obstacle::Managed(record.manager().to_owned());
+    Err(R::refusal(record.name().clone(), why))
 }
 
 impl<R: Defined> Encode for Register<R> {
@@ -222,7 +379,7 @@ impl<R: Defined> Encode for Register<R> {
     }
 }
 
-impl<R: Defined> Decode for Register<R> {
+impl<R: Rules> Decode for Register<R> {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let mut register = Self {
             records: Decode::decode_from(input)?,
@@ -258,6 +415,8 @@ impl<R: Defined> Decode for Register<R> {
                 });
             }
         }
+        check_bounds(R::COUNT, register.len() as u64, 0, R::MAX as u64)?;
+        register.records().try_for_each(R::check_decoded)?;
         Ok(register)
     }
 }

@@ -3,7 +3,7 @@
 //! Invariant: while pieces are imported, the tables of queues and namespaces show nothing and take no change. So clients
 //! find all of a backup or none of it, and a restore that is repeated mixes into nothing of theirs.
 
-use super::{Founded, MAX_NAMESPACES, MAX_QUEUES, MetaCommand, MetaRefusal, QueueRecord};
+use super::{Founded, MetaCommand, MetaRefusal, QueueRecord};
 use crate::{
     meta::{
         accounts::Accounts,
@@ -18,7 +18,7 @@ impl Founded {
         ShardSummary {
             restore: self.restore,
             is_unused: self.is_unused(),
-            last_queue: self.queues.0.last(),
+            last_queue: self.queues.last(),
             ..ShardSummary::default()
         }
     }
@@ -26,8 +26,8 @@ impl Founded {
     /// A deleted queue or namespace counts too: the data shards would refuse its id.
     fn is_unused(&self) -> bool {
         self.restore.is_none()
-            && self.queues.0.revision() == 0
-            && self.namespaces.0.revision() == 0
+            && self.queues.revision() == 0
+            && self.namespaces.revision() == 0
             && self.accounts.users.is_empty()
             && self.accounts.roles.is_empty()
     }
@@ -103,10 +103,10 @@ impl Founded {
     fn import(&mut self, piece: Piece) -> bool {
         match piece {
             Piece::Queues(records) => records.into_iter().all(|record| self.import_queue(record)),
-            Piece::Namespaces(records) => records.into_iter().all(|record| {
-                self.namespaces.0.len() < MAX_NAMESPACES && self.namespaces.0.import(record)
-            }),
-            Piece::LastQueue(queue) => self.queues.0.reserve(queue),
+            Piece::Namespaces(records) => records
+                .into_iter()
+                .all(|record| self.namespaces.import(record)),
+            Piece::LastQueue(queue) => self.queues.reserve(queue),
             Piece::Accounts(accounts) => {
                 self.accounts = Accounts {
                     revision: self.accounts.revision.saturating_add(1),
@@ -119,12 +119,11 @@ impl Founded {
     }
 
     fn import_queue(&mut self, record: QueueRecord) -> bool {
-        let queues = &mut self.queues.0;
+        let queues = &mut self.queues;
         // Its dead-letter queue comes first, which rules out cycles.
         let dead_letter = record.definition.dead_letter;
         dead_letter.is_none_or(|queue| queues.by_id(queue).is_some())
             && record.definition.hosted.is_empty()
-            && queues.len() < MAX_QUEUES
             && queues.import(record)
     }
 }
