@@ -1,7 +1,7 @@
 //! A small in-memory cluster for tests: several nodes on loopback ports with one lock table.
 //!
-//! Invariant: it keeps the contract of the wire (exactly-once by serial, first come first served,
-//! growing tokens). So a test sees how a client copes with the faults it injects, and nothing else.
+//! Invariant: it keeps the contract of the wire; for locks it runs the real model. So a test
+//! sees how a client copes with the faults it injects, and nothing else.
 
 mod caches;
 mod history;
@@ -16,19 +16,10 @@ use std::{
     time::Duration,
 };
 
-use lockstep_model::{id::ClusterId, ring::RING_VERSION};
+use lockstep_model::{id::ClusterId, ring::RING_VERSION, session::EndReason};
 use lockstep_proto::{
-    cache::v1::cache_service_server::CacheServiceServer,
-    cluster::v1::{
-        NodeEndpoint, ShardPlacement, WatchPlacementResponse,
-        cluster_service_server::ClusterServiceServer,
-    },
-    lock::v1::{
-        Deadlock, SessionEnded, SessionResponse, WatchRequest,
-        lock_service_server::LockServiceServer, session_response::Response,
-    },
-    queue::v1::queue_service_server::QueueServiceServer,
-    session::v1::session_service_server::SessionServiceServer,
+    cluster::v1::{NodeEndpoint, ShardPlacement, WatchPlacementResponse},
+    lock::v1::{Deadlock, SessionEnded, SessionResponse, WatchRequest, session_response::Response},
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
@@ -43,7 +34,7 @@ pub use self::{
     caches::{FakeCaches, FakeKey, FakeNamespace},
     history::History,
     queues::{FakeMessage, FakeQueue, FakeQueues},
-    table::{Hold, Table},
+    table::Table,
 };
 use crate::{Client, ClientConfig, ConnectError};
 
@@ -215,13 +206,9 @@ impl FakeCluster {
                     node,
                     shared: Arc::clone(&shared),
                 };
-                let server = Server::builder()
-                    .add_service(SessionServiceServer::new(service.clone()))
-                    .add_service(LockServiceServer::new(service.clone()))
-                    .add_service(QueueServiceServer::new(service.clone()))
-                    .add_service(CacheServiceServer::new(service.clone()))
-                    .add_service(ClusterServiceServer::new(service))
-                    .serve_with_incoming(TcpListenerStream::new(listener));
+                let routes = tower::service_fn(move |request| service.clone().route(request));
+                let server =
+                    Server::builder().serve_with_incoming(routes, TcpListenerStream::new(listener));
                 tokio::spawn(server).abort_handle()
             })
             .collect();
@@ -450,7 +437,11 @@ impl State {
                 }));
             }
         }
-        let answers = self.table.end_session(session);
+        let reason = match reason {
+            "SESSION_CLOSED" => EndReason::Closed,
+            _ => EndReason::Expired,
+        };
+        let answers = self.table.end_session(session, reason);
         self.push(answers);
     }
 

@@ -5,9 +5,12 @@
 use std::collections::BTreeMap;
 
 use lockstep_model::{id::LockName, ring::Ring};
-use lockstep_proto::lock::v1::{Change, ChangeKind};
+use lockstep_proto::lock::v1::{Change, ChangeKind, Holder};
 
-use super::{SHARDS, table::Hold};
+use super::SHARDS;
+
+/// When every change is said to have happened.
+pub(super) const CHANGED_AT_MS: u64 = 1_700_000_002_000;
 
 /// The changes in each shard.
 #[derive(Debug)]
@@ -59,28 +62,29 @@ impl History {
         Some(log.changes.get(skip..)?.to_vec())
     }
 
-    pub(super) fn note(&mut self, kind: ChangeKind, name: &str, hold: &Hold) {
-        let shard = self.shard_of(name);
+    /// Adds a change, under the next revision of its shard.
+    pub(super) fn note(&mut self, change: Change) {
+        let shard = self.shard_of(&change.name);
         let revision = self.latest(shard) + 1;
         if let Some(log) = self.shards.get_mut(&shard) {
-            log.changes.push(change(kind, revision, name, hold));
+            log.changes.push(Change { revision, ..change });
         }
     }
 }
 
-/// A hold as a change.
-pub(super) fn change(kind: ChangeKind, revision: u64, name: &str, hold: &Hold) -> Change {
+/// A present holder as a change.
+pub(super) fn present(revision: u64, name: &str, holder: Holder) -> Change {
     Change {
         revision,
-        at_ms: 1_700_000_002_000,
+        at_ms: CHANGED_AT_MS,
         name: name.to_owned(),
-        kind: kind.into(),
-        session_id: hold.session,
-        owner: hold.owner.clone(),
-        mode: hold.mode.into(),
-        token: hold.token,
-        value: hold.value.clone(),
-        permits: hold.permits,
-        size: hold.size,
+        kind: ChangeKind::Present.into(),
+        session_id: holder.session_id,
+        owner: holder.owner,
+        mode: holder.mode,
+        token: holder.token,
+        value: holder.value,
+        permits: holder.permits,
+        size: holder.size,
     }
 }

@@ -2,24 +2,31 @@
 //!
 //! Invariant: all faults are injected here.
 
+#![expect(
+    clippy::needless_pass_by_value,
+    clippy::unnecessary_wraps,
+    reason = "all methods that are routed to have one signature"
+)]
+
 mod caches;
 mod cluster;
 mod queues;
+mod routes;
 mod watch;
 
-use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use lockstep_proto::{
     lock::v1::{
         self as lock, OperationAbandoned, SessionRequest, SessionResponse, StreamAttached,
-        StreamKeptAlive, lock_service_server::LockService, operation::Operation as Work,
-        session_request::Request, session_response::Response, wait::Wait,
+        StreamKeptAlive, operation::Operation as Work, session_request::Request,
+        session_response::Response, wait::Wait,
     },
-    session::v1::{self as session, session_service_server::SessionService},
+    session::v1 as session,
 };
 use tokio::sync::mpsc;
-use tokio_stream::{Stream as AsyncStream, wrappers::ReceiverStream};
-use tonic::{Code, Response as Reply, Status, Streaming};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status, Streaming};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use super::{
@@ -99,7 +106,7 @@ impl Node {
                     kind: "cancel",
                     name: String::new(),
                 });
-                let answers = state.table.give_up(session, cancel.serial, "CANCELLED");
+                let answers = state.table.give_up(session, cancel.serial, false);
                 state.push(answers);
             }
             Request::Abandon(abandon) => {
@@ -154,24 +161,32 @@ impl Node {
             Some(Fault::Ignore) => return Ok(()),
             Some(Fault::LoseRequest) => return Err(()),
             Some(Fault::Refuse(code, reason)) => {
-                let result = lock::OperationResult {
-                    serial: operation.serial,
-                    result: Some(refusal(code, reason)),
-                };
-                state.push(vec![Push { stream, result }]);
+                state.push(vec![Push::new(
+                    stream,
+                    operation.serial,
+                    refusal(code, reason),
+                )]);
                 return Ok(());
             }
             Some(Fault::LoseAnswer) => {
-                let _lost = state
-                    .table
-                    .operate(stream, session, operation.serial, &work);
+                let _lost = state.table.operate(
+                    stream,
+                    session,
+                    operation.serial,
+                    operation.acked_below,
+                    &work,
+                );
                 return Err(());
             }
             None => {}
         }
-        let answers = state
-            .table
-            .operate(stream, session, operation.serial, &work);
+        let answers = state.table.operate(
+            stream,
+            session,
+            operation.serial,
+            operation.acked_below,
+            &work,
+        );
         state.push(answers);
         if let Some(timeout) = timeout {
             self.time_out(session, operation.serial, timeout);
@@ -184,7 +199,7 @@ impl Node {
         tokio::spawn(async move {
             tokio::time::sleep(after).await;
             let mut state = shared.state.lock();
-            let answers = state.table.give_up(session, serial, "WAIT_TIMEOUT");
+            let answers = state.table.give_up(session, serial, true);
             state.push(answers);
             drop(state);
             shared.changed();
@@ -263,79 +278,50 @@ fn describe(work: &Work) -> (&'static str, String, Option<Duration>) {
     }
 }
 
-type Answered<T> = Result<Reply<T>, Status>;
+type Answered<T> = Result<T, Status>;
 
-fn not_faked<T>() -> Answered<T> {
-    Err(Status::unimplemented("the fake serves streams only"))
-}
-
-fn legacy<T>() -> Answered<T> {
-    Err(Status::unimplemented(
-        "the fake has sessions in SessionService only",
-    ))
-}
-
-#[tonic::async_trait]
-impl LockService for Node {
-    type SessionsStream = tokio_stream::Empty<Result<lock::SessionsResponse, Status>>;
-    type SessionStream =
-        Pin<Box<dyn AsyncStream<Item = Result<SessionResponse, Status>> + Send + 'static>>;
-
-    async fn get_session(
-        &self,
-        request: tonic::Request<lock::GetSessionRequest>,
-    ) -> Answered<lock::GetSessionResponse> {
-        self.check_up()?;
-        let id = request.into_inner().session_id;
+impl Node {
+    fn get_session(&self, request: lock::GetSessionRequest) -> Answered<lock::GetSessionResponse> {
+        let id = request.session_id;
         let state = self.shared.state.lock();
         let session = state.sessions.get(&id);
         let Some(session) = session.filter(|session| session.ended.is_none()) else {
             return Err(no_session());
         };
-        let names = state.table.names().into_iter();
-        let locks = names.map(|name| state.table.show(&name)).filter(|lock| {
+        let locks = state.table.list("").into_iter().filter(|lock| {
             let holds = lock.holders.iter().any(|holder| holder.session_id == id);
             holds || lock.waiters.iter().any(|waiter| waiter.session_id == id)
         });
-        Ok(Reply::new(lock::GetSessionResponse {
+        Ok(lock::GetSessionResponse {
             session: Some(info(id, session)),
             locks: locks.collect(),
             more_locks: false,
-        }))
+        })
     }
 
-    type WatchStream = watch::Told;
-
-    async fn watch(
-        &self,
-        request: tonic::Request<lock::WatchRequest>,
-    ) -> Answered<Self::WatchStream> {
-        self.check_up()?;
+    fn watch_locks(&self, request: lock::WatchRequest) -> Answered<watch::Told> {
         let refusal = self.shared.state.lock().refuse_watches;
         if let Some((code, reason)) = refusal {
             return Err(status(code, reason, "the fake refuses", HashMap::new()));
         }
-        Ok(Reply::new(self.tell(request.into_inner())))
+        Ok(self.tell(request))
     }
 
-    async fn list_deadlocks(
+    fn list_deadlocks(
         &self,
-        _: tonic::Request<lock::ListDeadlocksRequest>,
+        _: lock::ListDeadlocksRequest,
     ) -> Answered<lock::ListDeadlocksResponse> {
-        self.check_up()?;
         let deadlocks = self.shared.state.lock().deadlocks.clone();
-        Ok(Reply::new(lock::ListDeadlocksResponse {
+        Ok(lock::ListDeadlocksResponse {
             count: deadlocks.len() as u64,
             deadlocks,
-        }))
+        })
     }
 
     async fn session(
-        &self,
-        request: tonic::Request<Streaming<SessionRequest>>,
-    ) -> Answered<Self::SessionStream> {
-        self.check_up()?;
-        let mut inbound = request.into_inner();
+        self,
+        mut inbound: Streaming<SessionRequest>,
+    ) -> Answered<ReceiverStream<Result<SessionResponse, Status>>> {
         let first = inbound.message().await?.and_then(|first| first.request);
         let Some(Request::Attach(attach)) = first else {
             return Err(Status::invalid_argument("a stream begins with an attach"));
@@ -346,147 +332,35 @@ impl LockService for Node {
             stream.reader = Some(reader);
         }
         self.shared.changed();
-        Ok(Reply::new(Box::pin(ReceiverStream::new(outbound))))
+        Ok(ReceiverStream::new(outbound))
     }
 
-    async fn sessions(
-        &self,
-        _: tonic::Request<Streaming<lock::SessionsRequest>>,
-    ) -> Answered<Self::SessionsStream> {
-        Err(Status::unimplemented(
-            "each session has a stream here, which tests can break",
-        ))
+    fn get_lock(&self, request: lock::GetLockRequest) -> Answered<lock::GetLockResponse> {
+        let lock = self.shared.state.lock().table.show(&request.name);
+        Ok(lock::GetLockResponse { lock: Some(lock) })
     }
 
-    async fn get_lock(
-        &self,
-        request: tonic::Request<lock::GetLockRequest>,
-    ) -> Answered<lock::GetLockResponse> {
-        self.check_up()?;
-        let lock = self
-            .shared
-            .state
-            .lock()
-            .table
-            .show(&request.into_inner().name);
-        Ok(Reply::new(lock::GetLockResponse { lock: Some(lock) }))
-    }
-
-    async fn list_locks(
-        &self,
-        request: tonic::Request<lock::ListLocksRequest>,
-    ) -> Answered<lock::ListLocksResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
-        let state = self.shared.state.lock();
-        let locks = state
-            .table
-            .names()
-            .iter()
-            .filter(|name| name.starts_with(&request.prefix))
-            .map(|name| state.table.show(name))
-            .collect();
-        Ok(Reply::new(lock::ListLocksResponse {
+    fn list_locks(&self, request: lock::ListLocksRequest) -> Answered<lock::ListLocksResponse> {
+        let locks = self.shared.state.lock().table.list(&request.prefix);
+        Ok(lock::ListLocksResponse {
             locks,
             next_page_token: String::new(),
-        }))
+        })
     }
 
-    async fn validate(
-        &self,
-        request: tonic::Request<lock::ValidateRequest>,
-    ) -> Answered<lock::ValidateResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
+    fn validate(&self, request: lock::ValidateRequest) -> Answered<lock::ValidateResponse> {
         let state = self.shared.state.lock();
         let holders = state.table.holders(&request.name);
         let valid = holders.iter().any(|hold| hold.token == request.token);
-        Ok(Reply::new(lock::ValidateResponse { valid }))
-    }
-
-    async fn acquire(
-        &self,
-        _: tonic::Request<lock::AcquireRequest>,
-    ) -> Answered<lock::AcquireResponse> {
-        not_faked()
-    }
-
-    async fn abandon(
-        &self,
-        _: tonic::Request<lock::AbandonRequest>,
-    ) -> Answered<lock::AbandonResponse> {
-        not_faked()
-    }
-
-    async fn release(
-        &self,
-        _: tonic::Request<lock::ReleaseRequest>,
-    ) -> Answered<lock::ReleaseResponse> {
-        not_faked()
-    }
-
-    async fn renew(&self, _: tonic::Request<lock::RenewRequest>) -> Answered<lock::RenewResponse> {
-        not_faked()
-    }
-
-    async fn upgrade(
-        &self,
-        _: tonic::Request<lock::UpgradeRequest>,
-    ) -> Answered<lock::UpgradeResponse> {
-        not_faked()
-    }
-
-    async fn downgrade(
-        &self,
-        _: tonic::Request<lock::DowngradeRequest>,
-    ) -> Answered<lock::DowngradeResponse> {
-        not_faked()
-    }
-
-    async fn proclaim(
-        &self,
-        _: tonic::Request<lock::ProclaimRequest>,
-    ) -> Answered<lock::ProclaimResponse> {
-        not_faked()
-    }
-
-    async fn open_session(
-        &self,
-        _: tonic::Request<lock::OpenSessionRequest>,
-    ) -> Answered<lock::OpenSessionResponse> {
-        legacy()
-    }
-
-    async fn keep_alive(
-        &self,
-        _: tonic::Request<lock::KeepAliveRequest>,
-    ) -> Answered<lock::KeepAliveResponse> {
-        legacy()
-    }
-
-    async fn close_session(
-        &self,
-        _: tonic::Request<lock::CloseSessionRequest>,
-    ) -> Answered<lock::CloseSessionResponse> {
-        legacy()
-    }
-
-    async fn list_sessions(
-        &self,
-        _: tonic::Request<lock::ListSessionsRequest>,
-    ) -> Answered<lock::ListSessionsResponse> {
-        legacy()
+        Ok(lock::ValidateResponse { valid })
     }
 }
 
-#[tonic::async_trait]
-impl SessionService for Node {
-    async fn open_session(
+impl Node {
+    fn open_session(
         &self,
-        request: tonic::Request<session::OpenSessionRequest>,
+        request: session::OpenSessionRequest,
     ) -> Answered<session::OpenSessionResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
         let mut state = self.shared.state.lock();
         let session_id = state.next_session;
         state.next_session += 1;
@@ -503,20 +377,19 @@ impl SessionService for Node {
         );
         drop(state);
         self.shared.changed();
-        Ok(Reply::new(session::OpenSessionResponse {
+        Ok(session::OpenSessionResponse {
             session_id,
             ttl_ms: request.ttl_ms,
             epoch: 1,
             session_secret: Vec::new(),
-        }))
+        })
     }
 
-    async fn close_session(
+    fn close_session(
         &self,
-        request: tonic::Request<session::CloseSessionRequest>,
+        request: session::CloseSessionRequest,
     ) -> Answered<session::CloseSessionResponse> {
-        self.check_up()?;
-        let id = request.into_inner().session_id;
+        let id = request.session_id;
         let mut state = self.shared.state.lock();
         if state.sessions.get(&id).is_none_or(|s| s.ended.is_some()) {
             return Err(no_session());
@@ -524,15 +397,13 @@ impl SessionService for Node {
         state.end_session(id, "SESSION_CLOSED");
         drop(state);
         self.shared.changed();
-        Ok(Reply::new(session::CloseSessionResponse { lease_ms: 0 }))
+        Ok(session::CloseSessionResponse { lease_ms: 0 })
     }
 
-    async fn list_sessions(
+    fn list_sessions(
         &self,
-        request: tonic::Request<session::ListSessionsRequest>,
+        request: session::ListSessionsRequest,
     ) -> Answered<session::ListSessionsResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
         let after = request.page_token.parse().unwrap_or(0_u64);
         let state = self.shared.state.lock();
         let mut sessions: Vec<_> = state
@@ -544,18 +415,11 @@ impl SessionService for Node {
         let more = sessions.len() > request.page_size as usize;
         sessions.truncate(request.page_size as usize);
         let last = sessions.last().map(|session| session.session_id);
-        Ok(Reply::new(session::ListSessionsResponse {
+        Ok(session::ListSessionsResponse {
             next_page_token: last
                 .filter(|_| more)
                 .map_or_else(String::new, |id| id.to_string()),
             sessions,
-        }))
-    }
-
-    async fn keep_alive(
-        &self,
-        _: tonic::Request<session::KeepAliveRequest>,
-    ) -> Answered<session::KeepAliveResponse> {
-        not_faked()
+        })
     }
 }

@@ -6,13 +6,13 @@ use std::collections::HashMap;
 
 use lockstep_proto::cache::v1::{
     self as cache, ExecuteResponse, ExecuteStreamRequest, ExecuteStreamResponse, LineInfo,
-    LineState, cache_service_server::CacheService, execute_stream_response::Outcome,
+    LineState, execute_stream_response::Outcome,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Response as Reply, Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
-use super::{Answered, Node, not_faked, status};
+use super::{Answered, Node, status};
 use crate::fake::{
     Fault, STREAM_QUEUE,
     caches::{FakeNamespace, failure},
@@ -56,10 +56,9 @@ impl Node {
         name: &str,
         work: impl FnOnce(&mut FakeNamespace) -> Result<T, Status>,
     ) -> Answered<T> {
-        self.check_up()?;
         let mut state = self.shared.state.lock();
         let found = state.caches.by_name.get_mut(name);
-        Ok(Reply::new(work(found.ok_or_else(no_namespace)?)?))
+        work(found.ok_or_else(no_namespace)?)
     }
 
     /// Answers a message of operations; an error ends its stream, and none leaves it unanswered.
@@ -85,18 +84,11 @@ impl Node {
     }
 }
 
-#[tonic::async_trait]
-impl CacheService for Node {
-    type WatchStream = ReceiverStream<Result<cache::WatchResponse, Status>>;
-    type BorrowStream = ReceiverStream<Result<cache::BorrowResponse, Status>>;
-    type ExecuteStreamStream = ReceiverStream<Result<ExecuteStreamResponse, Status>>;
-
-    async fn create_namespace(
+impl Node {
+    pub(super) fn create_namespace(
         &self,
-        request: tonic::Request<cache::CreateNamespaceRequest>,
+        request: cache::CreateNamespaceRequest,
     ) -> Answered<cache::CreateNamespaceResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
         let settings = request.settings.unwrap_or_default();
         let mut state = self.shared.state.lock();
         let found = state.caches.by_name.entry(request.name.clone());
@@ -106,16 +98,15 @@ impl CacheService for Node {
             let code = Code::AlreadyExists;
             return Err(status(code, "NAMESPACE_EXISTS", words, HashMap::new()));
         }
-        Ok(Reply::new(cache::CreateNamespaceResponse {
+        Ok(cache::CreateNamespaceResponse {
             namespace: Some(shown(&request.name, found)),
-        }))
+        })
     }
 
-    async fn update_namespace(
+    pub(super) fn update_namespace(
         &self,
-        request: tonic::Request<cache::UpdateNamespaceRequest>,
+        request: cache::UpdateNamespaceRequest,
     ) -> Answered<cache::UpdateNamespaceResponse> {
-        let request = request.into_inner();
         self.with_namespace(&request.name, |found| {
             check_manager(found, &request.manager)?;
             if request.expected_revision != found.revision {
@@ -135,24 +126,23 @@ impl CacheService for Node {
         })
     }
 
-    async fn delete_namespace(
+    pub(super) fn delete_namespace(
         &self,
-        request: tonic::Request<cache::DeleteNamespaceRequest>,
+        request: cache::DeleteNamespaceRequest,
     ) -> Answered<cache::DeleteNamespaceResponse> {
-        let request = request.into_inner();
         self.with_namespace(&request.name, |found| {
             check_manager(found, &request.manager)
         })?;
         let mut state = self.shared.state.lock();
         state.caches.by_name.remove(&request.name);
-        Ok(Reply::new(cache::DeleteNamespaceResponse {}))
+        Ok(cache::DeleteNamespaceResponse {})
     }
 
-    async fn get_namespace(
+    pub(super) fn get_namespace(
         &self,
-        request: tonic::Request<cache::GetNamespaceRequest>,
+        request: cache::GetNamespaceRequest,
     ) -> Answered<cache::GetNamespaceResponse> {
-        let name = request.into_inner().name;
+        let name = request.name;
         self.with_namespace(&name, |found| {
             let (keys, bytes) = found.size();
             Ok(cache::GetNamespaceResponse {
@@ -164,12 +154,10 @@ impl CacheService for Node {
         })
     }
 
-    async fn list_namespaces(
+    pub(super) fn list_namespaces(
         &self,
-        request: tonic::Request<cache::ListNamespacesRequest>,
+        request: cache::ListNamespacesRequest,
     ) -> Answered<cache::ListNamespacesResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
         let state = self.shared.state.lock();
         let names = state.caches.by_name.iter();
         let names = names.filter(|(name, _)| **name > request.page_token);
@@ -177,18 +165,16 @@ impl CacheService for Node {
         let more = namespaces.len() > request.page_size as usize;
         namespaces.truncate(request.page_size as usize);
         let last = namespaces.last().filter(|_| more);
-        Ok(Reply::new(cache::ListNamespacesResponse {
+        Ok(cache::ListNamespacesResponse {
             next_page_token: last.map(|last| last.name.clone()).unwrap_or_default(),
             namespaces,
-        }))
+        })
     }
 
-    async fn execute_stream(
-        &self,
-        request: tonic::Request<Streaming<ExecuteStreamRequest>>,
-    ) -> Answered<Self::ExecuteStreamStream> {
-        self.check_up()?;
-        let mut inbound = request.into_inner();
+    pub(super) async fn execute_stream(
+        self,
+        mut inbound: Streaming<ExecuteStreamRequest>,
+    ) -> Answered<ReceiverStream<Result<ExecuteStreamResponse, Status>>> {
         let (outbound, answers) = mpsc::channel(STREAM_QUEUE);
         let node = self.clone();
         tokio::spawn(async move {
@@ -210,14 +196,10 @@ impl CacheService for Node {
                 }
             }
         });
-        Ok(Reply::new(ReceiverStream::new(answers)))
+        Ok(ReceiverStream::new(answers))
     }
 
-    async fn scan(
-        &self,
-        request: tonic::Request<cache::ScanRequest>,
-    ) -> Answered<cache::ScanResponse> {
-        let request = request.into_inner();
+    pub(super) fn scan(&self, request: cache::ScanRequest) -> Answered<cache::ScanResponse> {
         self.with_namespace(&request.namespace, |found| {
             let after = request.page_token.as_bytes();
             let limit = request.page_size as usize;
@@ -234,11 +216,10 @@ impl CacheService for Node {
         })
     }
 
-    async fn inspect(
+    pub(super) fn inspect(
         &self,
-        request: tonic::Request<cache::InspectRequest>,
+        request: cache::InspectRequest,
     ) -> Answered<cache::InspectResponse> {
-        let request = request.into_inner();
         let node = self.node;
         self.with_namespace(&request.namespace, |found| {
             let key = found.keys.get(&request.key).cloned().unwrap_or_default();
@@ -258,14 +239,13 @@ impl CacheService for Node {
         })
     }
 
-    async fn get_activity(
+    pub(super) fn get_activity(
         &self,
-        _: tonic::Request<cache::GetActivityRequest>,
+        _: cache::GetActivityRequest,
     ) -> Answered<cache::GetActivityResponse> {
-        self.check_up()?;
         let state = self.shared.state.lock();
         let namespaces = state.caches.by_name.values();
-        Ok(Reply::new(cache::GetActivityResponse {
+        Ok(cache::GetActivityResponse {
             node: format!("node-{}", self.node),
             writes: namespaces.map(|found| found.writes).sum(),
             lines: vec![cache::LineCount {
@@ -273,50 +253,6 @@ impl CacheService for Node {
                 keys: 7,
             }],
             ..cache::GetActivityResponse::default()
-        }))
-    }
-
-    async fn get(&self, _: tonic::Request<cache::GetRequest>) -> Answered<cache::GetResponse> {
-        not_faked()
-    }
-
-    async fn watch(&self, _: tonic::Request<cache::WatchRequest>) -> Answered<Self::WatchStream> {
-        not_faked()
-    }
-
-    async fn borrow(
-        &self,
-        _: tonic::Request<Streaming<cache::BorrowRequest>>,
-    ) -> Answered<Self::BorrowStream> {
-        not_faked()
-    }
-
-    async fn put(&self, _: tonic::Request<cache::PutRequest>) -> Answered<cache::PutResponse> {
-        not_faked()
-    }
-
-    async fn delete(
-        &self,
-        _: tonic::Request<cache::DeleteRequest>,
-    ) -> Answered<cache::DeleteResponse> {
-        not_faked()
-    }
-
-    async fn increment(
-        &self,
-        _: tonic::Request<cache::IncrementRequest>,
-    ) -> Answered<cache::IncrementResponse> {
-        not_faked()
-    }
-
-    async fn touch(
-        &self,
-        _: tonic::Request<cache::TouchRequest>,
-    ) -> Answered<cache::TouchResponse> {
-        not_faked()
-    }
-
-    async fn execute(&self, _: tonic::Request<cache::ExecuteRequest>) -> Answered<ExecuteResponse> {
-        not_faked()
+        })
     }
 }

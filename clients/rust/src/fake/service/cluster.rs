@@ -2,32 +2,16 @@
 //!
 //! Invariant: it reports the placement that the test has set up, and changes nothing.
 
-use std::pin::Pin;
+use lockstep_proto::cluster::v1 as cluster;
+use tokio_stream::{Stream, StreamExt as _, wrappers::WatchStream};
 
-use lockstep_proto::cluster::v1::{self as cluster, cluster_service_server::ClusterService};
-use tokio_stream::{Stream as AsyncStream, StreamExt as _, wrappers::WatchStream};
-use tonic::{Response as Reply, Status, Streaming};
+use super::{Answered, Node};
 
-use super::{Answered, Node, not_faked};
-
-#[tonic::async_trait]
-impl ClusterService for Node {
-    type WatchStatusStream =
-        Pin<Box<dyn AsyncStream<Item = Result<cluster::WatchStatusResponse, Status>> + Send>>;
-    type BackupStream = WatchStream<Result<cluster::BackupResponse, Status>>;
-    type WatchPlacementStream = Pin<
-        Box<
-            dyn AsyncStream<Item = Result<cluster::WatchPlacementResponse, Status>>
-                + Send
-                + 'static,
-        >,
-    >;
-
-    async fn get_status(
+impl Node {
+    pub(super) fn get_status(
         &self,
-        _: tonic::Request<cluster::GetStatusRequest>,
+        _: cluster::GetStatusRequest,
     ) -> Answered<cluster::GetStatusResponse> {
-        self.check_up()?;
         let placement = self.shared.placement.borrow().clone();
         let led = |node| placement.shards.iter().filter(|s| s.leader == node).count();
         let nodes = placement.nodes.iter().map(|node| cluster::NodeStatus {
@@ -67,7 +51,7 @@ impl ClusterService for Node {
             last_index: 42,
             committed_index: 42,
         });
-        Ok(Reply::new(cluster::GetStatusResponse {
+        Ok(cluster::GetStatusResponse {
             cluster_id: placement.cluster_id.clone(),
             nodes: nodes.collect(),
             shards: shards.collect(),
@@ -78,85 +62,14 @@ impl ClusterService for Node {
             replication_factor: 3,
             cluster_version: 2,
             available_cluster_version: 3,
-        }))
+        })
     }
 
-    async fn watch_status(
+    pub(super) fn watch_placement(
         &self,
-        _: tonic::Request<cluster::WatchStatusRequest>,
-    ) -> Answered<Self::WatchStatusStream> {
-        not_faked()
-    }
-
-    async fn drain_node(
-        &self,
-        _: tonic::Request<cluster::DrainNodeRequest>,
-    ) -> Answered<cluster::DrainNodeResponse> {
-        not_faked()
-    }
-
-    async fn remove_node(
-        &self,
-        _: tonic::Request<cluster::RemoveNodeRequest>,
-    ) -> Answered<cluster::RemoveNodeResponse> {
-        not_faked()
-    }
-
-    async fn replace_node(
-        &self,
-        _: tonic::Request<cluster::ReplaceNodeRequest>,
-    ) -> Answered<cluster::ReplaceNodeResponse> {
-        not_faked()
-    }
-
-    async fn activate_node(
-        &self,
-        _: tonic::Request<cluster::ActivateNodeRequest>,
-    ) -> Answered<cluster::ActivateNodeResponse> {
-        not_faked()
-    }
-
-    async fn raise_cluster_version(
-        &self,
-        _: tonic::Request<cluster::RaiseClusterVersionRequest>,
-    ) -> Answered<cluster::RaiseClusterVersionResponse> {
-        not_faked()
-    }
-
-    async fn backup(
-        &self,
-        _: tonic::Request<cluster::BackupRequest>,
-    ) -> Answered<Self::BackupStream> {
-        not_faked()
-    }
-
-    async fn restore(
-        &self,
-        _: tonic::Request<Streaming<cluster::RestoreRequest>>,
-    ) -> Answered<cluster::RestoreResponse> {
-        not_faked()
-    }
-
-    async fn finish_restore(
-        &self,
-        _: tonic::Request<cluster::FinishRestoreRequest>,
-    ) -> Answered<cluster::FinishRestoreResponse> {
-        not_faked()
-    }
-
-    async fn transfer_leaders(
-        &self,
-        _: tonic::Request<cluster::TransferLeadersRequest>,
-    ) -> Answered<cluster::TransferLeadersResponse> {
-        not_faked()
-    }
-
-    async fn watch_placement(
-        &self,
-        _: tonic::Request<cluster::WatchPlacementRequest>,
-    ) -> Answered<Self::WatchPlacementStream> {
-        self.check_up()?;
+        _: cluster::WatchPlacementRequest,
+    ) -> Answered<impl Stream<Item = Answered<cluster::WatchPlacementResponse>> + use<>> {
         let placement = WatchStream::new(self.shared.placement.subscribe());
-        Ok(Reply::new(Box::pin(placement.map(Ok))))
+        Ok(placement.map(Ok))
     }
 }

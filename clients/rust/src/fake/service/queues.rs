@@ -8,13 +8,12 @@ use lockstep_proto::queue::v1::{
     self as queue, ConsumeRequest, ConsumeResponse, DeliveriesSettled, Failure, OpenConsumer,
     PublishResponse, PublishStreamRequest, PublishStreamResponse, consume_request::Request,
     consume_response::Response, publish_stream_response::Outcome,
-    queue_service_server::QueueService,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Response as Reply, Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
-use super::{Answered, Node, not_faked, status};
+use super::{Answered, Node, status};
 use crate::fake::{
     Fault, STREAM_QUEUE, State,
     queues::{FakeQueue, Stream, failure},
@@ -50,13 +49,12 @@ impl Node {
         name: &str,
         work: impl FnOnce(&mut FakeQueue) -> Result<T, Status>,
     ) -> Answered<T> {
-        self.check_up()?;
         let mut state = self.shared.state.lock();
         let found = state.queues.by_name.get_mut(name).ok_or_else(no_queue)?;
         let done = work(found)?;
         drop(state);
         self.shared.changed();
-        Ok(Reply::new(done))
+        Ok(done)
     }
 
     /// Answers a request to publish; an error ends its stream, and none leaves it unanswered.
@@ -151,17 +149,11 @@ impl Node {
     }
 }
 
-#[tonic::async_trait]
-impl QueueService for Node {
-    type PublishStreamStream = ReceiverStream<Result<PublishStreamResponse, Status>>;
-    type ConsumeStream = ReceiverStream<Result<ConsumeResponse, Status>>;
-
-    async fn create_queue(
+impl Node {
+    pub(super) fn create_queue(
         &self,
-        request: tonic::Request<queue::CreateQueueRequest>,
+        request: queue::CreateQueueRequest,
     ) -> Answered<queue::CreateQueueResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
         let settings = request.settings.unwrap_or_default();
         let mut state = self.shared.state.lock();
         let found = state.queues.by_name.entry(request.name.clone());
@@ -175,16 +167,15 @@ impl QueueService for Node {
                 HashMap::new(),
             ));
         }
-        Ok(Reply::new(queue::CreateQueueResponse {
+        Ok(queue::CreateQueueResponse {
             queue: Some(shown(&request.name, found)),
-        }))
+        })
     }
 
-    async fn update_queue(
+    pub(super) fn update_queue(
         &self,
-        request: tonic::Request<queue::UpdateQueueRequest>,
+        request: queue::UpdateQueueRequest,
     ) -> Answered<queue::UpdateQueueResponse> {
-        let request = request.into_inner();
         self.with_queue(&request.name, |found| {
             if request.expected_revision != found.revision {
                 let words = "the queue has changed";
@@ -200,12 +191,10 @@ impl QueueService for Node {
         })
     }
 
-    async fn delete_queue(
+    pub(super) fn delete_queue(
         &self,
-        request: tonic::Request<queue::DeleteQueueRequest>,
+        request: queue::DeleteQueueRequest,
     ) -> Answered<queue::DeleteQueueResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
         let queues = &mut self.shared.state.lock().queues.by_name;
         let found = queues.get(&request.name).ok_or_else(no_queue)?;
         if request.if_empty && !found.messages.is_empty() {
@@ -214,14 +203,14 @@ impl QueueService for Node {
             return Err(status(code, "QUEUE_NOT_EMPTY", words, HashMap::new()));
         }
         queues.remove(&request.name);
-        Ok(Reply::new(queue::DeleteQueueResponse {}))
+        Ok(queue::DeleteQueueResponse {})
     }
 
-    async fn get_queue(
+    pub(super) fn get_queue(
         &self,
-        request: tonic::Request<queue::GetQueueRequest>,
+        request: queue::GetQueueRequest,
     ) -> Answered<queue::GetQueueResponse> {
-        let name = request.into_inner().name;
+        let name = request.name;
         self.with_queue(&name, |found| {
             let (ready, in_flight, dead) = found.counts();
             Ok(queue::GetQueueResponse {
@@ -245,12 +234,10 @@ impl QueueService for Node {
         })
     }
 
-    async fn list_queues(
+    pub(super) fn list_queues(
         &self,
-        request: tonic::Request<queue::ListQueuesRequest>,
+        request: queue::ListQueuesRequest,
     ) -> Answered<queue::ListQueuesResponse> {
-        self.check_up()?;
-        let request = request.into_inner();
         let state = self.shared.state.lock();
         let names = state.queues.by_name.iter();
         let names = names.filter(|(name, _)| **name > request.page_token);
@@ -258,29 +245,16 @@ impl QueueService for Node {
         let more = queues.len() > request.page_size as usize;
         queues.truncate(request.page_size as usize);
         let last = queues.last().filter(|_| more);
-        Ok(Reply::new(queue::ListQueuesResponse {
+        Ok(queue::ListQueuesResponse {
             next_page_token: last.map(|last| last.name.clone()).unwrap_or_default(),
             queues,
-        }))
+        })
     }
 
-    async fn publish(&self, _: tonic::Request<queue::PublishRequest>) -> Answered<PublishResponse> {
-        not_faked()
-    }
-
-    async fn close_producer(
-        &self,
-        _: tonic::Request<queue::CloseProducerRequest>,
-    ) -> Answered<queue::CloseProducerResponse> {
-        not_faked()
-    }
-
-    async fn publish_stream(
-        &self,
-        request: tonic::Request<Streaming<PublishStreamRequest>>,
-    ) -> Answered<Self::PublishStreamStream> {
-        self.check_up()?;
-        let mut inbound = request.into_inner();
+    pub(super) async fn publish_stream(
+        self,
+        mut inbound: Streaming<PublishStreamRequest>,
+    ) -> Answered<ReceiverStream<Result<PublishStreamResponse, Status>>> {
         let (outbound, answers) = mpsc::channel(STREAM_QUEUE);
         let node = self.clone();
         tokio::spawn(async move {
@@ -301,15 +275,13 @@ impl QueueService for Node {
                 }
             }
         });
-        Ok(Reply::new(ReceiverStream::new(answers)))
+        Ok(ReceiverStream::new(answers))
     }
 
-    async fn consume(
-        &self,
-        request: tonic::Request<Streaming<ConsumeRequest>>,
-    ) -> Answered<Self::ConsumeStream> {
-        self.check_up()?;
-        let mut inbound = request.into_inner();
+    pub(super) async fn consume(
+        self,
+        mut inbound: Streaming<ConsumeRequest>,
+    ) -> Answered<ReceiverStream<Result<ConsumeResponse, Status>>> {
         let first = inbound.message().await?;
         let Some(Request::Open(open)) = first.and_then(|first| first.request) else {
             return Err(Status::invalid_argument("a stream begins with `open`"));
@@ -329,28 +301,10 @@ impl QueueService for Node {
         drop(state);
         self.shared.changed();
         tokio::spawn(self.clone().serve_consumer(open, id, inbound, weak));
-        Ok(Reply::new(ReceiverStream::new(answers)))
+        Ok(ReceiverStream::new(answers))
     }
 
-    async fn receive(
-        &self,
-        _: tonic::Request<queue::ReceiveRequest>,
-    ) -> Answered<queue::ReceiveResponse> {
-        not_faked()
-    }
-
-    async fn settle(
-        &self,
-        _: tonic::Request<queue::SettleRequest>,
-    ) -> Answered<queue::SettleResponse> {
-        not_faked()
-    }
-
-    async fn peek(
-        &self,
-        request: tonic::Request<queue::PeekRequest>,
-    ) -> Answered<queue::PeekResponse> {
-        let request = request.into_inner();
+    pub(super) fn peek(&self, request: queue::PeekRequest) -> Answered<queue::PeekResponse> {
         self.with_queue(&request.queue, |found| {
             Ok(queue::PeekResponse {
                 messages: found.peek(request.after_sequence, request.limit as usize),
@@ -358,11 +312,8 @@ impl QueueService for Node {
         })
     }
 
-    async fn purge(
-        &self,
-        request: tonic::Request<queue::PurgeRequest>,
-    ) -> Answered<queue::PurgeResponse> {
-        self.with_queue(&request.into_inner().queue, |found| {
+    pub(super) fn purge(&self, request: queue::PurgeRequest) -> Answered<queue::PurgeResponse> {
+        self.with_queue(&request.queue, |found| {
             let before = found.messages.len();
             found
                 .messages
@@ -372,11 +323,11 @@ impl QueueService for Node {
         })
     }
 
-    async fn redrive(
+    pub(super) fn redrive(
         &self,
-        request: tonic::Request<queue::RedriveRequest>,
+        request: queue::RedriveRequest,
     ) -> Answered<queue::RedriveResponse> {
-        self.with_queue(&request.into_inner().queue, |found| {
+        self.with_queue(&request.queue, |found| {
             let mut messages = 0;
             for message in found.messages.values_mut().filter(|message| message.dead) {
                 message.dead = false;
@@ -389,26 +340,5 @@ impl QueueService for Node {
                 ..queue::RedriveResponse::default()
             })
         })
-    }
-
-    async fn redrive_dead_letter(
-        &self,
-        _: tonic::Request<queue::RedriveDeadLetterRequest>,
-    ) -> Answered<queue::RedriveDeadLetterResponse> {
-        not_faked()
-    }
-
-    async fn delete_dead_letter(
-        &self,
-        _: tonic::Request<queue::DeleteDeadLetterRequest>,
-    ) -> Answered<queue::DeleteDeadLetterResponse> {
-        not_faked()
-    }
-
-    async fn purge_dead_letters(
-        &self,
-        _: tonic::Request<queue::PurgeDeadLettersRequest>,
-    ) -> Answered<queue::PurgeDeadLettersResponse> {
-        not_faked()
     }
 }

@@ -7,15 +7,13 @@ use std::{
     sync::Arc,
 };
 
-use lockstep_proto::lock::v1::{
-    Change, ChangeKind, WatchRequest, WatchResponse, watch_request::Target,
-};
+use lockstep_proto::lock::v1::{Change, WatchRequest, WatchResponse, watch_request::Target};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::{Node, status};
-use crate::fake::{SHARDS, STREAM_QUEUE, Shared, State, history::change};
+use crate::fake::{SHARDS, STREAM_QUEUE, Shared, State, history::present};
 
 /// What is told.
 pub(super) type Told = ReceiverStream<Result<WatchResponse, Status>>;
@@ -106,17 +104,16 @@ impl Teller {
     }
 
     fn present(&self, state: &State, shard: u32) -> Vec<Change> {
-        let history = &state.table.history;
-        let names = state.table.names().into_iter();
-        names
-            .filter(|name| self.takes(name) && history.shard_of(name) == shard)
-            .flat_map(|name| {
-                let holders = state.table.holders(&name).iter();
-                let latest = history.latest(shard);
-                let present = |hold| change(ChangeKind::Present, latest, &name, hold);
-                holders.map(present).collect::<Vec<_>>()
-            })
-            .collect()
+        let latest = state.table.history.latest(shard);
+        let locks = state.table.list("").into_iter();
+        let locks = locks.filter(|lock| lock.shard == shard && self.takes(&lock.name));
+        let changes = locks.flat_map(|lock| {
+            let name = lock.name;
+            lock.holders
+                .into_iter()
+                .map(move |holder| present(latest, &name, holder))
+        });
+        changes.collect()
     }
 
     fn takes(&self, name: &str) -> bool {
