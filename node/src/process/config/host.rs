@@ -2,8 +2,7 @@
 //! that Docker Compose has scaled the host name is random, and only this name says which replica it
 //! is.
 //!
-//! Invariant: lengths and offsets from the resolver are never trusted; every read is checked and
-//! every loop is bounded.
+//! Invariant: an answer that cannot be parsed counts as no name.
 
 use std::{
     fs, io,
@@ -11,23 +10,17 @@ use std::{
     time::Duration,
 };
 
+use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, TYPE, rdata::RData};
+
 /// How long one answer of the resolver may take.
 const ANSWER: Duration = Duration::from_secs(1);
 /// Attempts before giving up: a resolver that starts together with the container may miss the first
 /// request.
 const TRIES: u32 = 5;
-/// Most labels of a name, and so the most compression pointers followed (RFC 1035, 255 bytes a name).
-const MAX_LABELS: usize = 128;
 /// Largest answer over UDP without extensions (RFC 1035, section 4.2.1).
 const MAX_ANSWER: usize = 512;
 /// The identifier of the question. The answer is only taken from the resolver that was asked.
-const QUESTION_ID: [u8; 2] = [0x10, 0xcb];
-/// Length of a message's header (RFC 1035, section 4.1.1).
-const HEADER: usize = 12;
-/// A record that gives a name (RFC 1035, section 3.2.2).
-const TYPE_PTR: u16 = 12;
-/// The Internet (RFC 1035, section 3.2.4).
-const CLASS_IN: u16 = 1;
+const QUESTION_ID: u16 = 0x10cb;
 
 /// Why this machine's name is not known.
 #[derive(Debug, thiserror::Error)]
@@ -116,7 +109,7 @@ fn ask(resolver: SocketAddr, address: Ipv4Addr) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::bind((any, 0))?;
     socket.connect(resolver)?;
     socket.set_read_timeout(Some(ANSWER))?;
-    socket.send(&question(address))?;
+    socket.send(&question(address)?)?;
     let mut answer = vec![0; MAX_ANSWER];
     let length = socket.recv(&mut answer)?;
     answer.truncate(length);
@@ -124,72 +117,31 @@ fn ask(resolver: SocketAddr, address: Ipv4Addr) -> io::Result<Vec<u8>> {
 }
 
 /// "Which name has this address?" (RFC 1035, section 3.5).
-fn question(address: Ipv4Addr) -> Vec<u8> {
-    let mut bytes = QUESTION_ID.to_vec();
-    // Recursion desired; one question, no answers.
-    bytes.extend([1, 0, 0, 1, 0, 0, 0, 0, 0, 0]);
+fn question(address: Ipv4Addr) -> io::Result<Vec<u8>> {
     let [a, b, c, d] = address.octets();
-    let labels = [d, c, b, a].map(|octet| octet.to_string());
-    for label in labels.iter().map(String::as_str).chain(["in-addr", "arpa"]) {
-        bytes.push(label.len() as u8);
-        bytes.extend(label.as_bytes());
-    }
-    bytes.push(0);
-    bytes.extend(TYPE_PTR.to_be_bytes());
-    bytes.extend(CLASS_IN.to_be_bytes());
-    bytes
+    let name = format!("{d}.{c}.{b}.{a}.in-addr.arpa");
+    let name = Name::new_unchecked(&name);
+    let mut packet = Packet::new_query(QUESTION_ID);
+    packet.set_flags(PacketFlag::RECURSION_DESIRED);
+    packet.questions = vec![Question::new(
+        name,
+        TYPE::PTR.into(),
+        CLASS::IN.into(),
+        false,
+    )];
+    packet.build_bytes_vec().map_err(io::Error::other)
 }
 
 fn first_label(answer: &[u8]) -> Option<String> {
-    if answer.get(..2)? != QUESTION_ID {
-        return None;
-    }
-    let questions = number(answer, 4)?;
-    let answers = number(answer, 6)?;
-    let mut at = HEADER;
-    for _ in 0..questions.min(1) {
-        at = after_name(answer, at)? + 4;
-    }
-    for _ in 0..answers {
-        let record = after_name(answer, at)?;
-        let (kind, length) = (number(answer, record)?, number(answer, record + 8)?);
-        if kind == TYPE_PTR {
-            return label(answer, record + 10);
-        }
-        at = record + 10 + usize::from(length);
-    }
-    None
-}
-
-fn number(bytes: &[u8], at: usize) -> Option<u16> {
-    Some(u16::from_be_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
-}
-
-/// Where a name ends: after its empty label, or after a pointer to the rest of it.
-fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
-    for _ in 0..MAX_LABELS {
-        match *bytes.get(at)? {
-            0 => return Some(at + 1),
-            pointer if pointer >= 0xc0 => return Some(at + 2),
-            length => at += 1 + usize::from(length),
-        }
-    }
-    None
-}
-
-/// The first label of a name, which may stand elsewhere.
-fn label(bytes: &[u8], mut at: usize) -> Option<String> {
-    for _ in 0..MAX_LABELS {
-        match *bytes.get(at)? {
-            0 => return None,
-            pointer if pointer >= 0xc0 => at = usize::from(number(bytes, at)? & 0x3fff),
-            length => {
-                let label = bytes.get(at + 1..at + 1 + usize::from(length))?;
-                return String::from_utf8(label.to_vec()).ok();
-            }
-        }
-    }
-    None
+    let packet = Packet::parse(answer)
+        .ok()
+        .filter(|it| it.id() == QUESTION_ID)?;
+    packet.answers.iter().find_map(|record| {
+        let RData::PTR(name) = &record.rdata else {
+            return None;
+        };
+        String::from_utf8(name.0.as_bytes().next()?.to_vec()).ok()
+    })
 }
 
 #[cfg(test)]
@@ -198,7 +150,7 @@ mod tests {
 
     /// An answer: header, the question, and one record that points at `rdata`.
     fn answer(rdata: &[u8]) -> Vec<u8> {
-        let mut bytes = question(Ipv4Addr::new(172, 18, 0, 3));
+        let mut bytes = question(Ipv4Addr::new(172, 18, 0, 3)).unwrap();
         bytes[7] = 1;
         bytes.extend([0xc0, 12, 0, 12, 0, 1, 0, 0, 2, 88, 0, rdata.len() as u8]);
         bytes.extend(rdata);
@@ -224,6 +176,6 @@ mod tests {
         let mut looped = whole[..at].to_vec();
         looped.extend([0xc0, at as u8]);
         assert_eq!(first_label(&looped), None);
-        assert_eq!(first_label(&question(Ipv4Addr::LOCALHOST)), None);
+        assert_eq!(first_label(&question(Ipv4Addr::LOCALHOST).unwrap()), None);
     }
 }
