@@ -34,3 +34,9 @@ async fn stopped() -> anyhow::Result<()> {
     }
     bail!("stopped by a signal")
 }
+
+/// Reports that another system failed, and goes on: the figures of the rest are still wanted.
+pub fn tolerate<T>(peer: &str, result: anyhow::Result<T>) -> Option<T> {
+    let report = |error: &anyhow::Error| say(format_args!("skipped: {peer} failed: {error:#}"));
+    result.inspect_err(report).ok()
+}

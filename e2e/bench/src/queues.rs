@@ -5,8 +5,7 @@
 //! - [`report`]: the table, the figures and the picture.
 //! - [`bulk`]: many messages of one size, with Lockstep alone; [`backlog`]: what they cost while nobody takes them.
 //!
-//! The clients of the others are as small as their protocols allow, so that the processors are left to the
-//! servers.
+//! Each is driven by its usual Rust client: Lockstep's SDK, `async-nats` and `lapin`.
 //!
 //! Invariant: every message that was confirmed has to come out again, or the run fails; so no figure is of a
 //! service that loses messages.
@@ -16,7 +15,6 @@ pub mod bulk;
 pub mod jetstream;
 pub mod load;
 pub mod lockstep;
-mod outgoing;
 pub mod peer;
 pub mod rabbitmq;
 pub mod report;

@@ -156,7 +156,8 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         if cli.parts.contains(&Part::Load) {
             measure_lockstep(cli, round, &mut book).await?;
         }
-        measure_redis(cli, round, redis.as_ref(), &mut book).await?;
+        let measured = measure_redis(cli, round, redis.as_ref(), &mut book).await;
+        program::tolerate("Redis", measured);
     }
     say(format_args!(
         "\nmedians of {} rounds of {} s; processor time is that of one request\n",

@@ -234,8 +234,11 @@ async fn measure(
                     bench::round(lockstep, plan, book, done).await?;
                 }
                 (PeerName::Etcd, Some(other)) => {
-                    let etcd = Etcd::start(&other.program, plan.most_clients()).await?;
-                    bench::round(etcd, plan, book, done).await?;
+                    let run = async {
+                        let etcd = Etcd::start(&other.program, plan.most_clients()).await?;
+                        bench::round(etcd, plan, book, done).await
+                    };
+                    program::tolerate("etcd", run.await);
                 }
                 (PeerName::Etcd, None) => {}
             }

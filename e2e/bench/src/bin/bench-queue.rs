@@ -57,7 +57,7 @@ const fn agreed(name: &'static str, goal: Goal) -> Agreed {
 /// Starts three nodes of each service in turn, and measures how fast messages are published and consumed, with
 /// the same load from one other process.
 ///
-/// A service that is not there is left out: the programs are those that LOCKSTEP_NATS and LOCKSTEP_RABBITMQ name,
+/// A service that is not there, or fails, is left out: the programs are those that LOCKSTEP_NATS and LOCKSTEP_RABBITMQ name,
 /// or `nats-server` and `rabbitmq-server` in the PATH.
 #[derive(Parser)]
 #[command(version)]
@@ -111,7 +111,8 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     ensure!(cli.seconds > 0, "--seconds must be 1 or more");
     let mut services = Vec::new();
     for name in &cli.peers {
-        services.extend(find(*name).await?);
+        let found = program::tolerate(&format!("{name:?}"), find(*name).await);
+        services.extend(found.flatten());
     }
     let mut book = Book::default();
     for round in 1..=cli.rounds {
@@ -119,18 +120,28 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         if round.is_multiple_of(2) {
             order.reverse();
         }
-        for (start, _) in &order {
+        for (start, service) in &order {
             match start {
                 Start::Lockstep => {
                     measure(cli, round, Lockstep::start(0).await?, &mut book).await?;
                 }
                 Start::JetStream(program, sync) => {
-                    let peer = JetStream::start(program, *sync).await?;
-                    measure(cli, round, peer, &mut book).await?;
+                    let run = async {
+                        measure(
+                            cli,
+                            round,
+                            JetStream::start(program, *sync).await?,
+                            &mut book,
+                        )
+                        .await
+                    };
+                    program::tolerate(service.name, Box::pin(run).await);
                 }
                 Start::RabbitMq(program) => {
-                    let peer = RabbitMq::start(program).await?;
-                    measure(cli, round, peer, &mut book).await?;
+                    let run = async {
+                        measure(cli, round, RabbitMq::start(program).await?, &mut book).await
+                    };
+                    program::tolerate(service.name, Box::pin(run).await);
                 }
             }
         }

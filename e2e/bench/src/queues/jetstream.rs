@@ -4,21 +4,28 @@
 //! Invariant: the servers run with their defaults but for `sync_interval`, where that is asked for. By default
 //! they sync to disk every two minutes.
 
-mod connection;
 mod servers;
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
+use async_nats::{
+    Subject,
+    jetstream::{
+        self,
+        consumer::{AckPolicy, PullConsumer, pull},
+        stream::{self, RetentionPolicy, StorageType},
+    },
+};
 use bytes::Bytes;
 
+use self::servers::Cluster;
 pub use self::servers::{knows_sync_interval, program, version};
-use self::{
-    connection::{Connection, Pulled},
-    servers::Cluster,
-};
 use super::peer::{Consumer, PREFETCH, Peer, Publisher};
 use crate::usage::ProcessId;
+
+/// Longer than the client's default, so that a slow confirm is measured and does not end the run.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// When the servers sync what they have written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,18 +57,25 @@ impl JetStream {
         })
     }
 
-    async fn connect(&self, number: usize) -> anyhow::Result<Connection> {
+    async fn connect(&self, number: usize) -> anyhow::Result<jetstream::Context> {
         let clients = self.cluster.clients();
         let address: &SocketAddr = clients
             .get(number % clients.len().max(1))
             .context("no server")?;
-        Connection::open(*address).await
+        open(*address).await
     }
+}
+
+/// A connection of its own.
+async fn open(address: SocketAddr) -> anyhow::Result<jetstream::Context> {
+    let mut context = jetstream::new(async_nats::connect(address.to_string()).await?);
+    context.set_timeout(REQUEST_TIMEOUT);
+    Ok(context)
 }
 
 impl Peer for JetStream {
     type Publisher = JetStreamPublisher;
-    type Consumer = JetStreamConsumer;
+    type Consumer = pull::Stream;
 
     fn name(&self) -> &'static str {
         match self.sync {
@@ -71,34 +85,37 @@ impl Peer for JetStream {
     }
 
     async fn create(&self, queue: &str, consumers: usize) -> anyhow::Result<()> {
-        let connection = self.connect(0).await?;
-        let stream = format!(
-            r#"{{"name":"{queue}","subjects":["{queue}"],"retention":"workqueue","storage":"file","num_replicas":3,"max_consumers":-1,"max_msgs":-1,"max_bytes":-1,"max_age":0}}"#
-        );
-        let call = format!("$JS.API.STREAM.CREATE.{queue}");
-        connection.ask(&call, stream.as_bytes()).await?;
-        let in_flight = PREFETCH as usize * consumers;
-        let consumer = format!(
-            r#"{{"stream_name":"{queue}","config":{{"durable_name":"{queue}","ack_policy":"explicit","deliver_policy":"all","replay_policy":"instant","max_ack_pending":{in_flight}}}}}"#
-        );
-        let call = format!("$JS.API.CONSUMER.DURABLE.CREATE.{queue}.{queue}");
-        connection.ask(&call, consumer.as_bytes()).await?;
+        let stream = stream::Config {
+            name: queue.to_owned(),
+            subjects: vec![queue.to_owned()],
+            retention: RetentionPolicy::WorkQueue,
+            storage: StorageType::File,
+            num_replicas: 3,
+            ..stream::Config::default()
+        };
+        let stream = self.connect(0).await?.create_stream(stream).await?;
+        let consumer = pull::Config {
+            durable_name: Some(queue.to_owned()),
+            ack_policy: AckPolicy::Explicit,
+            max_ack_pending: i64::from(PREFETCH) * i64::try_from(consumers)?,
+            ..pull::Config::default()
+        };
+        stream.create_consumer(consumer).await?;
         Ok(())
     }
 
     async fn publisher(&self, queue: &str, number: usize) -> anyhow::Result<JetStreamPublisher> {
         Ok(JetStreamPublisher {
-            connection: self.connect(number).await?,
-            subject: queue.into(),
+            context: self.connect(number).await?,
+            subject: Subject::from(queue.to_owned()),
         })
     }
 
-    async fn consumer(&self, queue: &str, number: usize) -> anyhow::Result<JetStreamConsumer> {
-        Ok(JetStreamConsumer {
-            connection: self.connect(number).await?,
-            call: format!("$JS.API.CONSUMER.MSG.NEXT.{queue}.{queue}"),
-            asked_for: 0,
-        })
+    async fn consumer(&self, queue: &str, number: usize) -> anyhow::Result<pull::Stream> {
+        let context = self.connect(number).await?;
+        let consumer: PullConsumer = context.get_consumer_from_stream(queue, queue).await?;
+        let batches = consumer.stream().max_messages_per_batch(PREFETCH as usize);
+        Ok(batches.messages().await?)
     }
 
     fn servers(&self) -> &[ProcessId] {
@@ -113,41 +130,25 @@ impl Peer for JetStream {
 /// Publishes to one subject.
 #[derive(Clone)]
 pub struct JetStreamPublisher {
-    connection: Connection,
-    subject: std::sync::Arc<str>,
+    context: jetstream::Context,
+    subject: Subject,
 }
 
 impl Publisher for JetStreamPublisher {
     async fn publish(&self, body: Bytes) -> anyhow::Result<()> {
-        self.connection.ask(&self.subject, &body).await?;
+        self.context
+            .publish(self.subject.clone(), body)
+            .await?
+            .await?;
         Ok(())
     }
 }
 
-/// Pulls messages in batches: the next is asked for when half of the last one has come.
-pub struct JetStreamConsumer {
-    connection: Connection,
-    call: String,
-    asked_for: u32,
-}
-
-impl Consumer for JetStreamConsumer {
+impl Consumer for pull::Stream {
     async fn next(&mut self) -> anyhow::Result<Bytes> {
-        loop {
-            if self.asked_for <= PREFETCH / 2 {
-                let more = PREFETCH - self.asked_for;
-                self.connection.pull(&self.call, more);
-                self.asked_for += more;
-            }
-            match self.connection.pulled().await? {
-                Pulled::Message { body, reply } => {
-                    self.asked_for = self.asked_for.saturating_sub(1);
-                    self.connection.send(&reply, b"+ACK");
-                    return Ok(body);
-                }
-                // A request ran out, or was refused: what is left of it is asked for again.
-                Pulled::Ended { left } => self.asked_for = self.asked_for.saturating_sub(left),
-            }
-        }
+        let message = futures::StreamExt::next(self).await;
+        let message = message.context("the server has ended the stream")??;
+        message.ack().await.map_err(|error| anyhow!(error))?;
+        Ok(message.payload.clone())
     }
 }

@@ -3,22 +3,28 @@
 //! Invariant: the nodes run with their defaults: a quorum queue syncs to disk before it confirms. Publishers
 //! ask for confirms, and messages are persistent.
 
-mod connection;
-mod frame;
 mod servers;
 
-use std::path::Path;
+use std::{net::SocketAddr, path::Path};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use bytes::Bytes;
-
-pub use self::servers::{program, version};
-use self::{
-    connection::{Connection, Publishing},
-    servers::Cluster,
+use lapin::{
+    BasicProperties, Channel, Connection, ConnectionProperties,
+    options::{
+        BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions,
+        ConfirmSelectOptions, QueueDeclareOptions,
+    },
+    types::{AMQPValue, FieldTable, ShortString},
 };
+
+use self::servers::Cluster;
+pub use self::servers::{program, version};
 use super::peer::{Consumer, PREFETCH, Peer, Publisher};
 use crate::usage::ProcessId;
+
+/// The delivery mode of messages that are written to disk.
+const PERSISTENT: u8 = 2;
 
 /// Nodes for a benchmark.
 pub struct RabbitMq {
@@ -39,36 +45,65 @@ impl RabbitMq {
         })
     }
 
-    async fn connect(&self, number: usize) -> anyhow::Result<Connection> {
+    async fn connect(&self, number: usize) -> anyhow::Result<Channel> {
         let clients = self.cluster.clients();
         let address = clients.get(number % clients.len().max(1));
-        Connection::open(*address.context("no node")?).await
+        open(*address.context("no node")?).await
     }
+}
+
+/// A channel on a connection of its own, which lasts as long as the channel.
+async fn open(address: SocketAddr) -> anyhow::Result<Channel> {
+    let uri = format!("amqp://{address}/%2f");
+    let connection = Connection::connect(&uri, ConnectionProperties::default()).await?;
+    Ok(connection.create_channel().await?)
 }
 
 impl Peer for RabbitMq {
     type Publisher = RabbitMqPublisher;
-    type Consumer = RabbitMqConsumer;
+    type Consumer = lapin::Consumer;
 
     fn name(&self) -> &'static str {
         "rabbitmq"
     }
 
     async fn create(&self, queue: &str, _consumers: usize) -> anyhow::Result<()> {
-        self.connect(0).await?.declare(queue).await
+        let options = QueueDeclareOptions {
+            durable: true,
+            ..QueueDeclareOptions::default()
+        };
+        let mut arguments = FieldTable::default();
+        arguments.insert(
+            "x-queue-type".into(),
+            AMQPValue::LongString("quorum".into()),
+        );
+        let channel = self.connect(0).await?;
+        channel
+            .queue_declare(queue.into(), options, arguments)
+            .await?;
+        Ok(())
     }
 
     async fn publisher(&self, queue: &str, number: usize) -> anyhow::Result<RabbitMqPublisher> {
-        let connection = self.connect(number).await?;
+        let channel = self.connect(number).await?;
+        channel
+            .confirm_select(ConfirmSelectOptions::default())
+            .await?;
         Ok(RabbitMqPublisher {
-            publishing: connection.publish_to(queue).await?,
+            channel,
+            queue: queue.into(),
         })
     }
 
-    async fn consumer(&self, queue: &str, number: usize) -> anyhow::Result<RabbitMqConsumer> {
-        let mut connection = self.connect(number).await?;
-        connection.consume(queue, PREFETCH).await?;
-        Ok(RabbitMqConsumer { connection })
+    async fn consumer(&self, queue: &str, number: usize) -> anyhow::Result<lapin::Consumer> {
+        let channel = self.connect(number).await?;
+        channel
+            .basic_qos(PREFETCH.try_into()?, BasicQosOptions::default())
+            .await?;
+        let options = BasicConsumeOptions::default();
+        Ok(channel
+            .basic_consume(queue.into(), "".into(), options, FieldTable::default())
+            .await?)
     }
 
     fn servers(&self) -> &[ProcessId] {
@@ -83,24 +118,27 @@ impl Peer for RabbitMq {
 /// Publishes to one queue.
 #[derive(Clone)]
 pub struct RabbitMqPublisher {
-    publishing: Publishing,
+    channel: Channel,
+    queue: ShortString,
 }
 
 impl Publisher for RabbitMqPublisher {
     async fn publish(&self, body: Bytes) -> anyhow::Result<()> {
-        self.publishing.publish(&body).await
+        let (queue, options) = (self.queue.clone(), BasicPublishOptions::default());
+        let properties = BasicProperties::default().with_delivery_mode(PERSISTENT);
+        let sent = self
+            .channel
+            .basic_publish("".into(), queue, options, &body, properties);
+        ensure!(sent.await?.await?.is_ack(), "a message was not confirmed");
+        Ok(())
     }
 }
 
-/// Consumes from one queue.
-pub struct RabbitMqConsumer {
-    connection: Connection,
-}
-
-impl Consumer for RabbitMqConsumer {
+impl Consumer for lapin::Consumer {
     async fn next(&mut self) -> anyhow::Result<Bytes> {
-        let (tag, body) = self.connection.delivery().await?;
-        self.connection.acknowledge(tag);
-        Ok(body)
+        let delivery = futures::StreamExt::next(self).await;
+        let delivery = delivery.context("the node has ended the stream")??;
+        delivery.ack(BasicAckOptions::default()).await?;
+        Ok(delivery.data.into())
     }
 }

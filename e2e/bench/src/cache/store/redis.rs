@@ -2,13 +2,8 @@
 //!
 //! Invariant: only the process that was started here is ended, by its own handle.
 
-mod resp;
-
 use std::{
-    env,
-    fs::File,
     path::{Path, PathBuf},
-    process::Stdio,
     time::Duration,
 };
 
@@ -17,12 +12,18 @@ use lockstep_harness::{
     cluster::{PortBlock, Ports},
     poll::until,
 };
-use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use redis::{
+    AsyncCommands, AsyncConnectionConfig, Client, IntoConnectionInfo as _,
+    aio::MultiplexedConnection as Connection, io::tcp::TcpSettings,
+};
+use tokio::process::Command;
 
-pub use self::resp::Connection;
 use super::{Store, StoreClient, VALUE, name};
-use crate::{cache::scenario::MAX_NODES, usage::ProcessId};
+use crate::{
+    cache::scenario::MAX_NODES,
+    servers::{self, Servers},
+    usage::ProcessId,
+};
 
 /// How long the server may take to answer.
 const START_LIMIT: Duration = Duration::from_secs(10);
@@ -30,12 +31,7 @@ const START_LIMIT: Duration = Duration::from_secs(10);
 /// The program: what `LOCKSTEP_REDIS` names, or else `redis-server` in the `PATH`; none if there is none.
 #[must_use]
 pub fn program() -> Option<PathBuf> {
-    if let Some(named) = env::var_os("LOCKSTEP_REDIS").filter(|named| !named.is_empty()) {
-        return Some(PathBuf::from(named));
-    }
-    let path = env::var_os("PATH")?;
-    let found = env::split_paths(&path).map(|dir| dir.join("redis-server"));
-    found.into_iter().find(|program| program.is_file())
+    servers::program("LOCKSTEP_REDIS", "redis-server")
 }
 
 /// What the program says of its version: `7.0.15`.
@@ -66,8 +62,7 @@ pub struct Redis {
     durability: Durability,
     connections: Vec<Connection>,
     servers: Vec<ProcessId>,
-    _server: Child,
-    _dir: TempDir,
+    _server: Servers,
     _ports: PortBlock,
 }
 
@@ -77,46 +72,39 @@ impl Redis {
     /// # Errors
     /// If it does not answer.
     pub async fn start(program: &Path, durability: Durability) -> anyhow::Result<Self> {
-        let dir = tempfile::Builder::new()
-            .prefix("lockstep-redis-")
-            .tempdir()?;
+        let mut server = Servers::new("redis")?;
         let ports = PortBlock::reserve(Ports::Free, 1)?;
         let address = ports.node(0).client;
-        let log = File::create(dir.path().join("log"))?;
         let append = match durability {
             Durability::Memory => "no",
             Durability::Synced => "yes",
         };
-        let server = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .args(["--bind", &address.ip().to_string()])
             .args(["--port", &address.port().to_string()])
             .args(["--save", "", "--appendfsync", "always"])
             .args(["--appendonly", append])
             .arg("--dir")
-            .arg(dir.path())
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            // Ctrl-C reaches the benchmark alone, which then ends it.
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()
-            .with_context(|| format!("starting {}", program.display()))?;
+            .arg(server.dir()?);
+        server.start("redis", &mut command)?;
+        let info = format!("redis://{address}").into_connection_info()?;
+        let client = Client::open(info.set_tcp_settings(TcpSettings::default().set_nodelay(true)))?;
+        // A slow answer is measured, and does not end the run.
+        let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let mut connections = Vec::new();
         for _ in 0..MAX_NODES {
             let connected = until("Redis answers", START_LIMIT, || async {
-                let connected = Connection::open(address).await;
-                connected.map_err(|error| error.to_string())
+                let connected = client.get_multiplexed_async_connection_with_config(&config);
+                connected.await.map_err(|error| error.to_string())
             });
             connections.push(connected.await?);
         }
-        let id = server.id().context("Redis has ended")?;
         Ok(Self {
             durability,
             connections,
-            servers: vec![ProcessId(id)],
+            servers: server.processes()?,
             _server: server,
-            _dir: dir,
             _ports: ports,
         })
     }
@@ -155,13 +143,12 @@ impl Store for Redis {
 
 impl StoreClient for Connection {
     async fn get(&mut self, key: usize) -> anyhow::Result<()> {
-        let value = self.ask(&[b"GET", name(key).as_bytes()]).await?;
+        let value: Option<Vec<u8>> = AsyncCommands::get(self, name(key)).await?;
         ensure!(value.is_some(), "the key has no value");
         Ok(())
     }
 
     async fn put(&mut self, key: usize) -> anyhow::Result<()> {
-        self.ask(&[b"SET", name(key).as_bytes(), &VALUE]).await?;
-        Ok(())
+        Ok(self.set(name(key), VALUE.as_slice()).await?)
     }
 }

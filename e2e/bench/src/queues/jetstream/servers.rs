@@ -10,13 +10,14 @@ use std::{
 };
 
 use anyhow::Context;
+use futures::TryStreamExt as _;
 use lockstep_harness::{
     cluster::{NodeAddresses, PortBlock, Ports},
     poll::until,
 };
 use tokio::process::Command;
 
-use super::{Sync, connection::Connection};
+use super::{Sync, open};
 use crate::{
     servers::{self, Servers},
     usage::ProcessId,
@@ -100,8 +101,8 @@ impl Cluster {
             let what = format!("JetStream answers at {client}");
             until(what, START_LIMIT, || async {
                 let asked = async {
-                    let connection = Connection::open(*client).await?;
-                    connection.ask("$JS.API.STREAM.NAMES", b"").await
+                    let mut names = open(*client).await?.stream_names();
+                    anyhow::Ok(names.try_next().await?)
                 };
                 match tokio::time::timeout(ANSWER_LIMIT, asked).await {
                     Ok(answer) => answer.map_err(|error| format!("{error:#}")),

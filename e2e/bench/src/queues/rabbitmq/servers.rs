@@ -17,7 +17,6 @@ use lockstep_harness::{
 };
 use tokio::process::Command;
 
-use super::connection::Connection;
 use crate::{
     servers::{self, Servers},
     usage::ProcessId,
@@ -34,13 +33,18 @@ pub fn program() -> Option<PathBuf> {
     servers::program("LOCKSTEP_RABBITMQ", "rabbitmq-server")
 }
 
-/// The version, which is in the name of the program's directory: `3.10.8`.
+/// The version, which is in the name of the directory of its core plugin: `4.2.5`.
 #[must_use]
 pub fn version(program: &Path) -> String {
     let program = program.canonicalize().unwrap_or_default();
-    let mut dirs = program.iter().filter_map(|dir| dir.to_str());
-    let version = dirs.find_map(|dir| dir.strip_prefix("rabbitmq_server-"));
-    version.unwrap_or("of an unknown version").to_owned()
+    let plugins = program.ancestors().nth(2).map(|root| root.join("plugins"));
+    let plugins = plugins.and_then(|dir| fs::read_dir(dir).ok());
+    let mut names = plugins
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let version = names.find_map(|name| name.strip_prefix("rabbit-").map(str::to_owned));
+    version.unwrap_or_else(|| "of an unknown version".to_owned())
 }
 
 /// All processes, and where their data is.
@@ -89,7 +93,7 @@ impl Cluster {
     async fn wait(&self, client: SocketAddr) -> anyhow::Result<()> {
         let what = format!("RabbitMQ answers at {client}");
         let open = || async {
-            let opened = Connection::open(client).await;
+            let opened = super::open(client).await;
             opened.map(drop).map_err(|error| format!("{error:#}"))
         };
         Ok(until(what, START_LIMIT, open).await?)
@@ -122,9 +126,7 @@ fn command(
 ) -> anyhow::Result<Command> {
     let mut settings = format!(
         "listeners.tcp.1 = {}\n\
-         cluster_formation.peer_discovery_backend = classic_config\n\
-         cluster_formation.randomized_startup_delay_range.min = 0\n\
-         cluster_formation.randomized_startup_delay_range.max = 1\n",
+         cluster_formation.peer_discovery_backend = classic_config\n",
         own.client
     );
     for other in 0..NODES {
