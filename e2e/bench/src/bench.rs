@@ -7,12 +7,13 @@
 use std::num::NonZeroUsize;
 
 use anyhow::Context as _;
-use lockstep_harness::figure::quantile;
 
 use crate::{
-    load::{self, Measured, Span, Times},
+    load::{Span, Times},
     peer::Peer,
+    report::Book,
     scenario::Scenario,
+    workload::{self, Measured},
 };
 
 /// What to run.
@@ -35,46 +36,7 @@ impl Plan {
     }
 }
 
-/// All runs of one scenario against one peer.
-#[derive(Clone, Debug)]
-pub struct Runs {
-    /// The peer.
-    pub peer: &'static str,
-    /// The scenario.
-    pub scenario: Scenario,
-    /// Round after round.
-    pub runs: Vec<Measured>,
-}
-
-impl Runs {
-    /// The median over the rounds of something that each has.
-    #[must_use]
-    pub fn median(&self, of: impl Fn(&Measured) -> f64) -> f64 {
-        let each: Vec<f64> = self.runs.iter().map(of).collect();
-        quantile(&each, 0.5)
-    }
-}
-
-/// The runs of all peers, in the order in which their scenarios were first run.
-#[derive(Clone, Debug, Default)]
-pub struct Book {
-    all: Vec<Runs>,
-}
-
-impl Book {
-    /// All runs.
-    #[must_use]
-    pub fn all(&self) -> &[Runs] {
-        &self.all
-    }
-
-    /// The runs of one scenario against one peer.
-    #[must_use]
-    pub fn of(&self, peer: &str, scenario: Scenario) -> Option<&Runs> {
-        let mut all = self.all.iter();
-        all.find(|runs| runs.peer == peer && runs.scenario == scenario)
-    }
-
+impl Book<Scenario> {
     /// The scenario to run: with its rate, if that follows from the peer's last run.
     fn with_rate(&self, peer: &str, scenario: Scenario) -> anyhow::Result<Scenario> {
         let Scenario::HalfOfPeak(clients) = scenario else {
@@ -86,35 +48,22 @@ impl Book {
         let rate = NonZeroUsize::new((last.pairs_per_second() / 2.0) as usize);
         Ok(Scenario::Paced(clients, rate.unwrap_or(NonZeroUsize::MIN)))
     }
-
-    /// Adds a run.
-    pub fn record(&mut self, peer: &'static str, scenario: Scenario, measured: Measured) {
-        let mut all = self.all.iter_mut();
-        match all.find(|runs| runs.peer == peer && runs.scenario == scenario) {
-            Some(runs) => runs.runs.push(measured),
-            None => self.all.push(Runs {
-                peer,
-                scenario,
-                runs: vec![measured],
-            }),
-        }
-    }
 }
 
 /// Runs every scenario once against one peer, and ends the peer. `done` hears of each run as it
 /// ends.
 ///
 /// # Errors
-/// As [`load::run`]; the first error ends all.
+/// As [`workload::run`]; the first error ends all.
 pub async fn round<P: Peer>(
     mut peer: P,
     plan: &Plan,
-    book: &mut Book,
+    book: &mut Book<Scenario>,
     mut done: impl FnMut(&'static str, Scenario, &Measured),
 ) -> anyhow::Result<()> {
     let name = peer.name();
     for scenario in &plan.scenarios {
-        match load::run(&peer, book.with_rate(name, *scenario)?, plan.span).await {
+        match workload::run(&peer, book.with_rate(name, *scenario)?, plan.span).await {
             Ok(measured) => {
                 done(name, *scenario, &measured);
                 book.record(name, *scenario, measured);

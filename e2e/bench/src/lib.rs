@@ -1,10 +1,11 @@
 //! Measures locks, queues and caches on real processes on this machine, side by side with other systems.
 //!
-//! - [`peer`]: what is measured; [`scenario`]: what its clients want; [`load`]: how they ask for
-//!   it, in a closed loop; [`mod@bench`]: in which order and how often.
+//! - [`peer`]: what is measured; [`scenario`]: what its clients want; [`workload`]: how they ask for
+//!   it; [`mod@bench`]: in which order and how often.
 //! - [`herd`]: what it costs to release one lock that ten thousand wait for.
 //! - [`queues`] and [`cache`]: the same of message queues and of caches.
 //! - [`state`]: what it costs to keep much, with Lockstep alone.
+//! - [`load`]: how the clients of every benchmark are run and timed.
 //! - [`servers`]: the processes of other systems.
 //! - [`usage`] and [`counters`]: the cost, as the system and the servers themselves count it.
 //! - [`program`]: how a benchmark ends. [`quantity`]: what is reported of a run; [`report`]: the table and the figures; [`picture`].
@@ -27,3 +28,4 @@ pub mod scenario;
 pub mod servers;
 pub mod state;
 pub mod usage;
+pub mod workload;

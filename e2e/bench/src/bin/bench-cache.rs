@@ -2,30 +2,37 @@
 //!
 //! Exits with 0 if it ran to its end, whether or not the goals are met.
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::{Context, ensure};
 use clap::{Parser, ValueEnum};
 use lockstep_bench::{
     cache::{
-        load, probe,
-        report::{self, Book},
+        probe, quantity,
         scenario::Scenario,
         store::{
             Store,
             lockstep::{Lockstep, Policy, REPLICAS},
             redis::{self, Durability, Redis},
         },
+        workload,
     },
     load::Span,
     program,
-    report::Agreed,
+    report::{self, Agreed, agreed},
 };
 use lockstep_harness::{
     cluster::ClusterOptions,
     console::say,
     figure::{Figures, Goal},
 };
+
+/// The runs, and what each store guarantees.
+#[derive(Default)]
+struct Book {
+    runs: report::Book<Scenario>,
+    guarantees: BTreeMap<&'static str, &'static str>,
+}
 
 /// What was agreed.
 const GOALS: [Agreed; 9] = [
@@ -60,10 +67,6 @@ const GOALS: [Agreed; 9] = [
         Goal::at_most(0.02),
     ),
 ];
-
-const fn agreed(name: &'static str, goal: Goal) -> Agreed {
-    Agreed { name, goal }
-}
 
 /// What can be measured by itself.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -163,8 +166,13 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         "\nmedians of {} rounds of {} s; processor time is that of one request\n",
         cli.rounds, cli.seconds
     ));
-    say(book.table());
-    book.add_figures(&mut figures, &GOALS);
+    say(book.runs.table(&quantity::COMPARISONS, |runs| {
+        [runs.peer.to_owned(), String::new()]
+    }));
+    for (store, guarantees) in &book.guarantees {
+        say(format_args!("{store}: {guarantees}"));
+    }
+    quantity::add_figures(&book.runs, &mut figures, &GOALS);
     figures.set("keys", cli.keys);
     for part in &cli.parts {
         match part {
@@ -224,10 +232,11 @@ async fn measure(
         measured: Duration::from_secs(cli.seconds),
     };
     for scenario in &cli.scenarios {
-        let ran = load::run(store, *scenario, span, cli.seed).await;
+        let ran = workload::run(store, *scenario, span, cli.seed).await;
         let ran = ran.with_context(|| format!("{}, {scenario}", store.name()))?;
-        say(report::progress(round, store.name(), *scenario, &ran));
-        book.record(store, *scenario, ran);
+        say(quantity::progress(round, store.name(), *scenario, &ran));
+        book.runs.record(store.name(), *scenario, ran);
+        book.guarantees.insert(store.name(), store.guarantees());
     }
     Ok(())
 }

@@ -12,13 +12,15 @@ use std::{
 use anyhow::{Context, ensure};
 use clap::{Parser, ValueEnum};
 use lockstep_bench::{
-    bench::{self, Book, Plan},
+    bench::{self, Plan},
     herd::{self, Part},
-    load::{Measured, Span},
+    load::Span,
     peer::{Etcd, Lockstep, Peer as _, etcd},
     picture, program,
-    report::{self, Agreed, Comparison},
+    quantity::{self, COMPARISON},
+    report::{self, Agreed, agreed},
     scenario::Scenario,
+    workload::Measured,
 };
 use lockstep_harness::{
     cluster::Protection,
@@ -26,11 +28,8 @@ use lockstep_harness::{
     figure::{Figures, Goal, workspace_root},
 };
 
-/// Who is compared with whom.
-const COMPARISON: Comparison = Comparison {
-    peer: "lockstep",
-    over: "etcd",
-};
+type Book = report::Book<Scenario>;
+
 /// What was agreed.
 const GOALS: [Agreed; 11] = [
     agreed("lockstep_1_pair_p50", Goal::at_most(1.5)),
@@ -47,10 +46,6 @@ const GOALS: [Agreed; 11] = [
     agreed("herd_messages_first_over_last", Goal::exactly(1.0)),
     agreed("herd_node_cpu_first_over_last", Goal::at_most(1.25)),
 ];
-
-const fn agreed(name: &'static str, goal: Goal) -> Agreed {
-    Agreed { name, goal }
-}
 
 /// Starts three nodes of etcd and three of Lockstep in turn, and measures how fast clients lock and
 /// unlock, from a process of its own, with the same load.
@@ -137,8 +132,8 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
              shared mode, so its readers exclude each other\n",
             plan.rounds, cli.seconds
         ));
-        say(report::table(&book, COMPARISON));
-        report::add_figures(&mut figures, &book, COMPARISON, &GOALS);
+        say(quantity::table(&book));
+        book.add_figures(&mut figures, &[COMPARISON], &GOALS);
         add_open_loop(&mut figures, &book);
         add_protection(&mut figures, &book);
     }
@@ -207,7 +202,7 @@ async fn measure(
 ) -> anyhow::Result<()> {
     for round in 1..=plan.rounds {
         let done = |peer: &'static str, scenario, run: &_| {
-            say(report::progress(round, peer, scenario, run));
+            say(quantity::progress(round, peer, scenario, run));
         };
         let mut order = cli.peers.clone();
         if round.is_multiple_of(2) {
@@ -293,7 +288,7 @@ fn add_herd(figures: &mut Figures, parts: &[Part]) {
 }
 
 fn save_picture(book: &Book, note: &str) -> anyhow::Result<PathBuf> {
-    let peers = [COMPARISON.peer, COMPARISON.over];
+    let peers = <[&str; 2]>::from(COMPARISON);
     let picture = picture::draw(&picture::locks::panels(book, &peers), &peers, note);
     let dir = workspace_root().join("bench").join("results");
     let path = dir.join("locks.svg");

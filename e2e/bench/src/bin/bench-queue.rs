@@ -13,18 +13,20 @@ use lockstep_bench::{
     queues::{
         backlog,
         jetstream::{self, JetStream, Sync},
-        load,
         peer::Peer,
+        quantity::{self, Service},
         rabbitmq::{self, RabbitMq},
-        report::{self, Book, Service},
         scenario::Scenario,
+        workload,
     },
-    report::Agreed,
+    report::{self, Agreed, agreed},
 };
 use lockstep_harness::{
     console::say,
     figure::{Figures, Goal, workspace_root},
 };
+
+type Book = report::Book<Scenario>;
 
 /// What was agreed.
 const GOALS: [Agreed; 8] = [
@@ -49,10 +51,6 @@ const GOALS: [Agreed; 8] = [
     ),
     agreed("lockstep_512_disk_bytes_per_byte", Goal::at_most(1.3)),
 ];
-
-const fn agreed(name: &'static str, goal: Goal) -> Agreed {
-    Agreed { name, goal }
-}
 
 /// Starts three nodes of each service in turn, and measures how fast messages are published and consumed, with
 /// the same load from one other process.
@@ -212,9 +210,9 @@ async fn measure<P: Peer>(
     };
     for (at, scenario) in cli.scenarios.iter().enumerate() {
         let queue = format!("bench-{at}");
-        match load::run(&peer, &queue, *scenario, span).await {
+        match workload::run(&peer, &queue, *scenario, span).await {
             Ok(measured) => {
-                say(report::progress(round, peer.name(), *scenario, &measured));
+                say(quantity::progress(round, peer.name(), *scenario, &measured));
                 book.record(peer.name(), *scenario, measured);
             }
             Err(error) => {
@@ -235,7 +233,7 @@ async fn publish(cli: &Cli, book: &Book, services: &[Service]) -> anyhow::Result
         say(format_args!(
             "\n{note}; times from when a message was to be sent; CPU in seconds for 1,000 messages; disk: of each \
          replica\n\n{}",
-            book.table(&cli.scenarios, services)
+            quantity::table(book, services)
         ));
     }
     let mut figures = Figures::new("queues");
@@ -247,7 +245,7 @@ async fn publish(cli: &Cli, book: &Book, services: &[Service]) -> anyhow::Result
         let said = format!("{}, fsync {}", service.title, service.fsync);
         figures.set(service.name, said);
     }
-    book.add_figures(&mut figures, &GOALS);
+    book.add_figures(&mut figures, &quantity::COMPARISONS, &GOALS);
     if cli.backlog > 0 && cli.peers.contains(&PeerName::Lockstep) {
         backlog::run(cli.backlog, &mut figures).await?;
     }
@@ -255,7 +253,7 @@ async fn publish(cli: &Cli, book: &Book, services: &[Service]) -> anyhow::Result
     let names: Vec<&str> = services.iter().map(|service| service.name).collect();
     let dir = workspace_root().join("bench").join("results");
     let path = dir.join("queues.svg");
-    let picture = picture::draw(&book.panels(services), &names, &note);
+    let picture = picture::draw(&quantity::panels(book, services), &names, &note);
     let written = fs::create_dir_all(&dir).and_then(|()| fs::write(&path, picture));
     written.with_context(|| format!("writing {}", path.display()))?;
     say(format_args!("drawn in {}", path.display()));

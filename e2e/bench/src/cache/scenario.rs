@@ -142,7 +142,7 @@ impl Keys {
 impl Scenario {
     /// What its figures' names hold, after the store's.
     #[must_use]
-    pub fn figure(self) -> String {
+    pub fn figure_prefix(self) -> String {
         let rate = self
             .rate
             .map_or(String::new(), |rate| format!("_at_{rate}"));

@@ -4,16 +4,16 @@
 
 use super::{Panel, Point};
 use crate::{
-    bench::{Book, Runs},
     quantity::{HANDOVERS, PAIR_P50, PAIR_P99, PAIRS, Quantity, WAIT_P50, WAIT_P99},
+    report::{Book, Runs},
     scenario::Scenario,
 };
 
 /// Distinct locks, and one that all want.
 #[must_use]
-pub fn panels(book: &Book, peers: &[&str]) -> [Panel; 2] {
+pub fn panels(book: &Book<Scenario>, peers: &[&str]) -> [Panel; 2] {
     let curves = |quantities: [Quantity; 3], shows: fn(Scenario) -> bool| {
-        let curve = |peer: &&str| points(book, peer, quantities, shows);
+        let curve = |peer: &&str| points(book, peer, &quantities, shows);
         peers.iter().map(curve).collect()
     };
     [
@@ -35,12 +35,12 @@ pub fn panels(book: &Book, peers: &[&str]) -> [Panel; 2] {
 }
 
 fn points(
-    book: &Book,
+    book: &Book<Scenario>,
     peer: &str,
-    [across, p50, p99]: [Quantity; 3],
+    [across, p50, p99]: &[Quantity; 3],
     shows: fn(Scenario) -> bool,
 ) -> Vec<Point> {
-    let shown = |runs: &&Runs| runs.peer == peer && shows(runs.scenario);
+    let shown = |runs: &&Runs<Scenario>| runs.peer == peer && shows(runs.scenario);
     let points = book.all().iter().filter(shown).map(|runs| Point {
         across: runs.median(across.of),
         p50: runs.median(p50.of),

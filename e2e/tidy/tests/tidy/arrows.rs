@@ -194,14 +194,14 @@ const DRILL: Crate = Crate {
 const BENCH: Crate = Crate {
     src: "e2e/bench/src/",
     layers: &[
-        &["counters", "program", "usage"],
+        &["counters", "load", "program", "report", "usage"],
         &["servers"],
         &["peer"],
         &["scenario"],
-        &["load"],
+        &["workload"],
         &["bench"],
         &["quantity"],
-        &["picture", "report"],
+        &["picture"],
         &["cache", "herd", "queues"],
         &["state"],
     ],

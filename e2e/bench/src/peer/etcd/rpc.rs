@@ -2,7 +2,7 @@
 //!
 //! Written by hand after `rpc.proto` (package `etcdserverpb`) and `v3lock.proto` (`v3lockpb`) of
 //! etcd 3.4, which 3.5 and 3.6 have not changed. Fields that nobody reads here are left out, which
-//! Protobuf allows.
+//! Protobuf allows. The crate `etcd-client` would need `protoc` to build.
 //!
 //! Invariant: field numbers and paths are etcd's.
 

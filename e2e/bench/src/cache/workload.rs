@@ -1,15 +1,15 @@
-//! The load: clients that read and write, in a closed or an open loop.
+//! The workload of caches: clients that read and write, in a closed or an open loop.
 //!
-//! Invariants: only what ends within the measured time counts; an error at any client ends the run, so that no
-//! figure hides one; and in an open loop a request that is late counts from when it was due.
+//! Invariant: in an open loop a request that is late counts from when it was due.
 
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
+use parking_lot::Mutex;
 use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep_until, timeout_at},
+    time::{Instant, sleep_until},
 };
 
 use super::{
@@ -17,14 +17,12 @@ use super::{
     store::{Store, StoreClient},
 };
 use crate::{
-    load::{Span, Times, nanos, times, undisturbed},
+    load::{Span, Times, Window, times},
     usage::Usage,
 };
 
 /// Clients that write all keys before a run.
 const FILLING: usize = 64;
-/// How long clients may take to end after their time: each has one request to finish.
-const END_LIMIT: Duration = Duration::from_secs(40);
 
 /// What one run gave.
 #[derive(Clone, Debug)]
@@ -44,10 +42,9 @@ pub struct Measured {
 struct Shared {
     scenario: Scenario,
     keys: Keys,
-    start: Instant,
-    /// When measuring begins.
-    begin: Instant,
-    end: Instant,
+    window: Window,
+    /// Reads and writes, of the clients that have ended.
+    times: Mutex<(Times, Times)>,
 }
 
 /// Runs one scenario on one store.
@@ -62,14 +59,13 @@ pub async fn run<S: Store>(
 ) -> anyhow::Result<Measured> {
     let keys = scenario.mix.keys();
     fill(store, keys.count()).await?;
-    let start = Instant::now();
-    let begin = start + span.warmup;
+    let window = Window::from_now(span);
+    let times = Mutex::new((times()?, times()?));
     let shared = Arc::new(Shared {
         scenario,
         keys,
-        start,
-        begin,
-        end: begin + span.measured,
+        window,
+        times,
     });
     let mut clients = JoinSet::new();
     for number in 0..scenario.clients {
@@ -77,30 +73,17 @@ pub async fn run<S: Store>(
         let random = StdRng::seed_from_u64(seed.wrapping_add(number as u64));
         clients.spawn(work(Arc::clone(&shared), number, client, random));
     }
-    undisturbed(&mut clients, shared.begin).await?;
-    let from = Instant::now();
-    let (usage, entries) = (Usage::now(store.servers())?, store.entries().await?);
-    // Clients end by their own look at the clock, perhaps before this timer; their errors are collected below.
-    sleep_until(shared.end).await;
-    let usage = Usage::now(store.servers())?.since(usage);
-    let entries = store.entries().await? - entries;
-    let (mut reads, mut writes) = (times()?, times()?);
-    let give_up = shared.end + END_LIMIT;
-    while let Some(ended) = timeout_at(give_up, clients.join_next())
-        .await
-        .with_context(|| format!("a client did not end {END_LIMIT:?} after its time"))?
-    {
-        let (read, written) = ended.context("a client panicked")??;
-        reads.add(&read)?;
-        writes.add(&written)?;
-    }
+    let sample = async || Ok((Usage::now(store.servers())?, store.entries().await?));
+    let (seconds, before, after) = window.measure(&mut clients, sample).await?;
+    window.finish(&mut clients).await?;
+    let (reads, writes) = shared.times.lock().clone();
     ensure!(!reads.is_empty() || !writes.is_empty(), "nothing was done");
     Ok(Measured {
-        seconds: (shared.end - from).as_secs_f64(),
+        seconds,
         reads,
         writes,
-        usage,
-        entries,
+        usage: after.0.since(before.0),
+        entries: after.1 - before.1,
     })
 }
 
@@ -127,7 +110,7 @@ async fn work<C: StoreClient>(
     number: usize,
     mut client: C,
     mut random: StdRng,
-) -> anyhow::Result<(Times, Times)> {
+) -> anyhow::Result<()> {
     let (mut reads, mut writes) = (times()?, times()?);
     for turn in 0.. {
         let asked = match shared.due(number, turn) {
@@ -137,7 +120,7 @@ async fn work<C: StoreClient>(
             }
             None => Instant::now(),
         };
-        if asked >= shared.end {
+        if asked >= shared.window.end {
             break;
         }
         let times = match shared.keys.request(&mut random) {
@@ -151,11 +134,11 @@ async fn work<C: StoreClient>(
             }
         };
         let now = Instant::now();
-        if now >= shared.begin && now < shared.end {
-            times.saturating_record(nanos(now - asked));
-        }
+        shared.window.record(times, now, now - asked);
     }
-    Ok((reads, writes))
+    let mut all = shared.times.lock();
+    all.0.add(&reads)?;
+    Ok(all.1.add(&writes)?)
 }
 
 impl Shared {
@@ -163,6 +146,6 @@ impl Shared {
     fn due(&self, client: usize, turn: u32) -> Option<Instant> {
         let rate = self.scenario.rate?;
         let before = f64::from(turn) * self.scenario.clients as f64 + client as f64;
-        Some(self.start + Duration::from_secs_f64(before / rate as f64))
+        Some(self.window.start + Duration::from_secs_f64(before / rate as f64))
     }
 }

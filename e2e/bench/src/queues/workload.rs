@@ -1,6 +1,6 @@
-//! The load: producers that publish, and as many connections that consume at the same time.
+//! The workload of queues: producers that publish, and as many connections that consume at the same time.
 //!
-//! Invariants: only what ends within the measured time counts. Times are taken from when a message was meant to be
+//! Invariants: times are taken from when a message was meant to be
 //! sent, so a service that is late is not spared what waits behind. Whatever was confirmed has to come out, or the
 //! run fails.
 
@@ -10,27 +10,24 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use bytes::{BufMut as _, Bytes, BytesMut};
-use hdrhistogram::Histogram;
 use lockstep_harness::poll::until;
 use parking_lot::Mutex;
-use tokio::{runtime::Handle, task::JoinSet, time::sleep_until};
+use tokio::{runtime::Handle, task::JoinSet, time::Instant};
 
 use super::{
     peer::{Consumer, Peer, Publisher},
     scenario::{Load, Scenario},
 };
 use crate::{
-    load::{Span, Times},
+    load::{Clients, Span, Times, Window, nanos, times},
     usage::{Usage, written},
 };
 
-/// The shortest and the longest time that are told apart, in nanoseconds, and the digits that are kept.
-const TIMES: (u64, u64, u8) = (1_000, 600_000_000_000, 3);
 /// How long messages may take to come out once nobody publishes any more.
 const DRAIN_LIMIT: Duration = Duration::from_secs(120);
 
@@ -58,9 +55,7 @@ pub struct Measured {
 /// What the clients of one run share.
 struct Shared {
     bytes: usize,
-    started: Instant,
-    begin: Instant,
-    end: Instant,
+    window: Window,
     /// Messages that were sent.
     sent: AtomicU64,
     times: Mutex<(Times, Times)>,
@@ -97,13 +92,10 @@ pub async fn run<P: Peer>(
         consumers.push(peer.consumer(&name(number), number).await?);
         publishers.push(peer.publisher(&name(number), number).await?);
     }
-    let started = Instant::now();
-    let begin = started + span.warmup;
+    let window = Window::from_now(span);
     let shared = Arc::new(Shared {
         bytes: scenario.bytes,
-        started,
-        begin,
-        end: begin + span.measured,
+        window,
         sent: AtomicU64::new(0),
         times: Mutex::new((times()?, times()?)),
         seen: Mutex::default(),
@@ -124,16 +116,9 @@ pub async fn run<P: Peer>(
             publishing.spawn_blocking(move || publish_at_rate(&shared, &publishers, rate, &handle));
         }
     }
-    undisturbed(&mut consuming, shared.begin).await?;
-    let (from, servers) = (Instant::now(), peer.servers());
-    let before = (Usage::now(servers)?, written(servers)?);
-    undisturbed(&mut consuming, shared.end).await?;
-    let usage = Usage::now(servers)?.since(before.0);
-    let written = written(servers)? - before.1;
-    let seconds = from.elapsed().as_secs_f64();
-    while let Some(ended) = publishing.join_next().await {
-        ended.context("a producer panicked")??;
-    }
+    let sample = async || Ok((Usage::now(peer.servers())?, written(peer.servers())?));
+    let (seconds, before, after) = window.measure(&mut consuming, sample).await?;
+    window.finish(&mut publishing).await?;
     let drained = shared.drain(&mut consuming).await?;
     let (confirmed, received) = shared.times.lock().clone();
     ensure!(!confirmed.is_empty(), "no message was confirmed in time");
@@ -145,28 +130,9 @@ pub async fn run<P: Peer>(
         received,
         drained,
         duplicates,
-        usage,
-        written,
+        usage: after.0.since(before.0),
+        written: after.1 - before.1,
     })
-}
-
-fn times() -> anyhow::Result<Times> {
-    let (finest, longest, digits) = TIMES;
-    Ok(Histogram::new_with_bounds(finest, longest, digits)?)
-}
-
-/// Waits until then. No consumer ends before by itself.
-async fn undisturbed(
-    consuming: &mut JoinSet<anyhow::Result<()>>,
-    until: Instant,
-) -> anyhow::Result<()> {
-    tokio::select! {
-        () = sleep_until(until.into()) => Ok(()),
-        Some(ended) = consuming.join_next() => {
-            ended.context("a consumer panicked")??;
-            bail!("a consumer ended before its time")
-        }
-    }
 }
 
 async fn consume<C: Consumer>(shared: Arc<Shared>, mut consumer: C) -> anyhow::Result<()> {
@@ -178,7 +144,7 @@ async fn consume<C: Consumer>(shared: Arc<Shared>, mut consumer: C) -> anyhow::R
 async fn publish_in_turn<P: Publisher>(shared: Arc<Shared>, publisher: P) -> anyhow::Result<()> {
     loop {
         let now = Instant::now();
-        if now >= shared.end {
+        if now >= shared.window.end {
             return Ok(());
         }
         publisher.publish(shared.message(now)).await?;
@@ -195,8 +161,8 @@ fn publish_at_rate<P: Publisher>(
 ) -> anyhow::Result<()> {
     let mut under_way = JoinSet::new();
     for (number, publisher) in (0_u32..).zip(publishers.iter().cycle()) {
-        let meant = shared.started + Duration::from_secs(1) * number / rate as u32;
-        if meant >= shared.end {
+        let meant = shared.window.start + Duration::from_secs(1) * number / rate as u32;
+        if meant >= shared.window.end {
             break;
         }
         thread::sleep(meant.saturating_duration_since(Instant::now()));
@@ -224,7 +190,7 @@ impl Shared {
     fn message(&self, meant: Instant) -> Bytes {
         let number = self.sent.fetch_add(1, Ordering::Relaxed);
         let mut body = BytesMut::with_capacity(self.bytes + 8);
-        body.put_u64(nanos(meant - self.started));
+        body.put_u64(nanos(meant - self.window.start));
         body.put_u64(number);
         let mut noise = number | 1 << 63;
         while body.len() < self.bytes {
@@ -240,9 +206,8 @@ impl Shared {
 
     fn confirm(&self, meant: Instant) {
         let now = Instant::now();
-        if self.counts(now) {
-            self.times.lock().0.saturating_record(nanos(now - meant));
-        }
+        self.window
+            .record(&mut self.times.lock().0, now, now - meant);
     }
 
     fn receive(&self, body: &[u8]) -> anyhow::Result<()> {
@@ -258,19 +223,13 @@ impl Shared {
             "message {number} has another length"
         );
         self.seen.lock().see(number)?;
-        if self.counts(now) {
-            let age = nanos(now - self.started).saturating_sub(meant);
-            self.times.lock().1.saturating_record(age);
-        }
+        let age = (now - self.window.start).saturating_sub(Duration::from_nanos(meant));
+        self.window.record(&mut self.times.lock().1, now, age);
         Ok(())
     }
 
-    fn counts(&self, now: Instant) -> bool {
-        (self.begin..self.end).contains(&now)
-    }
-
     /// Waits until all messages have come out; how long that took, in seconds.
-    async fn drain(&self, consuming: &mut JoinSet<anyhow::Result<()>>) -> anyhow::Result<f64> {
+    async fn drain(&self, consuming: &mut Clients) -> anyhow::Result<f64> {
         let sent = self.sent.load(Ordering::Relaxed);
         let from = Instant::now();
         let all = until("all messages have come out", DRAIN_LIMIT, || async {
@@ -305,8 +264,4 @@ impl Seen {
         }
         Ok(())
     }
-}
-
-fn nanos(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
