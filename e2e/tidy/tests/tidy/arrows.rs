@@ -210,10 +210,11 @@ const BENCH: Crate = Crate {
 const OPERATOR: Crate = Crate {
     src: "operator/src/",
     layers: &[
+        &["crd"],
         &[
             "controllers/cluster/identity + controllers/cluster/observed",
             "controller/pace",
-            "crd",
+            "controllers/cluster/ports",
             "events",
             "finalizer",
             "health",
@@ -227,7 +228,6 @@ const OPERATOR: Crate = Crate {
         ],
         &[
             "controllers/cluster/memory",
-            "controllers/cluster/ports",
             "http",
             "members",
             "token",
