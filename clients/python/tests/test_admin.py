@@ -1,6 +1,7 @@
 """What operators do, and tokens that are passed as strings."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from typing import Any
 
@@ -63,6 +64,40 @@ def test_users_roles_and_tokens(guarded: dict[str, Any]) -> None:
         for rules in ("cache read *", ["cache read"]):
             with pytest.raises(InvalidArgumentError):
                 admin.put_role("readers", rules)
+
+
+def test_the_right_to_use_a_queue_declares_it_and_changes_nothing(guarded: dict[str, Any]) -> None:
+    with connect(**guarded) as ops:
+        ops.admin().put_user("app", rules=["queue use app/*"])
+        ops.queue("others").create()
+        with connect_as(guarded, ops.admin().add_token("app")) as app, ThreadPoolExecutor(8) as pool:
+            jobs = app.queue("app/jobs")
+            first, *rest = pool.map(lambda nth: jobs.declare(max_deliveries=nth), range(1, 9))
+            assert (rest, first.settings["max_deliveries"] in range(1, 9)) == ([first] * 7, True)
+            tuned = ops.queue("app/jobs").update(max_deliveries=50, paused=True)
+            assert jobs.declare(max_deliveries=3) == tuned
+            with pytest.raises(RefusedError, match="INVALID_ARGUMENT"):
+                app.queue("app/new").declare(partitions=5_000)
+            for refused in (
+                app.queue("app/new").create,
+                app.queue("elsewhere").declare,
+                lambda: app.queue("app/new").declare(dead_letter_queue="others"),
+                lambda: jobs.update(max_deliveries=3),
+                jobs.delete,
+            ):
+                with pytest.raises(RefusedError, match="PERMISSION_DENIED"):
+                    refused()
+
+
+def test_a_missing_value_is_loaded_with_the_right_to_its_lock(guarded: dict[str, Any]) -> None:
+    with connect(**guarded) as ops:
+        ops.admin().put_user("reader", rules=["cache use *", "lock use cache-load/users/*"])
+        for namespace in ("users", "orders"):
+            ops.cache(namespace).create()
+        with connect_as(guarded, ops.admin().add_token("reader")) as reader:
+            assert reader.cache("users").get_or_load("key", lambda: "value") == b"value"
+            with pytest.raises(RefusedError, match="lock use cache-load/orders/"):
+                reader.cache("orders").get_or_load("key", lambda: "value")
 
 
 def test_a_token_that_cannot_be_sent_is_refused_without_being_shown(guarded: dict[str, Any]) -> None:

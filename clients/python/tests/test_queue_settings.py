@@ -44,6 +44,22 @@ def test_a_queue_is_changed_listed_peeked_and_purged(cluster: Cluster, name: str
         queue.delete(if_empty=True)
 
 
+async def test_retention_and_labels_outlast_other_changes(client: aio.Client, name: str) -> None:
+    queue = client.queue(name)
+    wanted = {"retention": 600, "count_timeouts": True, "labels": {"team": "shop"}, "max_deliveries": aio.UNLIMITED}
+    await queue.create(**wanted)
+    await queue.create(max_deliveries=aio.UNLIMITED)
+    settings = (await queue.update(max_length=5)).settings
+    assert settings | wanted == settings
+    assert (await queue.update(labels={}, retention=0)).settings == settings | {"labels": {}, "retention": 0}
+    await (await queue.producer()).publish("job")
+    async with queue.consumer() as consumer:
+        delivery = await consumer.receive()
+        assert (await queue.purge(), await queue.purge(in_flight=True)) == (0, 1)
+        with pytest.raises(lockstep.LeaseLostError):
+            await delivery.ack()
+
+
 def test_messages_are_taken_and_acknowledged_in_batches(cluster: Cluster, name: str) -> None:
     with lockstep.connect(*cluster.endpoints) as client:
         queue = client.queue(name)

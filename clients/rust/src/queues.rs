@@ -90,6 +90,29 @@ impl Queues {
         Ok(created.queue.unwrap_or_default().into())
     }
 
+    /// Creates a queue unless one of this name exists, which keeps its settings: for a program's start. Needs only the
+    /// right to use the queue and its dead-letter queue.
+    ///
+    /// # Errors
+    /// If the settings of a new queue are refused, or if the cluster does not answer.
+    pub async fn declare(
+        &self,
+        name: &str,
+        settings: &QueueSettings,
+    ) -> Result<Queue, RequestError> {
+        let request = wire::DeclareQueueRequest {
+            name: name.to_owned(),
+            settings: Some(settings.into()),
+        };
+        let declared = self
+            .call(|mut service| {
+                let request = request.clone();
+                async move { service.declare_queue(request).await }
+            })
+            .await?;
+        Ok(declared.queue.unwrap_or_default().into())
+    }
+
     /// Replaces the settings of a queue, if it is still at the revision that the decision is based on
     /// ([`Queue::revision`]). Returns the queue as it is now.
     ///

@@ -15,6 +15,7 @@ pub mod content;
 pub mod convert;
 pub mod credit;
 mod dead_letters;
+mod declare;
 pub mod definitions;
 pub mod deletion;
 pub mod entry;

@@ -187,6 +187,13 @@ impl QueueService for Door {
         self.act(&metadata, define).await
     }
 
+    async fn declare_queue(
+        &self,
+        _: Request<pb::DeclareQueueRequest>,
+    ) -> Result<Response<pb::DeclareQueueResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
     async fn update_queue(
         &self,
         request: Request<pb::UpdateQueueRequest>,

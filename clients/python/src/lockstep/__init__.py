@@ -7,6 +7,7 @@ import os
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 from lockstep.aio import (
+    UNLIMITED,
     CacheActivity,
     CacheLine,
     ClusterStatus,
@@ -77,6 +78,7 @@ from lockstep.errors import (
 )
 
 __all__ = [
+    "UNLIMITED",
     "Admin",
     "Cache",
     "CacheActivity",

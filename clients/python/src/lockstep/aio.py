@@ -16,13 +16,22 @@ from lockstep.locks.watch import Watch
 from lockstep.queues.consumer import Consumer
 from lockstep.queues.dead_letter import DeadLetter, Origin, Redriven
 from lockstep.queues.delivery import Delivery
-from lockstep.queues.info import PartitionInfo, PeekedMessage, QueueDefinition, QueueInfo, QueueSettings, Totals
+from lockstep.queues.info import (
+    UNLIMITED,
+    PartitionInfo,
+    PeekedMessage,
+    QueueDefinition,
+    QueueInfo,
+    QueueSettings,
+    Totals,
+)
 from lockstep.queues.message import Message
 from lockstep.queues.outbox import Published
 from lockstep.queues.producer import Producer
 from lockstep.queues.queue import Depth, Queue
 
 __all__ = [
+    "UNLIMITED",
     "Admin",
     "Cache",
     "CacheActivity",

@@ -320,6 +320,7 @@ class Queue(Face[aio.Queue]):
     """One queue."""
 
     create = blocking(aio.Queue.create)
+    declare = blocking(aio.Queue.declare)
     describe = blocking(aio.Queue.describe)
     update = blocking(aio.Queue.update)
     pause = blocking(aio.Queue.pause)

@@ -133,7 +133,12 @@ async fn a_worker_survives_panics_and_drains_on_sigterm() -> anyhow::Result<()> 
     let options = one_node("worker");
     with_cluster(options, LIMIT, async |cluster| {
         let queues = connect(cluster).await?.queues();
-        queues.create(NAME, &QueueSettings::default()).await?;
+        let queue = queues.declare(NAME, &QueueSettings::default()).await?;
+        let other = QueueSettings {
+            max_deliveries: 1,
+            ..QueueSettings::default()
+        };
+        ensure!(queues.declare(NAME, &other).await? == queue);
         let producer = queues.producer(NAME);
         producer.publish(Message::new("job")).await?;
         let (signalled, stopped) = (shutdown_signal()?, Arc::new(Notify::new()));

@@ -18,9 +18,10 @@ use lockstep_harness::{
 };
 use lockstep_proto::{
     lock::v1::{
-        AbandonRequest, AcquireOperation, AcquireRequest, AttachStream, DowngradeRequest, LockMode,
-        LockSpec, ProclaimRequest, ReleaseRequest, RenewRequest, SessionRequest, UpgradeRequest,
-        lock_service_client::LockServiceClient, session_request::Request as Say,
+        AbandonRequest, AcquireOperation, AcquireRequest, AttachStream, CancelRequest,
+        DowngradeRequest, LockMode, LockSpec, ProclaimRequest, ReleaseRequest, RenewRequest,
+        SessionRequest, UpgradeRequest, lock_service_client::LockServiceClient,
+        session_request::Request as Say,
     },
     session::v1::{
         CloseSessionRequest, KeepAliveRequest, ListSessionsRequest, OpenSessionRequest,
@@ -366,7 +367,7 @@ async fn take_over(
     (client, sessions): &mut Known,
     session_id: u64,
     secret: &[u8],
-) -> [Option<Status>; 10] {
+) -> [Option<Status>; 11] {
     let locks = vec![LockSpec {
         name: "theirs".to_owned(),
         mode: LockMode::Exclusive.into(),
@@ -405,6 +406,12 @@ async fn take_over(
         serial: 1,
         names,
     };
+    let cancel = CancelRequest {
+        session_id,
+        session_secret: secret.to_vec(),
+        serial: 1,
+        name: "theirs".to_owned(),
+    };
     macro_rules! bare {
         ($request:ident) => {
             $request {
@@ -424,6 +431,7 @@ async fn take_over(
         sessions.keep_alive(keep_alive).await.err(),
         sessions.close_session(close).await.err(),
         client.abandon(abandon).await.err(),
+        client.cancel(cancel).await.err(),
         client.release(bare!(ReleaseRequest)).await.err(),
         client.renew(bare!(RenewRequest)).await.err(),
         client.upgrade(bare!(UpgradeRequest)).await.err(),

@@ -483,6 +483,22 @@ pub struct UpgradeResponse {
     #[prost(message, optional, tag = "1")]
     pub grant: ::core::option::Option<Grant>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRequest {
+    #[prost(uint64, tag = "1")]
+    pub session_id: u64,
+    /// Of the upgrade.
+    #[prost(uint64, tag = "2")]
+    pub serial: u64,
+    /// Its lock.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "4")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DowngradeRequest {
     #[prost(uint64, tag = "1")]
@@ -1231,6 +1247,29 @@ pub mod lock_service_client {
                 .insert(GrpcMethod::new("lockstep.lock.v1.LockService", "Upgrade"));
             self.inner.unary(req, path, codec).await
         }
+        /// Gives up a blocked upgrade, which is then answered CANCELLED, or granted if the grant came first. It may overtake
+        /// the upgrade: repeat it until that is answered.
+        pub async fn cancel(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelRequest>,
+        ) -> std::result::Result<tonic::Response<super::CancelResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.lock.v1.LockService/Cancel",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.lock.v1.LockService", "Cancel"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Turns an exclusive hold into a shared one, without a gap; as for Upgrade, one that is held once.
         pub async fn downgrade(
             &mut self,
@@ -1589,6 +1628,12 @@ pub mod lock_service_server {
             &self,
             request: tonic::Request<super::UpgradeRequest>,
         ) -> std::result::Result<tonic::Response<super::UpgradeResponse>, tonic::Status>;
+        /// Gives up a blocked upgrade, which is then answered CANCELLED, or granted if the grant came first. It may overtake
+        /// the upgrade: repeat it until that is answered.
+        async fn cancel(
+            &self,
+            request: tonic::Request<super::CancelRequest>,
+        ) -> std::result::Result<tonic::Response<super::CancelResponse>, tonic::Status>;
         /// Turns an exclusive hold into a shared one, without a gap; as for Upgrade, one that is held once.
         async fn downgrade(
             &self,
@@ -2109,6 +2154,51 @@ pub mod lock_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpgradeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.lock.v1.LockService/Cancel" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelSvc<T: LockService>(pub Arc<T>);
+                    impl<
+                        T: LockService,
+                    > tonic::server::UnaryService<super::CancelRequest>
+                    for CancelSvc<T> {
+                        type Response = super::CancelResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LockService>::cancel(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

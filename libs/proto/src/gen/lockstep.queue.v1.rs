@@ -96,6 +96,19 @@ pub struct CreateQueueResponse {
     pub queue: ::core::option::Option<Queue>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclareQueueRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Of a new queue. One that exists keeps its own.
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<QueueSettings>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclareQueueResponse {
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateQueueRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -898,6 +911,34 @@ pub mod queue_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a queue unless one of this name exists, whatever its settings: for programs, at their start. Needs only the
+        /// right to use the queue and its dead-letter queue.
+        pub async fn declare_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeclareQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeclareQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.queue.v1.QueueService/DeclareQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.queue.v1.QueueService", "DeclareQueue"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Changes the settings of a queue, all but its number of partitions.
         pub async fn update_queue(
             &mut self,
@@ -1337,6 +1378,15 @@ pub mod queue_service_server {
             tonic::Response<super::CreateQueueResponse>,
             tonic::Status,
         >;
+        /// Creates a queue unless one of this name exists, whatever its settings: for programs, at their start. Needs only the
+        /// right to use the queue and its dead-letter queue.
+        async fn declare_queue(
+            &self,
+            request: tonic::Request<super::DeclareQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeclareQueueResponse>,
+            tonic::Status,
+        >;
         /// Changes the settings of a queue, all but its number of partitions.
         async fn update_queue(
             &self,
@@ -1570,6 +1620,51 @@ pub mod queue_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.queue.v1.QueueService/DeclareQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeclareQueueSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::DeclareQueueRequest>
+                    for DeclareQueueSvc<T> {
+                        type Response = super::DeclareQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeclareQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::declare_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeclareQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

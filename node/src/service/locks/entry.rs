@@ -46,6 +46,8 @@ operations! {
         Use, |it, need| need.names(it.operation.iter().map(|it| &it.name)), checked_by_body, unpaced;
     unary Upgrade upgrade(pb::UpgradeRequest) -> pb::UpgradeResponse:
         Use, |it, need| need.names(it.operation.iter().map(|it| &it.name)), checked_by_body;
+    unary Cancel cancel(pb::CancelRequest) -> pb::CancelResponse:
+        Use, |it, need| need.name(&it.name), checked_by_body, unpaced;
     unary Downgrade downgrade(pb::DowngradeRequest) -> pb::DowngradeResponse:
         Use, |it, need| need.names(it.operation.iter().map(|it| &it.name)), checked_by_body;
     unary Proclaim proclaim(pb::ProclaimRequest) -> pb::ProclaimResponse:

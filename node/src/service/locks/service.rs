@@ -231,6 +231,22 @@ impl LockServer {
         })
     }
 
+    pub(super) async fn cancel(
+        &self,
+        call: &Call,
+        request: pb::CancelRequest,
+    ) -> Result<pb::CancelResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
+            .await?;
+        let session = session_id(request.session_id)?;
+        let serial = stream::serial(request.serial)?;
+        let name = convert::name("name", &request.name)?;
+        let router = self.router()?;
+        let shard = router.directory().shard_of_lock(&name);
+        operation::cancel(&router, session, serial, [shard]).await?;
+        Ok(pb::CancelResponse {})
+    }
+
     pub(super) async fn downgrade(
         &self,
         call: &Call,

@@ -19,6 +19,8 @@ operations! {
 
     unary CreateQueue create_queue(pb::CreateQueueRequest) -> pb::CreateQueueResponse:
         Admin, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref());
+    unary DeclareQueue declare_queue(pb::DeclareQueueRequest) -> pb::DeclareQueueResponse:
+        Use, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref());
     unary UpdateQueue update_queue(pb::UpdateQueueRequest) -> pb::UpdateQueueResponse:
         Admin, |it, need| with_dead_letters(need, &it.name, it.settings.as_ref());
     unary DeleteQueue delete_queue(pb::DeleteQueueRequest) -> pb::DeleteQueueResponse:

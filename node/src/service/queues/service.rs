@@ -91,7 +91,7 @@ impl QueueServer {
     }
 
     /// Makes or changes a queue, and tells the shards of it.
-    async fn define(
+    pub(super) async fn define(
         &self,
         name: &str,
         manager: String,

@@ -51,6 +51,7 @@ class Copies:
         """Apart from the copies, so that a copy that is spared never leaves the readers' sight."""
         self._wants_reads = False
         self._read: set[bytes] = set()
+        self.has_ended = False
         self.size = 0
         """Their memory in bytes, about."""
         self.returns: deque[tuple[bytes, int]] = deque()
@@ -94,7 +95,7 @@ class Copies:
 
     def end(self) -> None:
         """Drop the lease and all copies."""
-        self._until_ms = 0
+        self._until_ms, self.has_ended = 0, True
         self._copies, self._clock, self.size = {}, OrderedDict(), 0
 
     def _keep(self, key: bytes, copy: Copy) -> None:

@@ -128,7 +128,7 @@ class NearCache:
         yield cache.BorrowRequest(namespace=self._namespace, renew_at_ms=_now_ms())
         renew_at = clock.now() + _RENEWAL
         read: list[bytes] = []
-        while copies is self._copies:
+        while not copies.has_ended:
             request = cache.BorrowRequest()
             if clock.now() >= renew_at:
                 request.renew_at_ms, renew_at = _now_ms(), clock.now() + _RENEWAL

@@ -9,11 +9,13 @@ from dataclasses import dataclass, field, fields
 from typing import Any, Literal, Self, TypedDict
 
 from lockstep.arguments import WrongTypeError, choice, flag, integer, millis, text
+from lockstep.errors import RefusedError
 from lockstep.locks.view import constant
 from lockstep.queues.dead_letter import Origin
 from lockstep.queues.message import Message
 
 __all__ = [
+    "UNLIMITED",
     "Depth",
     "PartitionInfo",
     "PeekedMessage",
@@ -22,11 +24,15 @@ __all__ = [
     "QueueSettings",
     "Totals",
     "apply",
+    "confirm",
 ]
 
+UNLIMITED = (1 << 32) - 1
+"""As `max_deliveries`: without a limit."""
+
 _OVERFLOWS = {"reject": "OVERFLOW_REJECT", "drop-oldest": "OVERFLOW_DROP_OLDEST"}
-_SPANS = ("visibility", "id_window")
-_FLAGS = ("single_active_consumer", "paused", "require_encryption")
+_SPANS = ("visibility", "id_window", "retention")
+_FLAGS = ("single_active_consumer", "paused", "require_encryption", "count_timeouts")
 # With their bits.
 _COUNTS = {
     "partitions": 32,
@@ -44,6 +50,7 @@ class QueueSettings(TypedDict, total=False):
     partitions: int
     visibility: float
     max_deliveries: int
+    """`UNLIMITED` never gives a message up."""
     dead_letter_queue: str
     max_length: int
     max_bytes: int
@@ -54,6 +61,9 @@ class QueueSettings(TypedDict, total=False):
     id_window: float
     max_in_flight: int
     require_encryption: bool
+    retention: float
+    count_timeouts: bool
+    labels: Mapping[str, str]
 
 
 def apply(changes: Mapping[str, Any], settings: Any) -> Any:
@@ -69,9 +79,23 @@ def apply(changes: Mapping[str, Any], settings: Any) -> Any:
             settings.overflow = choice(name, value, _OVERFLOWS)
         elif name == "dead_letter_queue":
             settings.dead_letter_queue = text(name, value)
+        elif name == "labels":
+            settings.labels.Clear()
+            settings.labels.SetInParent()
+            settings.labels.pairs.update({text("a label", key): text("a label", it) for key, it in value.items()})
         else:
             raise WrongTypeError(f"a queue has no setting {name!r}: {', '.join(QueueSettings.__annotations__)}")
     return settings
+
+
+def confirm(wanted: Mapping[str, Any], queue: Any) -> "QueueDefinition":
+    """The queue that a node answered with, unless the node has ignored a setting that it does not know."""
+    definition = QueueDefinition.from_wire(queue)
+    for name in ("retention", "count_timeouts", "labels"):
+        if wanted.get(name) and not definition.settings.get(name):
+            message = f"the node is too old for {name}: upgrade the cluster, then update the queue"
+            raise RefusedError(message, reason="CLUSTER_VERSION_TOO_LOW")
+    return definition
 
 
 @dataclass(frozen=True)
@@ -90,6 +114,7 @@ class QueueDefinition:
         """Take over a `Queue`."""
         settings: Any = {name: getattr(queue.settings, name) for name in (*_COUNTS, *_FLAGS, "dead_letter_queue")}
         settings |= {name: getattr(queue.settings, f"{name}_ms") / 1000 for name in _SPANS}
+        settings["labels"] = dict(queue.settings.labels.pairs)
         settings["overflow"] = "drop-oldest" if constant(queue.settings, "overflow") == "oldest" else "reject"
         return cls(queue.name, settings, queue.revision, queue.manager)
 

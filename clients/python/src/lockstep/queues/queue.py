@@ -7,7 +7,7 @@ leased to it alone as long as it says so.
 import asyncio
 import sys
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import nullcontext
 from typing import Any, Literal, Unpack
 
@@ -20,7 +20,7 @@ from lockstep.queues import worker
 from lockstep.queues.consumer import MAX_CONCURRENCY, Consumer, Subscription
 from lockstep.queues.dead_letter import DeadLetter, Redriven
 from lockstep.queues.delivery import Delivery
-from lockstep.queues.info import Depth, PeekedMessage, QueueDefinition, QueueInfo, QueueSettings, apply
+from lockstep.queues.info import Depth, PeekedMessage, QueueDefinition, QueueInfo, QueueSettings, apply, confirm
 from lockstep.queues.producer import Producer
 from lockstep.revisions import change
 
@@ -57,6 +57,9 @@ class Queue:
         id_window: float = 0,
         max_in_flight: int = 0,
         require_encryption: bool = False,
+        retention: float | None = None,
+        count_timeouts: bool | None = None,
+        labels: Mapping[str, str] | None = None,
     ) -> None:
         """Create the queue. It is no error if it exists with the same settings. 0 stands for a default.
 
@@ -78,8 +81,19 @@ class Queue:
             max_in_flight=max_in_flight,
             require_encryption=require_encryption,
         )
-        request = queue.CreateQueueRequest(name=self.name, settings=apply(wanted, queue.QueueSettings()))
-        await self._nodes.call(QUEUES.CreateQueue, request)
+        # Left out, these match whatever an existing queue has.
+        optional = {"retention": retention, "count_timeouts": count_timeouts, "labels": labels}
+        given = {**wanted, **{name: value for name, value in optional.items() if value is not None}}
+        request = queue.CreateQueueRequest(name=self.name, settings=apply(given, queue.QueueSettings()))
+        confirm(given, (await self._nodes.call(QUEUES.CreateQueue, request)).queue)
+
+    async def declare(self, **settings: Unpack[QueueSettings]) -> QueueDefinition:
+        """Create the queue unless it exists, in which case it keeps its settings: for a program's start.
+
+        It takes the arguments of `create`, and needs only the right to use the queue and its dead-letter queue.
+        """
+        request = queue.DeclareQueueRequest(name=self.name, settings=apply(settings, queue.QueueSettings()))
+        return QueueDefinition.from_wire((await self._nodes.call(QUEUES.DeclareQueue, request)).queue)
 
     async def describe(self) -> QueueInfo:
         """Its settings, and what it holds."""
@@ -94,9 +108,7 @@ class Queue:
         async def write(**request: Any) -> Any:
             return (await self._nodes.call(QUEUES.UpdateQueue, queue.UpdateQueueRequest(**request))).queue
 
-        return QueueDefinition.from_wire(
-            await change(read, lambda settings: apply(changes, settings), write, if_revision)
-        )
+        return confirm(changes, await change(read, lambda settings: apply(changes, settings), write, if_revision))
 
     async def pause(self) -> None:
         """Stop deliveries. Producers can go on, and consumers finish what they have."""
@@ -126,11 +138,10 @@ class Queue:
             raise InvalidArgumentError("after is a sequence in one partition: name the partition too")
         return list(map(PeekedMessage.from_wire, await self._peek(limit, partition, after_sequence=after)))
 
-    async def purge(self) -> int:
-        """Drop all messages that wait, and return their number. Those with consumers and dead ones stay."""
-        return int(
-            (await self._nodes.call(QUEUES.Purge, queue.PurgeRequest(queue=self.name), limit=_BULK_LIMIT)).messages
-        )
+    async def purge(self, *, in_flight: bool = False) -> int:
+        """Drop all messages that wait, with `in_flight` those with consumers too; return how many. Dead ones stay."""
+        request = queue.PurgeRequest(queue=self.name, in_flight=in_flight)
+        return int((await self._nodes.call(QUEUES.Purge, request, limit=_BULK_LIMIT)).messages)
 
     async def dead_letters(self, limit: int = 100) -> list[DeadLetter]:
         """The first messages that were given up, here or in another queue, by partition. They stay where they are."""
