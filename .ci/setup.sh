@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 PATH=$PATH:$HOME/.cargo/bin
 
 # Tests that need one of these are skipped where it cannot be installed.
-readonly OPTIONAL=' chromium faults '
+readonly OPTIONAL=' chromium faults go '
 
 # True if one of the patterns names a file.
 exists() {
@@ -64,6 +64,8 @@ missing() {
             exists /sbin/mkfs.ext4 /usr/sbin/mkfs.ext4 || echo e2fsprogs
             exists /sbin/xfs_io /usr/sbin/xfs_io || echo xfsprogs
             ;;
+        # The Go client is written for the version in Debian 12, 1.19.
+        go) has go || echo golang-go ;;
         shellcheck) has shellcheck || echo shellcheck ;;
         nextest) ;;
         *)

@@ -33,7 +33,7 @@ GRACE = 20
 # only computes, at the lowest priority, so that it takes the processor time that the others leave.
 LANES = (
     ("workspace",),
-    ("console", "python", "loadtest", "monitoring", "interfaces"),
+    ("console", "python", "go", "loadtest", "monitoring", "interfaces"),
     ("check", "operator", "doctests"),
 )
 
@@ -45,7 +45,7 @@ class Suite:
     command: Sequence[str]
     directory: Path = ROOT
     environment: Mapping[str, str] = field(default_factory=dict)
-    # JUnit XML. Without it, the counts are read from libtest's output.
+    # JUnit XML. Without it, the counts are read from the output of `cargo test` or `go test`.
     report: Path | None = None
     # The tool that it needs and this machine lacks.
     missing: str | None = None
@@ -99,6 +99,12 @@ def console(report: Path, arguments: Sequence[str]) -> Suite:
     return Suite([*command, *arguments, *files], ROOT / "node/console", report=report, missing=missing)
 
 
+def go(arguments: Sequence[str]) -> Suite:
+    """Describe the tests of the Go client. `-count` turns off the cache, which knows nothing of the nodes."""
+    command = ["go", "test", "-v", "-race", "-count=1", f"-timeout={3 * TEST_LIMIT}s", *arguments, "."]
+    return Suite(command, ROOT / "clients/go", missing=None if shutil.which("go") else "Go")
+
+
 def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
     """Describe the suite of this name."""
     prometheus = None if os.environ.get("LOCKSTEP_PROMETHEUS") else "Prometheus"
@@ -109,6 +115,7 @@ def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
         "check": lambda: nextest("check", arguments),
         "doctests": lambda: Suite([*doctests, *arguments]),
         "python": lambda: pytest("clients/python", report, arguments),
+        "go": lambda: go(arguments),
         "loadtest": lambda: pytest("e2e/loadtest", report, arguments),
         "monitoring": lambda: pytest("e2e/monitoring", report, arguments, prometheus),
         # On a new machine one of its tests compiles the SDK's dependencies.
@@ -148,6 +155,17 @@ def read_libtest(lines: Iterable[str]) -> Results:
             else:
                 (results.failed if found[2] == "FAILED" else results.skipped).append(found[1])
     return results
+
+
+def read_go(lines: Iterable[str]) -> Results:
+    """Count the tests in the output of `go test -v`. One that has subtests counts only if it failed."""
+    outcomes = {found[2]: found[1] for line in lines if (found := re.match(r" *--- (PASS|FAIL|SKIP): (\S+)", line))}
+    parents = {name.partition("/")[0] for name in outcomes if "/" in name}
+    return Results(
+        passed=sum(outcome == "PASS" and name not in parents for name, outcome in outcomes.items()),
+        failed=[name for name, outcome in outcomes.items() if outcome == "FAIL"],
+        skipped=[name for name, outcome in outcomes.items() if outcome == "SKIP"],
+    )
 
 
 def signal_group(process: subprocess.Popen[str], number: int) -> None:
@@ -200,7 +218,8 @@ def run(name: str, arguments: Sequence[str], stop: threading.Event, *, is_backgr
             suite.report.unlink(missing_ok=True)
         began = time.monotonic()
         code, lines = execute(name, suite, stop, is_background=is_background)
-        results = read_junit(suite.report) if suite.report else read_libtest(lines)
+        read_output = read_go if name == "go" else read_libtest
+        results = read_junit(suite.report) if suite.report else read_output(lines)
     if not results.failed and code != 0:
         results.failed.append(f"the suite exited with {code}")
     elif not arguments and results == Results():

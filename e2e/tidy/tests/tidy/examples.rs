@@ -2,7 +2,7 @@
 //!
 //! Others are checked where their language is read: `run` by `e2e/drill/tests/cluster/documents.rs`, TOML by the node's
 //! configuration, YAML by the operator's types, Rust by the client's doc tests. Python is run by
-//! `clients/python/tests/test_documents.py`.
+//! `clients/python/tests/test_documents.py`, and Go by `clients/go/config_test.go`.
 
 use std::{
     io::Write as _,
@@ -16,7 +16,7 @@ use super::{conclude, root};
 /// Languages that some test checks.
 const CHECKED: [&str; 4] = ["sh", "toml", "yaml", "rust"];
 /// Languages that some test runs.
-const RUN: [&str; 3] = ["sh", "python", "rust"];
+const RUN: [&str; 4] = ["sh", "python", "rust", "go"];
 
 #[test]
 fn every_example_is_kept_right() {

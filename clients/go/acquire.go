@@ -1,0 +1,165 @@
+package lockstep
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+)
+
+const (
+	modeShared    = "LOCK_MODE_SHARED"
+	modeExclusive = "LOCK_MODE_EXCLUSIVE"
+	modeSemaphore = "LOCK_MODE_SEMAPHORE"
+	modeBarrier   = "LOCK_MODE_BARRIER"
+	modeLead      = "LOCK_MODE_LEAD"
+)
+
+// LockSpec is one of several locks that are taken together.
+type LockSpec struct {
+	Name string
+	// Shared lets other readers in.
+	Shared bool
+}
+
+type spec struct {
+	Name    string `json:"name"`
+	Mode    string `json:"mode"`
+	Permits int    `json:"permits,omitempty"`
+	Size    int    `json:"size,omitempty"`
+}
+
+type grant struct {
+	Name  string
+	Token uint64 `json:"token,string"`
+}
+
+// Lock takes a lock exclusively. ctx limits only the wait. After an error nothing is held: a wait that was given up is
+// withdrawn in the background.
+func (s *Session) Lock(ctx context.Context, name string, options ...Option) (*Lock, error) {
+	return first(s.LockAll(ctx, []LockSpec{{Name: name}}, options...))
+}
+
+// RLock takes a lock shared, which excludes only exclusive holders. Otherwise it is like Lock.
+func (s *Session) RLock(ctx context.Context, name string, options ...Option) (*Lock, error) {
+	return first(s.LockAll(ctx, []LockSpec{{Name: name, Shared: true}}, options...))
+}
+
+// LockAll takes up to 64 locks, all or nothing, and returns them in order. Two such requests never deadlock.
+func (s *Session) LockAll(ctx context.Context, locks []LockSpec, options ...Option) ([]*Lock, error) {
+	specs := make([]spec, len(locks))
+	for at, lock := range locks {
+		specs[at] = spec{Name: lock.Name, Mode: modeExclusive}
+		if lock.Shared {
+			specs[at].Mode = modeShared
+		}
+	}
+	grants, err := s.acquire(ctx, specs, nil, collect(options))
+	if err != nil {
+		return nil, err
+	}
+	held := make([]*Lock, len(grants))
+	for at, grant := range grants {
+		held[at] = &Lock{Hold: s.newHold(grant), shared: locks[at].Shared}
+	}
+	return held, nil
+}
+
+// Semaphore takes permits of a semaphore. Its size must be the same for everybody who uses the name.
+func (s *Session) Semaphore(ctx context.Context, name string, size, permits int, options ...Option) (*Hold, error) {
+	if permits < 1 || size < permits || size > math.MaxInt32 {
+		return nil, fmt.Errorf("lockstep: cannot take %d of %d permits: ask for 1 to the semaphore's size", permits, size)
+	}
+	wanted := spec{Name: name, Mode: modeSemaphore, Permits: permits, Size: size}
+	grant, err := first(s.acquire(ctx, []spec{wanted}, nil, collect(options)))
+	if err != nil {
+		return nil, err
+	}
+	return s.newHold(grant), nil
+}
+
+// Barrier waits until so many parties have arrived, and returns a number that all who pass together share.
+func (s *Session) Barrier(ctx context.Context, name string, parties int, options ...Option) (uint64, error) {
+	grant, err := first(s.acquire(ctx, []spec{{Name: name, Mode: modeBarrier, Size: parties}}, nil, collect(options)))
+	return grant.Token, err
+}
+
+// Campaign waits to lead an election, and publishes a value from that moment, such as an address: at most 4,096 bytes.
+func (s *Session) Campaign(ctx context.Context, election string, value []byte, options ...Option) (*Leadership, error) {
+	grant, err := first(s.acquire(ctx, []spec{{Name: election, Mode: modeLead}}, value, collect(options)))
+	if err != nil {
+		return nil, err
+	}
+	return &Leadership{s.newHold(grant)}, nil
+}
+
+func (s *Session) acquire(ctx context.Context, specs []spec, value []byte, o options) ([]grant, error) {
+	names := make([]string, len(specs))
+	for at, spec := range specs {
+		names[at] = spec.Name
+	}
+	if err := checkText(append([]string{o.owner}, names...)...); err != nil {
+		return nil, err
+	}
+	limited, cancel := o.limit(ctx, s.gateway.config.RequestTimeout)
+	defer cancel()
+	select {
+	case s.acquisitions <- struct{}{}:
+	case <-limited.Done():
+		return nil, orCancelled(ctx, fmt.Errorf("%w: the session has %d other requests", ErrUnreachable, maxAcquisitions))
+	case <-s.ctx.Done():
+		return nil, s.Err()
+	}
+	serial := s.serials.begin()
+	finish := func() { s.serials.finish(serial); <-s.acquisitions }
+	numbered := s.numbered(serial, map[string]any{"locks": specs, "owner": o.owner, "wait": o.wait(), "value": value})
+	attempts := 0
+	var answer struct{ Grants []grant }
+	err := s.repeat(limited, call{
+		method:  lockService + "Acquire",
+		request: func() any { attempts++; return numbered() },
+		answer:  &answer,
+		waits:   o.mayWait(),
+	})
+	if err == nil && len(answer.Grants) != len(specs) {
+		err = fmt.Errorf("lockstep: the node granted %d of %d locks", len(answer.Grants), len(specs))
+	}
+	// After a refusal such as PERMISSION_DENIED an earlier attempt may still wait, and would be granted to nobody.
+	var refusal *Error
+	if err == nil || attempts == 0 || attempts == 1 && errors.As(err, &refusal) && !refusal.transient() {
+		finish()
+	} else {
+		go func() { defer finish(); s.abandon(serial, names) }()
+	}
+	if err != nil {
+		return nil, orCancelled(ctx, err)
+	}
+	return answer.Grants, nil
+}
+
+// abandon undoes an acquisition, however far it has come.
+func (s *Session) abandon(serial uint64, names []string) {
+	request := fixed(struct {
+		sessionRef
+		Serial uint64   `json:"serial,string"`
+		Names  []string `json:"names"`
+	}{s.ref, serial, names})
+	// A refusal says that the names or the right are wrong, as they were for the acquisition; or the session is over.
+	_ = s.repeat(s.ctx, call{method: lockService + "Abandon", request: request, persists: true})
+}
+
+// orCancelled returns the context's error if that is why there was no answer.
+func orCancelled(ctx context.Context, err error) error {
+	if ctx.Err() != nil && (errors.Is(err, ErrUnreachable) || reasonOf(err) == "LIMIT_EXCEEDED") {
+		return ctx.Err()
+	}
+	return err
+}
+
+func first[T any](all []T, err error) (T, error) {
+	if err != nil {
+		var none T
+		return none, err
+	}
+	return all[0], nil
+}

@@ -1,0 +1,140 @@
+package lockstep
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	defaultPort           = "7402"
+	defaultRequestTimeout = 10 * time.Second
+)
+
+// Config says how to reach a cluster.
+type Config struct {
+	// Endpoints are the nodes' HTTP addresses, as host:port or as URLs; the default port is 7402. The client learns no
+	// others, so name all nodes, or a load balancer.
+	Endpoints []string
+	// TLS turns on HTTPS. It has the cluster's CA and, for mutual TLS, the client's certificate: see LoadTLS.
+	TLS *tls.Config
+	// Token is a bearer token.
+	Token string
+	// TokenFile names a file with a bearer token. It is read for each request, so the token can be rotated.
+	TokenFile string
+	// RequestTimeout limits one request with all its retries; 0 means 10 s. A wait for a lock gets it in addition.
+	RequestTimeout time.Duration
+}
+
+// ConfigFromEnv reads LOCKSTEP_HTTP_ENDPOINTS (separated by commas; default 127.0.0.1:7402), and lockstepctl's
+// LOCKSTEP_CA, LOCKSTEP_CERT, LOCKSTEP_KEY and LOCKSTEP_TOKEN_FILE.
+func ConfigFromEnv() (Config, error) {
+	env := func(name string) string { return strings.TrimSpace(os.Getenv("LOCKSTEP_" + name)) }
+	config := Config{TokenFile: env("TOKEN_FILE")}
+	config.Endpoints = strings.FieldsFunc(env("HTTP_ENDPOINTS"), func(r rune) bool { return r == ',' || r == ' ' })
+	if len(config.Endpoints) == 0 {
+		config.Endpoints = []string{"127.0.0.1"}
+	}
+	if env("CA") == "" && env("CERT") == "" {
+		return config, nil
+	}
+	key := env("KEY")
+	// Under `lockstepctl queue consume --exec`, that is the key of the message.
+	if key == "" || key == env("MESSAGE_KEY") {
+		key = env("CERT_KEY")
+	}
+	if env("CERT") == "" {
+		key = ""
+	}
+	var err error
+	config.TLS, err = LoadTLS(env("CA"), env("CERT"), key)
+	return config, err
+}
+
+// LoadTLS makes a TLS configuration of PEM files. certFile and keyFile may both be empty; otherwise they are read for
+// each new connection, so the certificate can be renewed.
+func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
+	pem, err := os.ReadFile(caFile)
+	if err != nil {
+		return nil, fmt.Errorf("lockstep: cannot read the cluster's CA: %w", err)
+	}
+	config := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
+	if !config.RootCAs.AppendCertsFromPEM([]byte(withoutBOM(pem))) {
+		return nil, fmt.Errorf("lockstep: %s has no certificate in PEM", caFile)
+	}
+	if certFile == "" && keyFile == "" {
+		return config, nil
+	}
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		pair, err := tls.LoadX509KeyPair(certFile, keyFile)
+		if err != nil {
+			return nil, fmt.Errorf("lockstep: cannot load the client's certificate and key: %w", err)
+		}
+		return &pair, nil
+	}
+	if _, err := config.GetClientCertificate(nil); err != nil {
+		return nil, err
+	}
+	return config, nil
+}
+
+// token returns the bearer token, or "" if there is none. No error shows it.
+func (c *Config) token() (string, error) {
+	token, source := strings.TrimSpace(c.Token), "Token"
+	switch {
+	case c.Token != "" && c.TokenFile != "":
+		return "", errors.New("lockstep: set either Token or TokenFile, not both")
+	case c.TokenFile != "":
+		text, err := os.ReadFile(c.TokenFile)
+		if err != nil {
+			return "", fmt.Errorf("lockstep: cannot read the token: %w", err)
+		}
+		token, source = strings.TrimSpace(withoutBOM(text)), c.TokenFile
+	case c.Token == "":
+		return "", nil
+	}
+	if token == "" || strings.IndexFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) >= 0 {
+		return "", fmt.Errorf("lockstep: %s must have one token, and nothing else", source)
+	}
+	return token, nil
+}
+
+// baseURL returns an endpoint as scheme://host:port.
+func (c *Config) baseURL(endpoint string) (string, error) {
+	text := strings.TrimSuffix(strings.TrimSpace(endpoint), "/")
+	hasScheme := strings.Contains(text, "://")
+	if !hasScheme && c.TLS != nil {
+		text = "https://" + text
+	} else if !hasScheme {
+		text = "http://" + text
+	}
+	parsed, err := url.Parse(text)
+	if err != nil || parsed.Hostname() == "" || parsed.Scheme+"://"+parsed.Host != text ||
+		strings.ContainsAny(parsed.Host, ",;") || parsed.Scheme != "http" && parsed.Scheme != "https" || !isPortOrEmpty(parsed.Port()) {
+		return "", fmt.Errorf("lockstep: endpoint %q is not an address: write host:port, such as 10.0.0.7:7402", endpoint)
+	}
+	if parsed.Scheme == "http" && c.TLS != nil {
+		return "", fmt.Errorf("lockstep: endpoint %q is plain text although TLS is configured: use https", endpoint)
+	}
+	if !hasScheme && parsed.Port() == "" {
+		parsed.Host = net.JoinHostPort(parsed.Hostname(), defaultPort)
+	}
+	return parsed.String(), nil
+}
+
+func isPortOrEmpty(text string) bool {
+	port, err := strconv.ParseUint(text, 10, 16)
+	return text == "" || err == nil && port != 0
+}
+
+// withoutBOM drops the byte order marks that editors on Windows add.
+func withoutBOM(text []byte) string {
+	return strings.ReplaceAll(string(text), "\ufeff", "")
+}

@@ -1,0 +1,103 @@
+package lockstep
+
+import (
+	"crypto/tls"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+func write(path, text string) string {
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		panic(err)
+	}
+	return path
+}
+
+func TestEndpointsAreChecked(t *testing.T) {
+	for endpoint, want := range map[string]string{
+		"node-1": "http://node-1:7402", " [::1]:80 ": "http://[::1]:80", "[::1]": "http://[::1]:7402",
+		"https://lb.example/": "https://lb.example",
+		"":                    "", "a:0": "", "a:70000": "", "a:1/path": "", "u:p@a:1": "", "ftp://a": "", "a:1,b:2": "",
+	} {
+		if got, _ := (&Config{}).baseURL(endpoint); got != want {
+			t.Errorf("%q: got %q, want %q", endpoint, got, want)
+		}
+	}
+	node := []string{"node-1"}
+	for _, config := range []Config{
+		{},
+		{Endpoints: []string{"http://node-1"}, TLS: &tls.Config{}},
+		{Endpoints: node, Token: "secret\nline"},
+		{Endpoints: node, Token: "secret", TokenFile: "file"},
+		{Endpoints: node, TokenFile: filepath.Join(t.TempDir(), "absent")},
+	} {
+		if _, err := NewClient(config); err == nil || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%+v: got %v", config, err)
+		}
+	}
+}
+
+func TestTLSTokensAndCertificates(t *testing.T) {
+	ctx, pki, otherPKI := testContext(t), t.TempDir(), t.TempDir()
+	ctl := func(args ...string) string {
+		return string(must(exec.Command(program("lockstepctl"), args...).Output()))
+	}
+	ctl("certs", "init", pki)
+	ctl("certs", "init", otherPKI)
+	ctl("certs", "issue", pki, "--node", "node-1", "--address", "127.0.0.1")
+	ctl("certs", "issue", pki, "--client", "ops")
+	auth, ca := t.TempDir(), pki+"/ca.crt"
+	write(auth+"/rights", "ops * admin *\norders lock use orders/*\n")
+	token := ctl("token", "new", "orders", "--add-to", auth+"/tokens")
+	node := startCluster(t, 1, ca, "LOCKSTEP_TLS_DIR="+pki+"/node-1", "LOCKSTEP_AUTH_DIR="+auth)
+	t.Setenv("LOCKSTEP_HTTP_ENDPOINTS", node.addresses(2)[0])
+	t.Setenv("LOCKSTEP_CA", ca)
+
+	tokenFile := write(pki+"/token", "orders.0000")
+	t.Setenv("LOCKSTEP_TOKEN_FILE", tokenFile)
+	config := must(ConfigFromEnv())
+	client := must(NewClient(config))
+	if _, err := client.NewSession(ctx, SessionOptions{}); reasonOf(err) != "UNAUTHENTICATED" {
+		t.Fatalf("with a wrong token: %v", err)
+	}
+	write(tokenFile, "\ufeff"+token)
+	session := newSession(t, client, 0)
+	if err := must(session.Lock(ctx, "orders/42")).Release(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := session.Lock(ctx, "others/42"); reasonOf(err) != "PERMISSION_DENIED" {
+		t.Fatalf("without the right: %v", err)
+	}
+
+	config.TLS, config.RequestTimeout = must(LoadTLS(otherPKI+"/ca.crt", "", "")), 2*time.Second
+	if _, err := must(NewClient(config)).GetLock(ctx, "orders/42"); !errors.Is(err, ErrUnreachable) {
+		t.Fatalf("with another CA: %v", err)
+	}
+
+	t.Setenv("LOCKSTEP_TOKEN_FILE", "")
+	t.Setenv("LOCKSTEP_CERT", pki+"/ops/tls.crt")
+	t.Setenv("LOCKSTEP_KEY", pki+"/ops/tls.key")
+	must(newSession(t, must(NewClient(must(ConfigFromEnv()))), 0).Lock(ctx, "others/42"))
+}
+
+func TestTheProgramsOfTheManualRun(t *testing.T) {
+	node, dir := startCluster(t, 1, ""), t.TempDir()
+	manual := string(must(os.ReadFile("../../docs/use/go.md")))
+	examples := regexp.MustCompile("(?s)```go run\n(.*?)```").FindAllStringSubmatch(manual, -1)
+	if len(examples) == 0 {
+		t.Fatal("no examples were found")
+	}
+	for _, example := range examples {
+		command := exec.CommandContext(testContext(t), "go", "run", write(dir+"/main.go", example[1]))
+		command.Env = append(os.Environ(), "LOCKSTEP_HTTP_ENDPOINTS="+node.addresses(2)[0])
+		if output, err := command.CombinedOutput(); err != nil || !strings.Contains(string(output), "token") {
+			t.Errorf("%v: %s", err, output)
+		}
+	}
+}

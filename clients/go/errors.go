@@ -1,0 +1,80 @@
+package lockstep
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+)
+
+// Test for these with errors.Is.
+var (
+	// ErrSessionLost says that the session is over: somebody else may have what it held.
+	ErrSessionLost = errors.New("lockstep: the session is lost")
+	// ErrNotHeld says that the hold was released, or that the cluster does not know its token.
+	ErrNotHeld = errors.New("lockstep: the lock is not held")
+	// ErrLocked says that the lock was not free, with NoWait, or did not become free within the Timeout.
+	ErrLocked = errors.New("lockstep: the lock is not free")
+	// ErrDeadlock says that the wait was failed to break a deadlock: release what you hold, then start over.
+	ErrDeadlock = errors.New("lockstep: deadlock")
+	// ErrUnreachable says that no node answered within the request timeout.
+	ErrUnreachable = errors.New("lockstep: no node answered in time")
+)
+
+// Error is a refusal by the cluster.
+type Error struct {
+	// Code is the gRPC status code, such as "failed_precondition".
+	Code string `json:"code"`
+	// Reason is stable, and listed in docs/reference/errors.md. It is empty if a proxy has answered.
+	Reason string `json:"reason"`
+	// Message says what happened, and what to do.
+	Message string `json:"message"`
+	// Metadata has the facts that belong to the reason.
+	Metadata map[string]string `json:"metadata"`
+
+	status     int
+	retryAfter time.Duration
+}
+
+func (e *Error) Error() string {
+	if e.Reason == "" {
+		return fmt.Sprintf("lockstep: %s (HTTP %d)", e.Message, e.status)
+	}
+	return fmt.Sprintf("lockstep: %s (%s)", e.Message, e.Reason)
+}
+
+// Is matches the reasons that this package has an error value for.
+func (e *Error) Is(target error) bool {
+	switch e.Reason {
+	case "SESSION_CLOSED", "SESSION_EXPIRED", "SESSION_NOT_FOUND":
+		return target == ErrSessionLost
+	case "STALE_TOKEN":
+		return target == ErrNotHeld
+	case "LOCK_UNAVAILABLE", "WAIT_TIMEOUT":
+		return target == ErrLocked
+	case "DEADLOCK", "UPGRADE_DEADLOCK":
+		return target == ErrDeadlock
+	}
+	return false
+}
+
+// transient reports whether the same request may succeed later.
+func (e *Error) transient() bool {
+	switch e.Reason {
+	case "DISK_LOW", "LIMIT_EXCEEDED", "MEMORY_LOW", "NO_ANSWER", "OVERLOADED", "TOO_MANY_IN_FLIGHT", "UNKNOWN_OUTCOME":
+		return true
+	case "":
+		return e.status == http.StatusRequestTimeout || e.status == http.StatusTooManyRequests ||
+			e.status >= http.StatusInternalServerError && e.status != http.StatusNotImplemented
+	}
+	return e.Code == "unavailable"
+}
+
+// reasonOf returns the reason of a refusal, and "" for any other error.
+func reasonOf(err error) string {
+	var refusal *Error
+	if errors.As(err, &refusal) {
+		return refusal.Reason
+	}
+	return ""
+}

@@ -1,0 +1,3 @@
+module github.com/lockstep-dev/lockstep/clients/go
+
+go 1.19
