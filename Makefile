@@ -95,7 +95,7 @@ run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: th
 # Tests with real processes run the programs of `build`. Everything is compiled before the first test starts, so that
 # no compiler competes with a cluster.
 ifeq ($(ARGS),)
-test: build operator nextest python-client node-modules chromium fault-tools ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": Rust's whose names contain NAME)
+test: build operator nextest python-client node-modules typescript-example go-tools chromium fault-tools ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": Rust's whose names contain NAME)
 	cargo test $(CARGO_FLAGS) --no-run
 	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
 else
@@ -137,8 +137,21 @@ python-client: python-environment
 	'$(PYTHON)/bin/pip' install --quiet --disable-pip-version-check './clients/python[test]' \
 		--requirement .ci/requirements.txt --requirement e2e/loadtest/requirements.txt
 
-test-python: build python-client ## Test the Python client (ARGS="-k queues")
+test-python: build python-client typescript-example ## Test the Python client (ARGS="-k queues")
 	@$(SUITES) python $(ARGS)
+
+.PHONY: go-tools test-go typescript-example
+go-tools:
+	@.ci/setup.sh go
+
+test-go: build go-tools python-environment ## Test the Go client (ARGS="-run Conformance")
+	@$(SUITES) go $(ARGS)
+
+# The Python client's tests run it.
+typescript-example:
+	@.ci/setup.sh node
+	npm --prefix examples/typescript ci --ignore-scripts --no-audit --no-fund
+	npm --prefix examples/typescript run --silent build
 
 # Python that can start nodes of `build`, as the client's tests do.
 WITH_NODES := LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' '$(PYTHON)/bin/python'
@@ -259,8 +272,8 @@ fmt: ## Format the Rust code
 fmt-check: ## Fail if the Rust code is not formatted
 	cargo fmt --all --check
 
-.PHONY: lint-rust lint-python lint-js lint-shell
-lint: lint-rust lint-python lint-js lint-shell ## Run all of the following lints
+.PHONY: lint-rust lint-python lint-go lint-js lint-shell
+lint: lint-rust lint-python lint-go lint-js lint-shell ## Run all of the following lints
 
 lint-rust: rocksdb fmt-check ## Run rustfmt and clippy
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
@@ -269,6 +282,10 @@ lint-python: python-client ## Run ruff on all Python, and mypy on the client's s
 	git ls-files --cached --others --exclude-standard '*.py' | xargs '$(PYTHON)/bin/ruff' format --check
 	'$(PYTHON)/bin/ruff' check .
 	cd clients/python && '$(PYTHON)/bin/mypy'
+
+lint-go: go-tools ## Run gofmt and go vet on the Go client
+	cd clients/go && unformatted=$$(gofmt -l .) && { [ -z "$$unformatted" ] || { echo "run gofmt -w: $$unformatted"; exit 1; }; }
+	cd clients/go && go vet ./... && GOOS=windows go vet ./...
 
 lint-js: node-modules ## Run eslint on new JavaScript files
 	.ci/new-files js | xargs node/console/node_modules/.bin/eslint --config node/console/eslint.config.js --max-warnings 0

@@ -1,0 +1,17 @@
+"""The worker pool in two processes, for jobs that keep a processor busy."""
+
+import multiprocessing
+import signal
+
+from worker_pool import declare, work
+
+if __name__ == "__main__":
+    declare()
+    # Each connects by itself: a client does not survive a fork.
+    workers = [multiprocessing.Process(target=work) for _ in range(2)]
+    for worker in workers:
+        worker.start()
+    signal.signal(signal.SIGTERM, lambda *_: [worker.terminate() for worker in workers])
+    for worker in workers:
+        worker.join()
+    raise SystemExit(any(worker.exitcode for worker in workers))
