@@ -5,6 +5,7 @@
 pub mod accounts;
 pub mod admin;
 pub mod cache;
+pub mod connected;
 pub mod context;
 pub mod locks;
 pub mod operation;

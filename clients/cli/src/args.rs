@@ -299,6 +299,8 @@ pub(crate) enum SessionAction {
 pub(crate) enum NodeAction {
     /// List the nodes
     Ls,
+    /// Show each node's memory and disk; above a watermark it starts to refuse writes
+    Usage,
     /// Move all replicas and leadership away from a node, and wait until it is empty
     ///
     /// The node keeps serving meanwhile; stop and remove it afterwards. `node activate` cancels.

@@ -19,6 +19,7 @@ pub(crate) mod session;
 pub(crate) mod status;
 pub(crate) mod token;
 pub(crate) mod upgrade;
+mod usage;
 pub(crate) mod version;
 mod wait;
 pub(crate) mod watch;

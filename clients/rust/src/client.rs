@@ -7,6 +7,7 @@ mod call;
 mod look;
 mod nodes;
 mod upgrade;
+pub(crate) mod usage;
 
 use std::{
     fmt,

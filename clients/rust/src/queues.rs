@@ -4,6 +4,7 @@
 //! consumer's messages are leased to it alone as long as it says so.
 
 mod consumer;
+mod consumers;
 mod dead_letters;
 mod delivery;
 mod error;
@@ -25,6 +26,7 @@ use tonic::Status;
 
 pub use self::{
     consumer::Consumer,
+    consumers::{ConsumerClient, ConsumerInfo, ConsumerList},
     dead_letters::{PeekedDetails, Redriven},
     delivery::{Delivery, Received},
     error::{PublishError, SettleError},
@@ -263,9 +265,23 @@ impl Queues {
         page_size: u32,
         page_token: &str,
     ) -> Result<Page<Queue>, RequestError> {
+        self.list_prefix("", page_size, page_token).await
+    }
+
+    /// As [`Self::list`], of the queues whose names start with `prefix`. The right to read those is enough.
+    ///
+    /// # Errors
+    /// As [`Self::list`].
+    pub async fn list_prefix(
+        &self,
+        prefix: &str,
+        page_size: u32,
+        page_token: &str,
+    ) -> Result<Page<Queue>, RequestError> {
         let request = ListQueuesRequest {
             page_size,
             page_token: page_token.to_owned(),
+            prefix: prefix.to_owned(),
         };
         let listed = self
             .call(|mut service| {
@@ -273,8 +289,13 @@ impl Queues {
                 async move { service.list_queues(request).await }
             })
             .await?;
+        // A node of an earlier release ignores the prefix.
+        let queues = listed
+            .queues
+            .into_iter()
+            .filter(|queue| queue.name.starts_with(prefix));
         Ok(Page {
-            items: listed.queues.into_iter().map(Into::into).collect(),
+            items: queues.map(Into::into).collect(),
             next_page_token: Some(listed.next_page_token).filter(|token| !token.is_empty()),
         })
     }

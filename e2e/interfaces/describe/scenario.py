@@ -112,6 +112,8 @@ def _queues(shell: "_Shell") -> None:
     until("a message is dead", lambda: json.loads(shell.cluster.ctl("queue", "peek", "dead", "-o", "json"))["messages"])
     shell.run("queue peek", "dead")
     shell.run("queue ls")
+    if "consumers" in commands.subcommands("lockstepctl", "queue"):
+        shell.run("queue consumers", "jobs")
     shell.run("queue redrive", "dead")
     shell.run("queue consume", "jobs --count 2")
     for verb in ["describe", "pause", "resume", "purge"]:
@@ -167,6 +169,8 @@ def _security(shell: "_Shell") -> None:
 def _administration(shell: "_Shell") -> None:
     for command in ["version", "status", "node ls", "shard ls"]:
         shell.run(command)
+    if "usage" in commands.subcommands("lockstepctl", "node"):
+        shell.run("node usage")
     if "upgrade" in commands.subcommands("lockstepctl"):
         shell.run("upgrade status")
         shell.run("upgrade finalize")

@@ -37,6 +37,7 @@ pub struct Caller {
     /// None if the node does not ask who calls.
     known: Option<Arc<Known>>,
     budget: Arc<Budget>,
+    address: Option<SocketAddr>,
     is_audited: bool,
     is_unversioned: bool,
 }
@@ -124,6 +125,7 @@ impl Caller {
         Self {
             known: known.map(Arc::new),
             budget: Arc::clone(&remote.budget),
+            address: remote.address,
             is_audited: false,
             is_unversioned: false,
         }
@@ -138,6 +140,12 @@ impl Caller {
     pub const fn audited(mut self) -> Self {
         self.is_audited = true;
         self
+    }
+
+    /// Where it is connected from.
+    #[must_use]
+    pub const fn address(&self) -> Option<SocketAddr> {
+        self.address
     }
 
     pub(super) const fn is_audited(&self) -> bool {

@@ -206,6 +206,7 @@ impl Lobby {
                 .is_some_and(|identity| identity.state == Founding::Active),
             removed: false,
             security: Some(self.security()),
+            resources: None,
             disk_free_bytes: self.storage.space().free(),
             disk_total_bytes: self.storage.space().total(),
             disk_low: self.storage.space().problem().unwrap_or_default(),

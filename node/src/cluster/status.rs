@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::{
     cluster::router::Router,
-    process::version,
+    process::{memory::Memory, version},
     replica::{Replica, members::newest_voters},
     storage::{Space, identity::PLANNED},
 };
@@ -119,6 +119,18 @@ fn describe(replica: &Arc<Replica>) -> raft_pb::Replica {
     }
 }
 
+/// This node's memory and limits.
+#[must_use]
+pub fn resources(memory: &Memory, space: &Space) -> pb::NodeResources {
+    pb::NodeResources {
+        memory_bytes: memory.used(),
+        memory_limit_bytes: memory.limit(),
+        memory_watermark_bytes: memory.watermark(),
+        memory_low: memory.problem().unwrap_or_default().to_owned(),
+        disk_min_free_bytes: space.budget().low,
+    }
+}
+
 fn lifecycle(lifecycle: Lifecycle) -> pb::NodeLifecycle {
     match lifecycle {
         Lifecycle::Active => pb::NodeLifecycle::Active,
@@ -135,6 +147,8 @@ pub struct Own {
     pub security: pb::NodeSecurity,
     /// How full its disk is.
     pub space: Arc<Space>,
+    /// Its memory and limits; none until it is in a cluster.
+    pub resources: Option<pb::NodeResources>,
 }
 
 /// One node's answer.
@@ -145,6 +159,7 @@ struct NodeAnswer {
     disk_low: String,
     disk_free_bytes: u64,
     disk_total_bytes: u64,
+    resources: Option<pb::NodeResources>,
     security: Option<pb::NodeSecurity>,
     /// None if it did not answer.
     supported: Option<VersionRange>,
@@ -162,6 +177,7 @@ impl NodeAnswer {
             disk_low: String::new(),
             disk_free_bytes: 0,
             disk_total_bytes: 0,
+            resources: None,
             security: None,
             supported: None,
             replicas: None,
@@ -206,6 +222,7 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
             disk_low: node.disk_low,
             disk_free_bytes: node.disk_free_bytes,
             disk_total_bytes: node.disk_total_bytes,
+            resources: node.resources,
             security: node.security,
             cluster_versions: node.supported.map(version::to_wire),
             shards_led: led.get(&node.record.node.0).copied().unwrap_or(0),
@@ -240,6 +257,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
         return NodeAnswer {
             record,
             ready: own.ready.clone(),
+            resources: own.resources.clone(),
             security: Some(own.security.clone()),
             supported: Some(VersionRange::SUPPORTED),
             disk_free_bytes: own.space.free(),
@@ -267,6 +285,7 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
                 disk_low: probe.disk_low,
                 disk_free_bytes: probe.disk_free_bytes,
                 disk_total_bytes: probe.disk_total_bytes,
+                resources: probe.resources,
                 security: probe.security,
                 supported: Some(version::reported(probe.cluster_versions)),
                 ready: match probe.not_ready {

@@ -387,6 +387,17 @@ impl PeerService for PeerServer {
         Ok(Response::new(pb::WriteCacheBackResponse {}))
     }
 
+    async fn list_queue_clients(
+        &self,
+        request: Request<pb::ListQueueClientsRequest>,
+    ) -> Result<Response<pb::ListQueueClientsResponse>, Status> {
+        let request = request.into_inner();
+        self.addressed(request.to)?;
+        let queue = lockstep_model::queue::id::QueueId(request.queue_id);
+        let consumers = self.entry.connected().of(queue);
+        Ok(Response::new(pb::ListQueueClientsResponse { consumers }))
+    }
+
     async fn inspect_cache_line(
         &self,
         request: Request<pb::InspectCacheLineRequest>,
@@ -428,6 +439,7 @@ impl PeerService for PeerServer {
         let version = self.router().map(|router| router.directory().version());
         Ok(Response::new(pb::ProbeResponse {
             removed,
+            resources: self.entry.resources(),
             cluster_version: version.map_or(0, |version| version.0),
             ..self.lobby.probe(not_ready)
         }))

@@ -111,6 +111,25 @@ impl Memory {
         self.limit.unwrap_or(0)
     }
 
+    /// Above so many bytes the cache refuses writes; 0 without a limit.
+    #[must_use]
+    pub fn watermark(&self) -> u64 {
+        self.limit() / 100 * SHORT
+    }
+
+    /// What the node refuses for lack of memory, and what to do.
+    #[must_use]
+    pub fn problem(&self) -> Option<&'static str> {
+        if self.is_low() {
+            Some(
+                "memory is low, so it refuses new sessions, locks, messages and cache writes: delete data, or add memory",
+            )
+        } else {
+            self.is_short()
+                .then_some("memory is low, so it refuses cache writes: delete keys, or add memory")
+        }
+    }
+
     fn look(&self) {
         if let Some(used) = fs::read_to_string("/proc/self/status")
             .ok()

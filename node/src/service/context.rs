@@ -8,14 +8,14 @@ use std::{
 };
 
 use http::HeaderMap;
-use lockstep_proto::cluster::v1::NodeLifecycle;
+use lockstep_proto::cluster::v1::{NodeLifecycle, NodeResources};
 use tonic::Code;
 
 use crate::{
     cluster::{formation::Lobby, router::Router, status},
     error::{fault::Fault, reason::Reason},
     process::memory::Memory,
-    service::cache::coherence::Cache,
+    service::{cache::coherence::Cache, connected::Connected},
     storage::Storage,
 };
 
@@ -47,6 +47,7 @@ impl Deref for NodeContext {
 pub struct EntryPoint {
     lobby: Arc<Lobby>,
     context: Arc<OnceLock<Arc<NodeContext>>>,
+    connected: Arc<Connected>,
 }
 
 impl EntryPoint {
@@ -56,6 +57,7 @@ impl EntryPoint {
         Self {
             lobby,
             context: Arc::default(),
+            connected: Arc::default(),
         }
     }
 
@@ -111,10 +113,24 @@ impl EntryPoint {
         Err(Fault::new(Code::FailedPrecondition, Reason::OtherCluster, words).with("cluster", own))
     }
 
+    /// This node's memory and limits, once it is in a cluster.
+    #[must_use]
+    pub fn resources(&self) -> Option<NodeResources> {
+        let context = self.context.get()?;
+        Some(status::resources(&context.memory, &context.storage.space()))
+    }
+
+    /// The clients that consume queues through this node.
+    #[must_use]
+    pub const fn connected(&self) -> &Arc<Connected> {
+        &self.connected
+    }
+
     /// What this node says of itself.
     #[must_use]
     pub fn own_status(&self) -> status::Own {
         status::Own {
+            resources: self.resources(),
             ready: self.ready(),
             security: self.lobby.security(),
             space: self.lobby.storage().space(),

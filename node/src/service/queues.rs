@@ -9,6 +9,7 @@
 //! Invariant: nothing here decides about messages but the model, and nothing changes them but the log.
 
 mod absent;
+mod census;
 pub mod chores;
 pub mod consumer;
 pub mod content;
@@ -19,6 +20,7 @@ mod declare;
 pub mod definitions;
 pub mod deletion;
 pub mod entry;
+pub mod listing;
 pub mod moves;
 mod oldest;
 pub mod partition;

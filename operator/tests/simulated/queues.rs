@@ -264,6 +264,20 @@ impl QueueService for Door {
         Err(Status::unimplemented(UNUSED))
     }
 
+    async fn list_consumers(
+        &self,
+        _: Request<pb::ListConsumersRequest>,
+    ) -> Result<Response<pb::ListConsumersResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
+    async fn peek_queue(
+        &self,
+        _: Request<pb::PeekQueueRequest>,
+    ) -> Result<Response<pb::PeekQueueResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
     async fn publish(
         &self,
         _: Request<pb::PublishRequest>,

@@ -32,6 +32,9 @@ pub(crate) enum QueueAction {
     },
     /// List queues, and how many messages they hold
     Ls {
+        /// Only queues whose names start with this [default: all]
+        #[arg(long)]
+        prefix: Option<String>,
         /// Maximum number of rows
         #[arg(long, default_value_t = DEFAULT_ROWS, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
@@ -40,6 +43,14 @@ pub(crate) enum QueueAction {
     Describe {
         /// Its name
         name: String,
+    },
+    /// List who consumes a queue, from where, and with how many messages in flight
+    Consumers {
+        /// The queue's name
+        name: String,
+        /// Maximum number of rows, 1 to 1000
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+        limit: u32,
     },
     /// Send messages: each line of standard input, or files
     ///

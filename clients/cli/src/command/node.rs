@@ -29,6 +29,7 @@ pub(crate) async fn act(
 ) -> Result<(), Failure> {
     match action {
         NodeAction::Ls => list(client, output).await,
+        NodeAction::Usage => super::usage::show(client, output).await,
         NodeAction::Drain(change) => {
             let node = find(client, &change.node).await?;
             let revision = client.drain_node(node, change.expected_revision).await?;

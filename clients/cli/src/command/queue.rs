@@ -3,6 +3,7 @@
 //! Invariant: a change names only what was asked for; other settings stay as they are.
 
 mod consume;
+mod consumers;
 mod dead_letters;
 mod exec;
 mod publish;
@@ -49,7 +50,12 @@ pub(crate) async fn act(
         QueueAction::Resume { name } => {
             changed(&queues.resume(&name).await?, "delivers again", output)?;
         }
-        QueueAction::Ls { limit } => show::list(client, limit, output).await?,
+        QueueAction::Ls { prefix, limit } => {
+            show::list(client, &prefix.unwrap_or_default(), limit, output).await?;
+        }
+        QueueAction::Consumers { name, limit } => {
+            consumers::list(client, &name, limit, output).await?
+        }
         QueueAction::Describe { name } => show::describe(client, &name, output).await?,
         QueueAction::Peek {
             name,

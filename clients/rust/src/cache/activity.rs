@@ -55,7 +55,10 @@ impl Client {
             let mut service = self.channels().caches(address);
             let address = address.clone();
             asking.spawn(async move {
-                let asked = timeout(patience, service.get_activity(GetActivityRequest {}));
+                let asked = timeout(
+                    patience,
+                    service.get_activity(GetActivityRequest::default()),
+                );
                 match asked.await {
                     Ok(Ok(answer)) => Ok(CacheActivity::from(answer.into_inner())),
                     Ok(Err(status)) => {

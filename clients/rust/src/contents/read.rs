@@ -100,7 +100,7 @@ impl Client {
         let mut queues = Vec::new();
         let mut request = ListQueuesRequest {
             page_size: PAGE,
-            page_token: String::new(),
+            ..ListQueuesRequest::default()
         };
         loop {
             let listed = self.call(&Key::Any, |address| {

@@ -3,6 +3,7 @@
 mod applications;
 mod backup;
 mod bad_input;
+mod browsing;
 mod cache;
 mod cache_limits;
 mod cache_sdk;

@@ -691,7 +691,11 @@ pub struct LineInfo {
     pub directory: i32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetActivityRequest {}
+pub struct GetActivityRequest {
+    /// Leave out `lines` and `dirty_bytes`, for which the node has to look at every key in its memory.
+    #[prost(bool, tag = "110")]
+    pub counters_only: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetActivityResponse {
     #[prost(string, tag = "1")]

@@ -100,6 +100,27 @@ pub struct NodeStatus {
     /// Absent if it did not answer.
     #[prost(message, optional, tag = "18")]
     pub cluster_versions: ::core::option::Option<ClusterVersionRange>,
+    /// Absent if it did not answer or runs an earlier release, and in WatchStatus: it changes all the time.
+    #[prost(message, optional, tag = "110")]
+    pub resources: ::core::option::Option<NodeResources>,
+}
+/// A node's memory, and the limits at which it refuses writes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeResources {
+    #[prost(uint64, tag = "1")]
+    pub memory_bytes: u64,
+    /// What it may use; 0 if that is unknown.
+    #[prost(uint64, tag = "2")]
+    pub memory_limit_bytes: u64,
+    /// Above this it refuses cache writes. Locks and queues go on for longer.
+    #[prost(uint64, tag = "3")]
+    pub memory_watermark_bytes: u64,
+    /// What it refuses for lack of memory, in words; empty if nothing.
+    #[prost(string, tag = "4")]
+    pub memory_low: ::prost::alloc::string::String,
+    /// With less free disk space, it refuses requests that need more.
+    #[prost(uint64, tag = "5")]
+    pub disk_min_free_bytes: u64,
 }
 /// How a node is protected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -215,6 +215,9 @@ pub struct ListQueuesRequest {
     pub page_size: u32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    /// Only queues whose names start with this. The right to read those is enough.
+    #[prost(string, tag = "110")]
+    pub prefix: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListQueuesResponse {
@@ -223,6 +226,55 @@ pub struct ListQueuesResponse {
     /// Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListConsumersRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// 1 to 1,000; 0 means 100.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListConsumersResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub consumers: ::prost::alloc::vec::Vec<ConsumerInfo>,
+    /// There are more than `limit`.
+    #[prost(bool, tag = "2")]
+    pub truncated: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumerInfo {
+    #[prost(uint64, tag = "1")]
+    pub consumer_id: u64,
+    /// Messages that are leased to it, in all partitions.
+    #[prost(uint64, tag = "2")]
+    pub in_flight: u64,
+    /// Unset if it is disconnected, or its node does not say.
+    #[prost(message, optional, tag = "3")]
+    pub client: ::core::option::Option<ConsumerClient>,
+}
+/// ConsumerClient is the connection behind a consumer.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumerClient {
+    /// `ip:port`, as its node sees it.
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// Empty without authentication.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// The name of the node that it is connected to.
+    #[prost(string, tag = "3")]
+    pub node: ::prost::alloc::string::String,
+    /// For how long it has been consuming there, in milliseconds.
+    #[prost(uint64, tag = "4")]
+    pub age_ms: u64,
+    /// It calls `Receive`. Such callers take turns with a node's consumers; this is the latest.
+    #[prost(bool, tag = "5")]
+    pub polls: bool,
+    /// Its credit; 0 if it polls.
+    #[prost(uint32, tag = "6")]
+    pub prefetch: u32,
 }
 /// Message is what a producer sends.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -653,6 +705,41 @@ pub struct PeekedMessage {
     pub last_error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeekQueueRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// 1 to 100; 0 means 10. A page of large messages has fewer.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Only dead letters: see `RedriveDeadLetter`.
+    #[prost(bool, tag = "4")]
+    pub dead_only: bool,
+    /// Cut each message's data after so many bytes; 0: not at all.
+    #[prost(uint32, tag = "5")]
+    pub max_data_bytes: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PeekQueueResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<MessageExcerpt>,
+    /// Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MessageExcerpt {
+    #[prost(message, optional, tag = "1")]
+    pub peeked: ::core::option::Option<PeekedMessage>,
+    /// The size of its data before it was cut.
+    #[prost(uint32, tag = "2")]
+    pub data_bytes: u32,
+    /// Why it was given up, here or in another queue: `MAX_DELIVERIES` or `REJECTED`. Empty if it was not, or is moving.
+    #[prost(string, tag = "3")]
+    pub dead_reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
@@ -1044,6 +1131,33 @@ pub mod queue_service_client {
                 .insert(GrpcMethod::new("lockstep.queue.v1.QueueService", "ListQueues"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists who consumes a queue, those with the most in flight first.
+        pub async fn list_consumers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListConsumersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListConsumersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.queue.v1.QueueService/ListConsumers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.queue.v1.QueueService", "ListConsumers"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Stores messages. The answer comes when a majority has them on disk; it says of each message what became
         /// of it. Once a message finds no room, the later ones for its partition are refused too, so that none overtakes it.
         pub async fn publish(
@@ -1219,6 +1333,31 @@ pub mod queue_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("lockstep.queue.v1.QueueService", "Peek"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The same for all partitions at once, the oldest message first, paged.
+        pub async fn peek_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PeekQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PeekQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.queue.v1.QueueService/PeekQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.queue.v1.QueueService", "PeekQueue"));
             self.inner.unary(req, path, codec).await
         }
         /// Drops all messages that wait. Leased ones are finished by their consumers; dead ones stay, see
@@ -1420,6 +1559,14 @@ pub mod queue_service_server {
             tonic::Response<super::ListQueuesResponse>,
             tonic::Status,
         >;
+        /// Lists who consumes a queue, those with the most in flight first.
+        async fn list_consumers(
+            &self,
+            request: tonic::Request<super::ListConsumersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListConsumersResponse>,
+            tonic::Status,
+        >;
         /// Stores messages. The answer comes when a majority has them on disk; it says of each message what became
         /// of it. Once a message finds no room, the later ones for its partition are refused too, so that none overtakes it.
         async fn publish(
@@ -1475,6 +1622,14 @@ pub mod queue_service_server {
             &self,
             request: tonic::Request<super::PeekRequest>,
         ) -> std::result::Result<tonic::Response<super::PeekResponse>, tonic::Status>;
+        /// The same for all partitions at once, the oldest message first, paged.
+        async fn peek_queue(
+            &self,
+            request: tonic::Request<super::PeekQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PeekQueueResponse>,
+            tonic::Status,
+        >;
         /// Drops all messages that wait. Leased ones are finished by their consumers; dead ones stay, see
         /// `PurgeDeadLetters`.
         async fn purge(
@@ -1860,6 +2015,51 @@ pub mod queue_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/lockstep.queue.v1.QueueService/ListConsumers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListConsumersSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::ListConsumersRequest>
+                    for ListConsumersSvc<T> {
+                        type Response = super::ListConsumersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListConsumersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::list_consumers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListConsumersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/lockstep.queue.v1.QueueService/Publish" => {
                     #[allow(non_camel_case_types)]
                     struct PublishSvc<T: QueueService>(pub Arc<T>);
@@ -2164,6 +2364,51 @@ pub mod queue_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PeekSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.queue.v1.QueueService/PeekQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct PeekQueueSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::PeekQueueRequest>
+                    for PeekQueueSvc<T> {
+                        type Response = super::PeekQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PeekQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::peek_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PeekQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

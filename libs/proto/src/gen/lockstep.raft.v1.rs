@@ -671,6 +671,18 @@ pub struct WriteCacheBackRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteCacheBackResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueueClientsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueueClientsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub consumers: ::prost::alloc::vec::Vec<super::super::queue::v1::ConsumerInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectCacheLineRequest {
     #[prost(message, optional, tag = "1")]
     pub to: ::core::option::Option<Addressee>,
@@ -847,6 +859,8 @@ pub struct ProbeResponse {
     /// The version of the callee's cluster; 0 if it has none, or is of a release from before cluster versions.
     #[prost(uint32, tag = "19")]
     pub cluster_version: u32,
+    #[prost(message, optional, tag = "110")]
+    pub resources: ::core::option::Option<super::super::cluster::v1::NodeResources>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PrepareClusterVersionRequest {
@@ -1573,6 +1587,33 @@ pub mod peer_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
+        /// Which clients consume a queue through the callee.
+        pub async fn list_queue_clients(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueueClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueueClientsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/ListQueueClients",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ListQueueClients"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// What a node's cache agent and the homes of keys on the callee say to each other about lines. The first answer
         /// says that the homes reach the agent.
         pub async fn exchange_cache_lines(
@@ -2147,6 +2188,14 @@ pub mod peer_service_server {
             request: tonic::Request<tonic::Streaming<super::ConsumePartitionRequest>>,
         ) -> std::result::Result<
             tonic::Response<Self::ConsumePartitionStream>,
+            tonic::Status,
+        >;
+        /// Which clients consume a queue through the callee.
+        async fn list_queue_clients(
+            &self,
+            request: tonic::Request<super::ListQueueClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueueClientsResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the ExchangeCacheLines method.
@@ -2842,6 +2891,52 @@ pub mod peer_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/ListQueueClients" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQueueClientsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ListQueueClientsRequest>
+                    for ListQueueClientsSvc<T> {
+                        type Response = super::ListQueueClientsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQueueClientsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::list_queue_clients(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQueueClientsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

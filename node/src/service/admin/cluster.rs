@@ -218,7 +218,12 @@ async fn watch_status(
 ) {
     let mut last = None;
     loop {
-        let status = Some(status::cluster(&router, entry.own_status()).await);
+        let mut status = status::cluster(&router, entry.own_status()).await;
+        // Memory changes all the time, and must not wake every watcher.
+        for node in &mut status.nodes {
+            node.resources = None;
+        }
+        let status = Some(status);
         if status != last {
             last.clone_from(&status);
             let changed = pb::WatchStatusResponse { status };

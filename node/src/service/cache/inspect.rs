@@ -115,11 +115,16 @@ pub fn look_here(router: &NodeContext, key: &CacheKey) -> wire::InspectCacheLine
 
 /// What this node has, and what it has done since it was started.
 #[must_use]
-pub fn activity(router: &NodeContext) -> pb::GetActivityResponse {
+pub fn activity(router: &NodeContext, counters_only: bool) -> pb::GetActivityResponse {
     let directory = router.directory();
     let node = directory.node(directory.me);
     let agent = &router.cache.agent;
-    let (holding, counts) = (agent.holding(), &agent.counts);
+    let holding = if counters_only {
+        agent.holding_without_lines()
+    } else {
+        agent.holding()
+    };
+    let counts = &agent.counts;
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let lines = [
         (pb::LineState::Modified, holding.modified),
@@ -139,7 +144,11 @@ pub fn activity(router: &NodeContext) -> pb::GetActivityResponse {
         write_backs: count(&counts.write_backs),
         recalls: count(&counts.recalls),
         evictions: count(&counts.evictions),
-        lines: lines.to_vec(),
+        lines: if counters_only {
+            Vec::new()
+        } else {
+            lines.to_vec()
+        },
         bytes: holding.bytes,
         dirty_bytes: holding.dirty_bytes,
     }

@@ -455,9 +455,9 @@ impl CacheServer {
     pub(super) async fn get_activity(
         &self,
         _: &Call,
-        _: pb::GetActivityRequest,
+        request: pb::GetActivityRequest,
     ) -> Result<pb::GetActivityResponse, Fault> {
-        Ok(activity(&*self.entry.context()?))
+        Ok(activity(&*self.entry.context()?, request.counters_only))
     }
 }
 

@@ -169,6 +169,12 @@ impl Consumer {
         Self::open(router, queue, self.id, window, Luggage::default())
     }
 
+    /// How many deliveries it takes at a time.
+    #[must_use]
+    pub const fn window(&self) -> u32 {
+        self.credit.window()
+    }
+
     /// True if a partition has ever served it.
     #[must_use]
     pub fn was_served(&self) -> bool {

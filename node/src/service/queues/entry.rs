@@ -28,7 +28,9 @@ operations! {
     unary GetQueue get_queue(pb::GetQueueRequest) -> pb::GetQueueResponse:
         Read, |it, need| need.name(&it.name);
     unary ListQueues list_queues(pb::ListQueuesRequest) -> pb::ListQueuesResponse:
-        Read, |_, need| need.all();
+        Read, |it, need| if it.prefix.is_empty() { need.all() } else { need.prefix(&it.prefix) };
+    unary ListConsumers list_consumers(pb::ListConsumersRequest) -> pb::ListConsumersResponse:
+        Read, |it, need| need.name(&it.queue);
 
     unary Publish publish(pb::PublishRequest) -> pb::PublishResponse:
         Use, |it, need| need.name(&it.queue);
@@ -45,6 +47,8 @@ operations! {
         Use, |it, need| need.name(&it.queue), unpaced;
 
     unary Peek peek(pb::PeekRequest) -> pb::PeekResponse:
+        Read, |it, need| need.name(&it.queue);
+    unary PeekQueue peek_queue(pb::PeekQueueRequest) -> pb::PeekQueueResponse:
         Read, |it, need| need.name(&it.queue);
     unary Purge purge(pb::PurgeRequest) -> pb::PurgeResponse:
         Admin, |it, need| need.name(&it.queue);

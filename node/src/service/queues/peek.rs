@@ -2,6 +2,8 @@
 //!
 //! Invariant: looking changes nothing, and an answer is bounded in bytes and in time.
 
+pub(super) mod merged;
+
 use std::{
     collections::HashMap,
     time::{Duration, Instant},

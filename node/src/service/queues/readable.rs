@@ -2,10 +2,10 @@
 //!
 //! Invariant: a page's token is the name of one of its own queues, so it reveals no other.
 
-use lockstep_model::{Answer, MetaAnswer, MetaQuery, Query, ShardId, page::MAX_PAGE, rule::What};
+use lockstep_model::{page::MAX_PAGE, rule::What};
 use lockstep_proto::queue::v1 as pb;
 
-use super::{convert, service::described};
+use super::{convert, listing, service::described};
 use crate::{auth::Access, cluster::router::Router, error::fault::Fault};
 
 pub(super) async fn list(
@@ -15,23 +15,16 @@ pub(super) async fn list(
     after: &str,
     limit: usize,
 ) -> Result<pb::ListQueuesResponse, Fault> {
-    let mut after = match after {
-        "" => None,
-        name => Some(convert::name("page_token", name)?),
-    };
+    let mut after = after.to_owned();
     let mut found = pb::ListQueuesResponse::default();
+    // What cannot begin a name matches nothing.
+    if !prefix.is_empty() && convert::name("prefix", prefix).is_err() {
+        return Ok(found);
+    }
     loop {
-        let query = Query::Meta(MetaQuery::Queues {
-            after,
-            limit: MAX_PAGE,
-        });
-        let Answer::Meta(MetaAnswer::Queues(page)) = router.query(ShardId::META, query).await?
-        else {
-            return Ok(found);
-        };
-        for record in &page.rows {
-            let name = record.name.as_str();
-            if !name.starts_with(prefix) || !access.may_see(&What::Name(name.as_bytes())) {
+        let page = listing::page(router, prefix, &after, MAX_PAGE).await?;
+        for record in &page.records {
+            if !access.may_see(&What::Name(record.name.as_str().as_bytes())) {
                 continue;
             }
             if let Some(last) = found.queues.last().filter(|_| found.queues.len() >= limit) {
@@ -40,9 +33,9 @@ pub(super) async fn list(
             }
             found.queues.push(described(router, record).await?);
         }
-        let Some(last) = page.rows.last().filter(|_| page.more) else {
+        if page.next.is_empty() {
             return Ok(found);
-        };
-        after = Some(last.name.clone());
+        }
+        after = page.next;
     }
 }

@@ -34,6 +34,7 @@ use super::{
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
+    service::connected::{Client, Listed},
 };
 
 /// Longest wait for a first message, as in Amazon SQS: below the idle limits of proxies.
@@ -76,6 +77,8 @@ struct Receiver {
     opened: Instant,
     /// It has at most so many leases in any partition. Callers settle at any node, so only the partitions know better.
     leased: u32,
+    /// Its latest caller.
+    listed: Option<Listed>,
 }
 
 type Received = Result<Vec<pb::Delivery>, Fault>;
@@ -88,11 +91,14 @@ impl Receivers {
     pub async fn receive(
         self: &Arc<Self>,
         router: &Arc<Router>,
+        client: &Client,
         queue: Arc<Queue>,
         most: u32,
         wait: Millis,
     ) -> Received {
+        let id = queue.record.queue;
         let mut receiver = self.borrow(router, queue);
+        receiver.listed = Some(client.list(id, receiver.consumer.id, receiver.opened, None));
         let (receivers, router) = (Arc::clone(self), Arc::clone(router));
         let (mut answer, answered) = oneshot::channel();
         // A task, so that a cancelled call does not take its consumer and its messages with it.
@@ -131,6 +137,7 @@ impl Receivers {
             consumer: Consumer::open(router, queue, id, 0, Luggage::default()),
             opened: Instant::now(),
             leased: 0,
+            listed: None,
         }
     }
 

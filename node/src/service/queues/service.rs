@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use lockstep_model::{
-    Answer, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Millis, Query, QueueCommand, QueueReply,
-    Reply, ShardId, ShardTime,
+    MetaCommand, MetaReply, Millis, QueueCommand, QueueReply, Reply, ShardId, ShardTime,
     meta::{MAX_MANAGER_BYTES, QueueRecord},
     queue::{
         command::MAX_MESSAGES,
@@ -22,11 +21,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::{
-    convert,
+    census, convert,
     dead_letters::{self, Action, Tally},
     definitions::{self, Definitions, Queue, is_gone, view},
-    deletion,
-    peek::Peek,
+    deletion, listing,
+    peek::{Peek, merged},
     publish::{Publisher, failure},
     receipt::is_any_later,
     receive::{MAX_WAIT, Receivers},
@@ -293,31 +292,40 @@ impl QueueServer {
         request: pb::ListQueuesRequest,
     ) -> Result<pb::ListQueuesResponse, Fault> {
         let limit = convert::limit("page_size", request.page_size, 100)?;
-        let after = match request.page_token.as_str() {
-            "" => None,
-            token => Some(convert::name("page_token", token)?),
-        };
         let router = self.entry.router()?;
-        let query = Query::Meta(MetaQuery::Queues { after, limit });
-        let answer = router.query(ShardId::META, query).await;
-        let Answer::Meta(MetaAnswer::Queues(page)) = answer? else {
-            return Ok(pb::ListQueuesResponse::default());
-        };
-        let name_of = |id: QueueId| page.rows.iter().find(|row| row.queue == id);
-        let mut queues = Vec::with_capacity(page.rows.len());
-        for record in &page.rows {
+        let page = listing::page(&router, &request.prefix, &request.page_token, limit).await?;
+        let name_of = |id: QueueId| page.records.iter().find(|row| row.queue == id);
+        let mut queues = Vec::with_capacity(page.records.len());
+        for record in &page.records {
             let dead_letter = record.definition.dead_letter.and_then(name_of);
             queues.push(match dead_letter {
                 Some(other) => convert::queue(record, Some(other.name.clone())),
                 None => described(&router, record).await?,
             });
         }
-        let last = page.rows.last().filter(|_| page.more);
-        let next = last.map(|record| record.name.as_str().to_owned());
         Ok(pb::ListQueuesResponse {
             queues,
-            next_page_token: next.unwrap_or_default(),
+            next_page_token: page.next,
         })
+    }
+
+    pub(super) async fn list_consumers(
+        &self,
+        _: &Call,
+        request: pb::ListConsumersRequest,
+    ) -> Result<pb::ListConsumersResponse, Fault> {
+        let limit = convert::limit("limit", request.limit, 100)?;
+        let (router, queue) = self.look_up(&request.queue).await?;
+        census::consumers(&router, self.entry.connected(), &queue, limit).await
+    }
+
+    pub(super) async fn peek_queue(
+        &self,
+        _: &Call,
+        request: pb::PeekQueueRequest,
+    ) -> Result<pb::PeekQueueResponse, Fault> {
+        let (router, queue) = self.look_up(&request.queue).await?;
+        merged::page(&router, &queue, &request).await
     }
 
     pub(super) async fn publish(
@@ -361,13 +369,14 @@ impl QueueServer {
         let access = call.access().clone();
         let router = self.entry.router()?;
         let (queues, stop) = (Arc::clone(&self.queues), self.stop.child_token());
-        let answers = stream::serve(router, access, queues, request, stop);
+        let client = self.entry.connected().client(call.caller());
+        let answers = stream::serve(router, (access, client), queues, request, stop);
         Ok(answers)
     }
 
     pub(super) async fn receive(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::ReceiveRequest,
     ) -> Result<pb::ReceiveResponse, Fault> {
         let most = convert::limit("max_messages", request.max_messages, 1)?;
@@ -377,7 +386,8 @@ impl QueueServer {
         }
         let (router, queue) = self.find(&request.queue).await?;
         let wait = Millis(request.wait_ms);
-        let receive = |queue| self.receivers.receive(&router, queue, most, wait);
+        let client = self.entry.connected().client(call.caller());
+        let receive = |queue| self.receivers.receive(&router, &client, queue, most, wait);
         let mut received = receive(Arc::clone(&queue)).await;
         if received.as_ref().is_err_and(is_gone)
             && let Some(next) = self.queues.successor(&router, &queue).await?

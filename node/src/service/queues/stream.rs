@@ -29,6 +29,7 @@ use crate::{
     auth::{Access, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
+    service::connected::{Client, Listed},
 };
 
 /// Answers that wait for the connection.
@@ -62,7 +63,7 @@ struct Done {
 #[must_use]
 pub fn serve(
     router: Arc<Router>,
-    access: Access,
+    (access, client): (Access, Client),
     queues: Arc<Definitions>,
     mut requests: Streaming<pb::ConsumeRequest>,
     stop: CancellationToken,
@@ -76,6 +77,8 @@ pub fn serve(
                 queues: &queues,
                 access: &access,
                 answers: &answers,
+                client: &client,
+                listed: list(&client, &consumer),
                 can_return,
                 heard: Instant::now(),
                 lease: Duration::from_millis(consumer.queue.record.definition.visibility.0),
@@ -89,6 +92,11 @@ pub fn serve(
         }
     });
     ReceiverStream::new(outgoing)
+}
+
+fn list(client: &Client, consumer: &Consumer) -> Listed {
+    let (queue, now) = (consumer.queue.record.queue, std::time::Instant::now());
+    client.list(queue, consumer.id, now, Some(consumer.window()))
 }
 
 /// The consumer, and whether its client has named it, so as to come back on another stream.
@@ -170,6 +178,8 @@ struct Session<'a> {
     access: &'a Access,
     answers: &'a Answer,
     consumer: Consumer,
+    client: &'a Client,
+    listed: Listed,
     can_return: bool,
     /// When the client last said something.
     heard: Instant,
@@ -260,6 +270,7 @@ impl Session<'_> {
         let queue = self.queues.successor(self.router, &self.consumer.queue);
         let queue = queue.await?.ok_or(fault)?;
         self.consumer = self.consumer.turn_to(self.router, queue);
+        self.listed = list(self.client, &self.consumer);
         answer(self.answers, self.opened()).await;
         Ok(())
     }
@@ -267,7 +278,10 @@ impl Session<'_> {
     fn carry_out(&mut self, request: pb::ConsumeRequest) -> Result<(), Fault> {
         self.heard = Instant::now();
         match request.request {
-            Some(Request::Credit(to)) => self.consumer.resize(credit("credit", to.credit)?),
+            Some(Request::Credit(to)) => {
+                self.consumer.resize(credit("credit", to.credit)?);
+                self.listed.set_prefetch(to.credit);
+            }
             Some(Request::Settle(request)) => {
                 // A settlement may ask for no answer, and only answers make the stream check its right.
                 let name = self.consumer.queue.record.name.as_str();

@@ -25,11 +25,16 @@ const LOOKS: usize = 32;
 const MAX_SHOWN: usize = 60;
 
 /// Lists queues, and what they hold.
-pub(super) async fn list(client: &Client, limit: u32, output: &Output) -> Result<(), Failure> {
+pub(super) async fn list(
+    client: &Client,
+    prefix: &str,
+    limit: u32,
+    output: &Output,
+) -> Result<(), Failure> {
     let queues = client.queues();
     let page = |rows, token: String| {
         let queues = queues.clone();
-        async move { queues.list(rows, &token).await }
+        async move { queues.list_prefix(prefix, rows, &token).await }
     };
     let (listed, truncated) = collect(limit, page).await?;
     let mut found = Vec::with_capacity(listed.len());
@@ -73,7 +78,7 @@ pub(super) async fn list(client: &Client, limit: u32, output: &Output) -> Result
                 table.row(cells(queue));
             }
             output.write(&table.render(output.has_colour()))?;
-            if found.is_empty() {
+            if found.is_empty() && prefix.is_empty() {
                 output.progress("there is no queue: `queue create NAME` makes one");
             }
         }

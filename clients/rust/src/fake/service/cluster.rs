@@ -27,6 +27,7 @@ impl Node {
             disk_free_bytes: 0,
             disk_total_bytes: 0,
             security: None,
+            resources: None,
             cluster_versions: Some(cluster::ClusterVersionRange { min: 2, max: 3 }),
             shards_led: u32::try_from(led(node.node_id)).unwrap_or(u32::MAX),
             shards_held: u32::try_from(placement.shards.len()).unwrap_or(u32::MAX),

@@ -263,6 +263,7 @@ async fn questions(client: &mut Client, findings: &mut Findings) {
         let request = pb::ListQueuesRequest {
             page_size,
             page_token,
+            prefix: String::new(),
         };
         findings.check(
             &format!("{request:?}"),

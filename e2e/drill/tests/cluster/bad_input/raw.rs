@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 67] = [
+pub(crate) const CLIENT_METHODS: [&str; 69] = [
     "/lockstep.lock.v1.LockService/Sessions",
     "/lockstep.auth.v1.AuthService/PutUser",
     "/lockstep.auth.v1.AuthService/DeleteUser",
@@ -57,6 +57,8 @@ pub(crate) const CLIENT_METHODS: [&str; 67] = [
     "/lockstep.queue.v1.QueueService/Receive",
     "/lockstep.queue.v1.QueueService/Settle",
     "/lockstep.queue.v1.QueueService/Peek",
+    "/lockstep.queue.v1.QueueService/PeekQueue",
+    "/lockstep.queue.v1.QueueService/ListConsumers",
     "/lockstep.queue.v1.QueueService/Purge",
     "/lockstep.queue.v1.QueueService/Redrive",
     "/lockstep.queue.v1.QueueService/RedriveDeadLetter",

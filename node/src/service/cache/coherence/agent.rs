@@ -373,7 +373,7 @@ impl Agent {
     /// What it has. Looks at every line.
     #[must_use]
     pub fn holding(&self) -> Holding {
-        let mut holding = Holding::default();
+        let mut holding = self.holding_without_lines();
         for segment in &self.segments {
             let segment = segment.read();
             for slot in segment.slots() {
@@ -381,6 +381,16 @@ impl Agent {
                     holding.add(slot.mesi(now(), &lease.read().link), slot.bytes());
                 }
             }
+        }
+        holding
+    }
+
+    /// Only the hits and the bytes of [`Self::holding`], which cost nothing.
+    #[must_use]
+    pub fn holding_without_lines(&self) -> Holding {
+        let mut holding = Holding::default();
+        for segment in &self.segments {
+            let segment = segment.read();
             holding.hits_exclusive += segment.hits.exclusive.load(Ordering::Relaxed);
             holding.hits_shared += segment.hits.shared.load(Ordering::Relaxed);
         }

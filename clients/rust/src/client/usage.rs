@@ -1,0 +1,66 @@
+//! How much memory and disk each node uses.
+//!
+//! Invariant: what a node did not report is none, never zero.
+
+use lockstep_proto::cluster::v1::{GetStatusRequest, NodeStatus};
+
+use super::Client;
+use crate::{error::RequestError, placement::Key};
+
+/// A node's memory and disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeUsage {
+    /// The node's name.
+    pub name: String,
+    /// None if it did not answer, or runs an earlier release.
+    pub memory: Option<Usage>,
+    /// Of its data volume. None if it did not answer.
+    pub disk: Option<Usage>,
+}
+
+/// Bytes in use, against their limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Usage {
+    /// In use.
+    pub used: u64,
+    /// Above this the node starts to refuse writes.
+    pub watermark: Option<u64>,
+    /// All that there is.
+    pub limit: Option<u64>,
+}
+
+impl Client {
+    /// The memory and disk of every node.
+    ///
+    /// # Errors
+    /// If no node answers.
+    pub async fn node_usage(&self) -> Result<Vec<NodeUsage>, RequestError> {
+        let response = self
+            .call(&Key::Any, |address| {
+                let mut service = self.channels().cluster(&address);
+                async move { service.get_status(GetStatusRequest {}).await }
+            })
+            .await?;
+        Ok(response.into_inner().nodes.into_iter().map(usage).collect())
+    }
+}
+
+fn usage(node: NodeStatus) -> NodeUsage {
+    let known = |bytes: u64| Some(bytes).filter(|bytes| *bytes > 0);
+    let resources = node.resources.as_ref();
+    NodeUsage {
+        memory: resources.map(|of| Usage {
+            used: of.memory_bytes,
+            watermark: known(of.memory_watermark_bytes),
+            limit: known(of.memory_limit_bytes),
+        }),
+        disk: known(node.disk_total_bytes).map(|total| Usage {
+            used: total.saturating_sub(node.disk_free_bytes),
+            watermark: resources.map(|of| total.saturating_sub(of.disk_min_free_bytes)),
+            limit: Some(total),
+        }),
+        name: node.name,
+    }
+}
