@@ -196,6 +196,10 @@ node-modules:
 test-console: chromium node-modules python-environment ## Test the web console in a browser; after `make build`, on a real cluster too
 	@$(SUITES) console $(ARGS)
 
+.PHONY: bench-console
+bench-console: build chromium node-modules ## Time each page of the console with 10,000 queues and a million keys (ARGS="--queues 500 --keys 10000")
+	@LOCKSTEP_BIN='$(BIN)' node node/console/tests/bench.js $(ARGS)
+
 check-model: setup ## Explore every order of events in small clusters, about 8 minutes (ARGS=--quick: two)
 	$(ONLY) --bin lockstep-check
 	@'$(BIN)/lockstep-check' $(ARGS)

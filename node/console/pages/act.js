@@ -1,16 +1,48 @@
-// Changes: each shows the line for `lockstepctl` that does the same, and asks for the name where something is lost.
+// Changes: each shows the `lockstepctl` command that does the same, and asks for the name where data is lost.
 
 import { html, useEffect, useRef, useState } from './view.js';
 import { isSignedIn } from './calls.js';
 import { Command, Sign } from './elements.js';
+import { reloadAll } from './live.js';
 
-/** The buttons for changes: only for whoever says who he is. The node decides whether he may. */
+/** A longer command would bury the dialog's buttons. */
+const MAX_LINE = 600;
+
+/** Buttons for changes, for signed-in users only. The node checks their rights. */
 export const Actions = ({ children }) => isSignedIn() && html`<div class="actions">${children}</div>`;
 
-/** What was asked, until it is answered or left. */
-function Question({ act, close }) {
+/** Stands in for what only signed-in users get. */
+export const NeedsSignIn = ({ what }) =>
+  html`<p class="quiet">To ${what} here, turn on authentication (<code>auth_dir</code>). Without it, use <code>lockstepctl</code>.</p>`;
+
+function Field({ field, value, set }) {
+  const { label, hint, options, rows, required } = field;
+  const typed = { value, required, autocomplete: 'off', spellcheck: false, onInput: (event) => set(event.target.value) };
+  if (typeof value === 'boolean') {
+    return html`<label class="check"><input type="checkbox" checked=${value} onChange=${(event) => set(event.target.checked)} />${label}</label>`;
+  }
+  const input = options
+    ? html`<select value=${value} onChange=${(event) => set(event.target.value)}>${options.map(([one, words]) => html`<option value=${one}>${words}</option>`)}</select>`
+    : rows
+      ? html`<textarea rows=${rows} ...${typed} />`
+      : html`<input placeholder=${hint} ...${typed} />`;
+  return html`<label class=${rows || field.wide ? 'wide' : ''}><span>${label}</span>${input}</label>`;
+}
+
+/** No command while the input is invalid: submitting says why. */
+function lineOf({ line }, values) {
+  try {
+    return typeof line === 'function' ? line(values) : line;
+  } catch {
+    return undefined;
+  }
+}
+
+function Dialog({ act, close }) {
   const box = useRef();
   const last = useRef();
+  const { fields = [] } = act;
+  const [values, setValues] = useState(() => Object.fromEntries(fields.map(({ name, value = '' }) => [name, value])));
   const [typed, type] = useState('');
   const [is, set] = useState({});
   useEffect(() => box.current.showModal(), []);
@@ -19,37 +51,45 @@ function Question({ act, close }) {
     event.preventDefault();
     set({ busy: true });
     try {
-      set({ done: (await act.run(new FormData(event.target))) ?? 'Done.' });
+      set({ done: (await act.run(values)) ?? 'Done.' });
     } catch (fault) {
       set({ refused: `${fault.message}.` });
     }
   };
-  const line = typeof act.line === 'function' ? act.line(is.input ?? '') : act.line;
-  return html`<dialog ref=${box} onClose=${close} aria-labelledby="question">
+  const closed = () => {
+    close();
+    if (is.done && act.next) location.hash = act.next(values);
+    if (is.done) reloadAll();
+  };
+  const line = lineOf(act, values);
+  return html`<dialog ref=${box} onClose=${closed} aria-labelledby="question">
     <form onSubmit=${run}>
       <h2 id="question">${act.title}</h2>
       ${act.words && html`<p>${act.words}</p>`}
-      ${act.input &&
-      html`<label><span>${act.input}</span><textarea name="input" rows="4" maxlength="30000" required onInput=${(event) => set({ input: event.target.value })} /></label>`}
+      ${fields.length > 0 &&
+      html`<fieldset disabled=${Boolean(is.done)}>
+        ${fields.map((field) => html`<${Field} field=${field} value=${values[field.name]} set=${(value) => setValues((all) => ({ ...all, [field.name]: value }))} />`)}
+      </fieldset>`}
       ${act.name &&
-      html`<label><span>Type <strong>${act.name}</strong> to go on</span><input value=${typed} onInput=${(event) => type(event.target.value)} autocomplete="off" spellcheck="false" /></label>`}
-      <p>The same in a shell: <${Command} line=${line} /></p>
+      html`<label><span>Type <strong>${act.name}</strong> to confirm</span><input value=${typed} onInput=${(event) => type(event.target.value)} autocomplete="off" spellcheck="false" /></label>`}
+      ${line && line.length <= MAX_LINE && html`<p>From a shell: <${Command} line=${line} /></p>`}
       <p role="status">${is.done}${is.refused && html`<span class="problem"><${Sign} level="warning" /><span>${is.refused}</span></span>`}</p>
       <div class="actions">
-        ${!is.done && html`<button class=${act.name ? 'danger' : 'main'} disabled=${is.busy || (act.name && typed !== act.name)}>${act.label}</button>`}
-        <button type="button" ref=${last} onClick=${() => box.current.close()}>${is.done ? 'Close' : 'Cancel'}</button>
+        ${!is.done && html`<button class=${act.name || act.destroys ? 'danger' : 'main'} disabled=${is.busy || (act.name && typed !== act.name)}>${act.submit ?? act.label}</button>`}
+        <button type="button" ref=${last} autofocus=${act.destroys} onClick=${() => box.current.close()}>${is.done ? 'Close' : 'Cancel'}</button>
       </div>
     </form>
   </dialog>`;
 }
 
 /**
- * A button for one change. `act`: its `label`, the `title` of the question, `words` about what it does, the `line` for the
- * shell, `run`, and if need be `input`, what to ask for, or the `name` that must be typed.
+ * A button for one change. `act` has its `label`, the dialog's `title` and `words`, the shell's `line`, and `run`. Optional:
+ * `fields` to fill in, whose values go to `line`, `run` and `next`; the `name` to type, or `destroys` for a single item;
+ * the `submit` button's text; the address to go to `next`.
  */
 export function Act({ act }) {
-  // As it was when the button was pressed: an open question must not turn into its opposite.
+  // As it was at the click: an open dialog must not turn into its opposite, nor a form overwrite a newer revision.
   const [asked, set] = useState();
   return html`<button type="button" onClick=${() => set(act)}>${act.label}…</button>
-    ${asked && html`<${Question} act=${act.label === asked.label ? act : asked} close=${() => set(undefined)} />`}`;
+    ${asked && html`<${Dialog} act=${act.label === asked.label && !act.fields ? act : asked} close=${() => set(undefined)} />`}`;
 }

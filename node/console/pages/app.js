@@ -13,13 +13,17 @@ import { Locks } from './locks.js';
 import { Health, Overview } from './overview.js';
 import { Queues } from './queues.js';
 import { to, useRoute } from './route.js';
+import { Sessions } from './sessions.js';
 import { SignIn } from './signin.js';
 import { useStatus } from './status.js';
+import { Topics } from './topics.js';
 
 const PAGES = [
   ['overview', 'Overview'],
   ['locks', 'Locks'],
+  ['sessions', 'Sessions'],
   ['queues', 'Queues'],
+  ['topics', 'Topics'],
   ['cache', 'Cache'],
   ['cluster', 'Cluster'],
 ];
@@ -31,11 +35,11 @@ const CALLER_MS = 30_000;
 function findingsOf(seen) {
   const { data, fault } = seen;
   if (fault?.code === 'no_answer') {
-    const words = 'The node that served this page does not answer.';
-    return [{ level: 'down', words, advice: 'Open the console of another node, or start this one again; this page goes on by itself.' }];
+    const words = 'The node that served this page is not responding.';
+    return [{ level: 'down', words, advice: 'Open another node’s console, or restart this node. This page reconnects by itself.' }];
   }
   if (fault && !data) {
-    const label = fault.code === 'permission_denied' ? 'Refused' : 'Not serving';
+    const label = fault.code === 'permission_denied' ? 'Access denied' : 'Not serving';
     return [{ level: 'warning', label, words: `${fault.message}.` }];
   }
   return data ? health(data) : [];
@@ -57,19 +61,19 @@ const Head = ({ page, seen, findings, caller }) => html`
     </nav>
     ${findings.length > 0 &&
     html`<a class="chip" href=${to('overview')}><${Sign} level=${findings[0].level} />${inAWord(findings[0])}</a>`}
-    ${seen.data && html`<span class="by">as ${nameOf(seen.data.nodes, seen.data.answeredBy)} sees it</span>`}
+    ${seen.data && html`<span class="by">via ${nameOf(seen.data.nodes, seen.data.answeredBy)}</span>`}
     ${caller && html`<button type="button" onClick=${() => signOut().then(() => location.reload(), (fault) => alert(`You are still signed in: ${fault.message}.`))}>Sign out ${caller}</button>`}
   </header>
 `;
 
 /** What is shown of a page that needs the status while there is none. */
 const Unknown = ({ seen, findings, since }) =>
-  seen.fault ? html`<${Health} findings=${findings} since=${since} />` : html`<p class="loading">Asking the cluster …</p>`;
+  seen.fault ? html`<${Health} findings=${findings} since=${since} />` : html`<p class="loading">Loading…</p>`;
 
 function App() {
   const { page, at } = useRoute();
   const seen = useStatus();
-  const caller = useLive(whoAmI, seen.fault?.code, CALLER_MS).data;
+  const identity = useLive(whoAmI, seen.fault?.code, CALLER_MS);
   const changes = useRef(new Changes());
   const findings = findingsOf(seen);
   const since = useSince(findings[0]?.words);
@@ -88,15 +92,17 @@ function App() {
   const pages = {
     overview: () => (status ? html`<${Overview} status=${status} findings=${findings} since=${since} changes=${happened} />` : unknown),
     locks: () => html`<${Locks} at=${at} />`,
+    sessions: () => html`<${Sessions} at=${at} />`,
     queues: () => html`<${Queues} at=${at} />`,
+    topics: () => html`<${Topics} at=${at} />`,
     cache: () => html`<${CachePage} at=${at} />`,
     cluster: () => (status ? html`<${Problem} seen=${seen} /><${Cluster} status=${status} />` : unknown),
   };
   return html`
-    <${Head} page=${known[0]} seen=${seen} findings=${findings} caller=${caller} />
+    <${Head} page=${known[0]} seen=${seen} findings=${findings} caller=${identity.data} />
     <main id="main" tabindex="-1">
       <h1 class="hidden">${known[1]}</h1>
-      ${pages[known[0]]()}
+      ${(identity.at > 0 || identity.fault || known[0] === 'overview') && pages[known[0]]()}
     </main>
   `;
 }

@@ -1,67 +1,74 @@
-// What the cache does on this node, what namespaces hold, and who has a key.
+// The cache's namespaces, and what it does on this node.
 
 import { html, useRef } from './view.js';
+import { Act, Actions } from './act.js';
+import { WRITE_POLICY, createNamespace } from './cache_actions.js';
 import { cache } from './calls.js';
 import { Chart } from './chart.js';
-import { Details, Figure, Nothing, Problem, Table } from './elements.js';
-import { useLive } from './live.js';
+import { Figure, Nothing, Pager, Problem, Table, numbers } from './elements.js';
+import { ONCE, useLive } from './live.js';
+import { Namespace } from './namespace.js';
 import { to } from './route.js';
-import { bytes, constant, count, share, span, toBytes } from './words.js';
+import { bytes, constant, count, share, span } from './words.js';
 
 const PAGE_SIZE = 25;
 /** Each namespace is asked of every shard. */
 const SIZES_MS = 10_000;
-const STATES = ['modified', 'exclusive', 'shared', 'invalid'];
-
-const POLICIES = {
-  WRITE_POLICY_BACK_LOCAL: 'back, answered before it is committed',
-  WRITE_POLICY_THROUGH: 'through',
-};
+const STATES = [
+  ['modified', 'only this node has it, with an uncommitted write'],
+  ['exclusive', 'only this node has it, and it is committed'],
+  ['shared', 'other nodes may have it too'],
+  ['invalid', 'the copy cannot be used now'],
+];
 
 function whenFull({ maxBytes = '0', eviction }) {
   if (maxBytes === '0') return 'no limit';
-  return `${eviction === 'EVICTION_LRU' ? 'evicts (LRU)' : 'refuses'} at ${bytes(maxBytes)} a shard`;
+  return `${eviction === 'EVICTION_LRU' ? 'evicts (LRU)' : 'rejects writes'} at ${bytes(maxBytes)} per shard`;
 }
 
-function Activity({ seen }) {
+/** On request only: the node has to look at every key in its memory. */
+function States() {
+  const seen = useLive((signal) => cache('GetActivity', {}, signal), '', ONCE);
+  if (!seen.data) return html`<${Problem} seen=${seen} />`;
+  const lines = Object.fromEntries(seen.data.lines.map((line) => [constant(line.state, 'LINE_STATE_'), Number(line.keys)]));
+  const total = STATES.reduce((sum, [state]) => sum + (lines[state] ?? 0), 0);
+  return html`<${Table} caption="Keys by MESI state" columns=${['MESI state', ...numbers('Keys', 'Share'), 'Meaning']}>
+    ${STATES.map(
+      ([state, meaning]) => html`<tr>
+        <th scope="row">${state}</th>
+        <td class="number">${count(lines[state] ?? 0)}</td>
+        <td class="number">${share(lines[state] ?? 0, total)}</td>
+        <td>${meaning}</td>
+      </tr>`,
+    )}
+  <//>`;
+}
+
+function Activity({ at }) {
+  const seen = useLive((signal) => cache('GetActivity', { countersOnly: true }, signal));
   const before = useRef();
   const of = seen.data;
-  if (!of) return null;
+  if (!of) return html`<${Problem} seen=${seen} />`;
   if (before.current?.of !== of) before.current = { of, last: before.current?.of };
   const { last } = before.current;
   const [hits, misses] = [Number(of.hits), Number(of.misses)];
   const lately = last && [hits - Number(last.hits), misses - Number(last.misses)];
-  const lines = Object.fromEntries(of.lines.map((line) => [constant(line.state, 'LINE_STATE_'), Number(line.keys)]));
-  const total = STATES.reduce((sum, state) => sum + (lines[state] ?? 0), 0);
   return html`
-    <h2>In the memory of ${of.node}</h2>
+    <h2>Local cache of ${of.node}</h2>
+    <${Problem} seen=${seen} />
     <dl class="figures">
-      <${Figure} name="Answered from memory" value=${share(hits, hits + misses)} note=${lately && lately[0] + lately[1] > 0 && `${share(lately[0], lately[0] + lately[1])} just now`} />
-      <${Figure} name="Reads from memory" value=${count(hits)} />
-      <${Figure} name="Asked another node" value=${count(misses)} />
+      <${Figure} name="Hit rate" value=${share(hits, hits + misses)} note=${lately && lately[0] + lately[1] > 0 && `${share(lately[0], lately[0] + lately[1])} now`} />
+      <${Figure} name="Hits" value=${count(hits)} />
+      <${Figure} name="Misses" value=${count(misses)} />
       <${Figure} name="Writes" value=${count(of.writes)} note=${`in ${count(of.writeBacks)} commits`} />
-      <${Figure} name="Taken back by others" value=${count(of.recalls)} />
-      <${Figure} name="Memory" value=${bytes(of.bytes)} note=${Number(of.evictions) > 0 && `${count(of.evictions)} keys made room`} />
+      <${Figure} name="Invalidations" value=${count(of.recalls)} />
+      <${Figure} name="Memory" value=${bytes(of.bytes)} note=${Number(of.evictions) > 0 && `${count(of.evictions)} evictions`} />
     </dl>
     <div class="charts">
-      <${Chart} title="Answers a second" counters at=${seen.at} lines=${{ 'from memory': hits, 'from another node': misses }} />
-      <${Chart} title="Changes a second" counters at=${seen.at} lines=${{ writes: Number(of.writes), 'taken back': Number(of.recalls) }} />
+      <${Chart} title="Lookups per second" counters at=${seen.at} lines=${{ hits, misses }} />
+      <${Chart} title="Changes per second" counters at=${seen.at} lines=${{ writes: Number(of.writes), invalidations: Number(of.recalls) }} />
     </div>
-    <${Table} caption="Keys by state" columns=${['State', { name: 'Keys', number: true }, { name: 'Share', number: true }, 'Meaning']}>
-      ${[
-        ['modified', 'this node has it alone, and a write is under way'],
-        ['exclusive', 'this node has it alone, and all is committed'],
-        ['shared', 'other nodes may read it too'],
-        ['invalid', 'a copy that may not be used at present'],
-      ].map(
-        ([state, meaning]) => html`<tr>
-          <th scope="row">${state}</th>
-          <td class="number">${count(lines[state] ?? 0)}</td>
-          <td class="number">${share(lines[state] ?? 0, total)}</td>
-          <td>${meaning}</td>
-        </tr>`,
-      )}
-    <//>
+    ${at.states ? html`<${States} />` : html`<p><a href=${to('cache', { ...at, states: 1 })}>Count keys by MESI state</a></p>`}
   `;
 }
 
@@ -73,76 +80,25 @@ function Namespaces({ at }) {
     return { ...page, sizes: await Promise.all(sizes) };
   };
   const seen = useLive(load, after, SIZES_MS);
-  const { namespaces = [], sizes = [], nextPageToken: next } = seen.data ?? {};
+  const { namespaces = [], sizes = [], nextPageToken } = seen.data ?? {};
   return html`
-    <h2>Namespaces</h2>
+    <div class="bar"><h2>Namespaces</h2><${Actions}><${Act} act=${createNamespace()} /><//></div>
     <${Problem} seen=${seen} />
-    <${Table} caption="Namespaces" columns=${['Namespace', { name: 'Keys', number: true }, { name: 'Size', number: true }, 'Writes go', 'Values live', 'When full']}>
-      ${seen.data && namespaces.length === 0 && html`<${Nothing} columns="6">There is no namespace. <code>lockstepctl cache ns create NAME</code> makes one.<//>`}
+    <${Table} caption="Namespaces" columns=${['Namespace', ...numbers('Keys', 'Size'), 'Write policy', 'Default TTL', 'When full']}>
+      ${seen.data && namespaces.length === 0 && html`<${Nothing} columns="6">No namespaces. Create one with <code>lockstepctl cache ns create NAME</code>.<//>`}
       ${namespaces.map(
         (one, place) => html`<tr key=${one.name}>
-          <th scope="row">${one.name}</th>
+          <th scope="row"><a href=${to('cache', { namespace: one.name })}>${one.name}</a></th>
           <td class="number">${sizes[place] ? count(sizes[place].keys) : '–'}</td>
           <td class="number">${sizes[place] ? bytes(sizes[place].bytes) : '–'}</td>
-          <td>${POLICIES[one.settings.writePolicy] ?? 'back'}</td>
-          <td>${one.settings.defaultTtlMs === '0' ? 'for ever' : span(one.settings.defaultTtlMs)}</td>
+          <td>${WRITE_POLICY.show(one.settings.writePolicy)}</td>
+          <td>${one.settings.defaultTtlMs === '0' ? 'none' : span(one.settings.defaultTtlMs)}</td>
           <td>${whenFull(one.settings)}</td>
         </tr>`,
       )}
     <//>
-    ${(after || next) &&
-    html`<nav class="pager" aria-label="Pages of namespaces">
-      ${after && html`<a href=${to('cache', { ...at, after: '' })}>First page</a>`}
-      ${next && html`<a href=${to('cache', { ...at, after: next })}>Next ${PAGE_SIZE}</a>`}
-    </nav>`}
+    <${Pager} label="Pages of namespaces" page="cache" at=${at} next=${nextPageToken} size=${PAGE_SIZE} />
   `;
 }
 
-/** Who has a key, and in which state. */
-function Key({ at }) {
-  const asked = { namespace: at.namespace, key: toBytes(at.key) };
-  const seen = useLive((signal) => cache('Inspect', asked, signal));
-  const of = seen.data;
-  const state = (name) => constant(name, 'LINE_STATE_') || '–';
-  return html`<${Details} title="${at.namespace} / ${at.key}" close=${to('cache', { after: at.after })}>
-    <${Problem} seen=${seen} />
-    ${of &&
-    html`<dl class="facts">
-        <dt>value</dt><dd>${of.hasValue ? bytes(of.valueBytes) : 'none'}</dd>
-        <dt>home</dt><dd>${of.home}, which leads shard ${of.shard}</dd>
-      </dl>
-      <${Table} caption="The key on each node" columns=${['Node', 'State', 'As its home has it']}>
-        ${of.lines.map((line) => html`<tr><th scope="row">${line.node}</th><td>${state(line.state)}</td><td>${state(line.directory)}</td></tr>`)}
-      <//>`}
-  <//>`;
-}
-
-function Finder({ at }) {
-  const find = (event) => {
-    event.preventDefault();
-    const form = new FormData(event.target);
-    location.hash = to('cache', { after: at.after, namespace: form.get('namespace'), key: form.get('key') });
-  };
-  return html`<form class="finder" onSubmit=${find}>
-    <h2>Who has a key?</h2>
-    <label><span>Namespace</span><input name="namespace" required maxlength="255" defaultValue=${at.namespace ?? ''} autocomplete="off" spellcheck="false" /></label>
-    <label><span>Key</span><input name="key" required maxlength="1024" defaultValue=${at.key ?? ''} autocomplete="off" spellcheck="false" /></label>
-    <button>Look</button>
-  </form>`;
-}
-
-export function CachePage({ at }) {
-  const seen = useLive((signal) => cache('GetActivity', {}, signal));
-  const chosen = at.namespace && at.key;
-  return html`
-    <div class=${chosen ? 'beside' : ''}>
-      <div>
-        <${Problem} seen=${seen} />
-        <${Activity} seen=${seen} />
-        <${Namespaces} at=${at} />
-        <${Finder} key=${`${at.namespace}/${at.key}`} at=${at} />
-      </div>
-      ${chosen && html`<${Key} key=${`${at.namespace}/${at.key}`} at=${at} />`}
-    </div>
-  `;
-}
+export const CachePage = ({ at }) => (at.namespace ? html`<${Namespace} key=${at.namespace} at=${at} />` : html`<${Namespaces} at=${at} /><${Activity} at=${at} />`);

@@ -3,7 +3,7 @@
 // Signing in trades the token for a cookie that no script can read; the page keeps no secret.
 
 /** Longer than the node itself waits for the cluster. */
-const PATIENCE_MS = 15_000;
+const TIMEOUT_MS = 15_000;
 
 let caller = '';
 /** How far this machine's clock is behind the node's. */
@@ -35,7 +35,7 @@ export const now = () => Date.now() + behindMs;
 /** Calls `name`, such as `lockstep.lock.v1.LockService/ListLocks`; its answer. */
 export async function call(name, message = {}, signal = undefined) {
   const headers = { 'content-type': 'application/json' };
-  const limit = AbortSignal.timeout(PATIENCE_MS);
+  const limit = AbortSignal.timeout(TIMEOUT_MS);
   let response;
   let answer;
   try {
@@ -47,7 +47,7 @@ export async function call(name, message = {}, signal = undefined) {
     });
     answer = JSON.parse((await response.text()) || '{}');
   } catch {
-    throw new Fault('no_answer', '', 'the node that served this page does not answer');
+    throw new Fault('no_answer', '', 'the node that served this page is not responding');
   }
   const date = Date.parse(response.headers.get('date') ?? '');
   // The header has no fractions of a second.
@@ -61,6 +61,11 @@ export const cluster = (method, message, signal) => call(`lockstep.cluster.v1.Cl
 export const sessionCall = (method, message, signal) => call(`lockstep.session.v1.SessionService/${method}`, message, signal);
 export const locks = (method, message, signal) => call(`lockstep.lock.v1.LockService/${method}`, message, signal);
 export const queues = (method, message, signal) => call(`lockstep.queue.v1.QueueService/${method}`, message, signal);
+export const topics = (method, message, signal) => call(`lockstep.queue.v1.TopicService/${method}`, message, signal);
 export const cache = (method, message, signal) => call(`lockstep.cache.v1.CacheService/${method}`, message, signal);
-/** A page of the table of what all queues hold. */
-export const holdings = (message, signal) => call('queues', message, signal);
+/** A page of queues by name, with their current depths. */
+export const queuePage = (message, signal) => call('queue-page', message, signal);
+/** Totals of all queues with a prefix, and a page of them in any order. May be some seconds old. */
+export const queueSummary = (message, signal) => call('queues', message, signal);
+/** The start of a cached value, with its type and TTL. */
+export const cachedValue = (message, signal) => call('value', message, signal);

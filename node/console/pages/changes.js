@@ -7,7 +7,7 @@ import { list } from './words.js';
 const MAX_CHANGES = 100;
 
 const stateOf = (node) =>
-  node.lifecycle === 'NODE_LIFECYCLE_LOST' ? 'was given up' : !node.reachable ? 'is away' : node.ready ? 'is ready' : 'is not ready';
+  node.lifecycle === 'NODE_LIFECYCLE_LOST' ? 'was declared lost' : !node.reachable ? 'is unreachable' : node.ready ? 'is ready' : 'is not ready';
 
 /** In words, what is different in the later of two statuses. */
 export function differences(before, after) {
@@ -21,6 +21,7 @@ export function differences(before, after) {
   for (const node of before.nodes) {
     if (!after.nodes.some((one) => one.nodeId === node.nodeId)) found.push(`${node.name} was removed`);
   }
+  if (before.clusterVersion !== after.clusterVersion) found.push(`cluster version raised to ${after.clusterVersion}`);
   // An end of a node moves many leads at once: one line for each new leader.
   const led = new Map();
   for (const shard of after.shards) {

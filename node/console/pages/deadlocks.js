@@ -1,4 +1,4 @@
-// Deadlocks that were broken last: circles of sessions, each of which waited for a lock that the next one held.
+// Deadlocks that were broken last: cycles of sessions, each of which waited for a lock that the next one held.
 
 import { html } from './view.js';
 import { locks } from './calls.js';
@@ -9,8 +9,8 @@ import { count, date, several } from './words.js';
 const PERIOD_MS = 5_000;
 const SHOWN = 10;
 
-/** The circle: a number for each session, an arrow to whom it waited for. The words beside it say the same. */
-function Circle({ length }) {
+/** The cycle: a number for each session, an arrow to whom it waited for. The words beside it say the same. */
+function Cycle({ length }) {
   const middle = 44;
   const far = 30;
   const place = (at, distance = far) => {
@@ -32,14 +32,14 @@ function Circle({ length }) {
 
 const Deadlock = ({ deadlock, name }) => html`
   <li>
-    <${Circle} length=${deadlock.cycle.length} />
+    <${Cycle} length=${deadlock.cycle.length} />
     <div>
       <h3>${date(deadlock.atMs)}</h3>
       <ol>
         ${deadlock.cycle.map((wait) => {
-          const gaveUp = wait.sessionId === deadlock.victimSessionId && wait.owner === deadlock.victimOwner && wait.name === deadlock.name;
+          const isVictim = wait.sessionId === deadlock.victimSessionId && wait.owner === deadlock.victimOwner && wait.name === deadlock.name;
           return html`<li>
-            ${name(wait.sessionId)} waited for <strong>${wait.name}</strong>, which ${name(wait.holderSessionId)} held${gaveUp && html`; <em>this wait was given up</em>`}
+            ${name(wait.sessionId)} waited for <strong>${wait.name}</strong>, held by ${name(wait.holderSessionId)}${isVictim && html`; <em>this wait was aborted</em>`}
           </li>`;
         })}
       </ol>
@@ -54,7 +54,7 @@ export function Deadlocks({ labels, who }) {
   return html`
     <h2>Deadlocks</h2>
     <${Problem} seen=${seen} />
-    ${seen.data && found.length === 0 && html`<p>There was none lately.</p>`}
+    ${seen.data && found.length === 0 && html`<p>No recent deadlocks.</p>`}
     ${found.length > 0 && html`<p>${several(Number(seen.data.count), 'deadlock')} so far${found.length > SHOWN ? `; the last ${count(SHOWN)}:` : ':'}</p>`}
     <ul class="deadlocks">
       ${found.slice(0, SHOWN).map((deadlock) => html`<${Deadlock} key=${`${deadlock.atMs} ${deadlock.name}`} deadlock=${deadlock} name=${name} />`)}

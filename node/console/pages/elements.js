@@ -1,8 +1,10 @@
 // What several pages are made of.
 
 import { useKeys } from './keys.js';
+import { reloadAll } from './live.js';
+import { to } from './route.js';
 import { html, useRef, useState } from './view.js';
-import { clock, span } from './words.js';
+import { bytes, clock, span } from './words.js';
 
 const SHAPES = {
   good: html`<circle cx="8" cy="8" r="7" /><path d="m4.8 8.3 2.2 2.2 4.2-4.6" />`,
@@ -38,7 +40,7 @@ export function Command({ line }) {
 export function Problem({ seen }) {
   if (!seen.fault) return null;
   const { code, message } = seen.fault;
-  const since = seen.at ? ` What you see is from ${clock(seen.at)}.` : '';
+  const since = seen.at ? ` Showing data from ${clock(seen.at)}.` : '';
   return html`<p class="problem"><${Sign} level=${code === 'permission_denied' ? 'busy' : 'warning'} /><span>${message}.${since}</span></p>`;
 }
 
@@ -53,11 +55,48 @@ export const Table = ({ caption, columns, children, class: name = '' }) => html`
   </div>
 `;
 
+/** Columns of numbers, for a `Table`. */
+export const numbers = (...names) => names.map((name) => ({ name, number: true }));
+
+/** Links to the first and the `next` page of a list whose position is `at.after`. */
+export const Pager = ({ label, page, at, next, size }) =>
+  (at.after || next) &&
+  html`<nav class="pager" aria-label=${label}>
+    ${at.after && html`<a href=${to(page, { ...at, after: '' })}>First page</a>`}
+    ${next && html`<a href=${to(page, { ...at, after: next })}>Next ${size}</a>`}
+  </nav>`;
+
+export const Refresh = () => html`<button type="button" onClick=${reloadAll}>Refresh</button>`;
+
+/** The heading of a page about one item, with the way `back` to its list. Esc goes there, unless the page `hasDetails`. */
+export function Title({ parent, back, name, tag, hasDetails, children }) {
+  useKeys((event) => {
+    if (event.key === 'Escape' && !hasDetails) location.hash = back;
+  }, `${back} ${hasDetails}`);
+  return html`<div class="bar">
+    <h2 class="title"><a href=${back}>${parent}</a> › ${name}${tag && html` <small class="tag">${tag}</small>`}</h2>
+    ${children}
+  </div>`;
+}
+
+/** Bytes `used` of a `total`, with a tick where the node starts to refuse writes. */
+export function Usage({ used, total, mark }) {
+  if (!(total > 0)) return used > 0 ? bytes(used) : '–';
+  const at = (value) => Math.min(100, (100 * value) / total).toFixed(1);
+  return html`<span class="usage" title=${mark > 0 ? `Writes are refused above ${bytes(mark)}` : undefined}>
+    <svg viewBox="0 0 100 12" preserveAspectRatio="none" aria-hidden="true">
+      <rect y="3" width="100" height="6" /><rect y="3" width=${at(used)} height="6" class=${mark > 0 && used > mark * 0.9 ? 'used warning' : 'used'} />
+      ${mark > 0 && html`<rect x=${at(mark) - 1} width="1.5" height="12" class="mark" />`}
+    </svg>
+    ${bytes(used)} of ${bytes(total)}
+  </span>`;
+}
+
 /** A row that says why there are no others. */
 export const Nothing = ({ columns, children }) => html`<tr class="nothing"><td colspan=${columns}>${children}</td></tr>`;
 
 /** A field that shows only names that begin with what is typed. The key / leads to it. */
-export function Prefix({ value, label, onChange }) {
+export function Prefix({ value, label, onChange, example = 'orders/' }) {
   const field = useRef();
   const waiting = useRef();
   // What is typed but not searched for yet: the page is drawn again every second, and must not take it away.
@@ -78,7 +117,7 @@ export function Prefix({ value, label, onChange }) {
   };
   return html`<label class="prefix"
     ><span>${label}</span
-    ><input ref=${field} type="search" value=${draft ?? value} onInput=${typed} autocomplete="off" spellcheck="false" placeholder="prefix, such as orders/" maxlength="512"
+    ><input ref=${field} type="search" value=${draft ?? value} onInput=${typed} autocomplete="off" spellcheck="false" placeholder="Filter by prefix, e.g. ${example}" maxlength="512"
   /></label>`;
 }
 

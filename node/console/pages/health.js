@@ -34,20 +34,20 @@ function unserved(status, away) {
   const found = [];
   if (stuck.length > 0) {
     const what = stuck.length === status.shards.length ? 'No shard has a majority' : of(stuck, 'no majority');
-    const why = away.length > 0 ? `, because ${list(away)} ${isAre(away.length, 'does', 'do')} not answer` : '';
+    const why = away.length > 0 ? `, because ${list(away)} ${isAre(away.length, 'is', 'are')} unreachable` : '';
     found.push({
       level: 'down',
       words: `${what}${why}.`,
       advice:
-        'Start the missing nodes with their data: nothing is lost. If they can never come back, the manual says how to ' +
-        'recover (docs/operate/operating.md, “When a majority is lost for good”).',
+        'Restart the missing nodes with their data, and nothing is lost. If they cannot come back, follow the recovery ' +
+        'steps (docs/operate/operating.md, “When a majority is lost for good”).',
     });
   }
   if (electing.length > 0) {
     found.push({
       level: 'warning',
       words: `${of(electing, 'no leader')}.`,
-      advice: 'An election takes about two seconds. If it lasts, the logs of the nodes say why.',
+      advice: 'An election takes about two seconds. If it takes longer, check the nodes’ logs.',
     });
   }
   return found;
@@ -60,12 +60,12 @@ function missing(status, away) {
     const { voters, there, has } = quorum(shard, isThere);
     return has && (there - 1) * 2 <= voters;
   });
-  const next = edge.length ? ` If one more fails, ${several(edge.length, 'shard')} may stop.` : '';
+  const next = edge.length ? ` If one more node fails, ${several(edge.length, 'shard')} may become unavailable.` : '';
   const one = away.length === 1;
   return {
     level: 'warning',
-    words: `${list(away)} ${one ? 'does' : 'do'} not answer. All shards are served.${next}`,
-    advice: one ? 'Start it again. If it will not come back, have its replicas replaced:' : 'Start them again.',
+    words: `${list(away)} ${one ? 'is' : 'are'} unreachable. All shards are available.${next}`,
+    advice: one ? 'Restart it. If it will not come back, replace it:' : 'Restart them.',
     command: one ? `lockstepctl node replace ${operand(away[0])}` : undefined,
   };
 }
@@ -74,22 +74,23 @@ function missing(status, away) {
 function ofNode(node) {
   if (node.lifecycle === 'NODE_LIFECYCLE_LOST') {
     return node.shardsPlaced > 0
-      ? [{ level: 'busy', words: `${node.name} was given up; ${several(node.shardsPlaced, 'replica')} of it are being replaced.` }]
+      ? [{ level: 'busy', words: `${node.name} was declared lost: ${several(node.shardsPlaced, 'replica')} left to replace.` }]
       : [];
   }
   const found = [];
   if (node.reachable && !node.ready) {
-    found.push({ level: 'warning', words: `${node.name} is not ready: ${node.notReady || 'it does not say why'}.` });
+    found.push({ level: 'warning', words: `${node.name} is not ready: ${node.notReady || 'no reason given'}.` });
   }
   if (node.diskLow) found.push({ level: 'warning', words: `${node.name}: ${node.diskLow}.` });
+  if (node.resources?.memoryLow) found.push({ level: 'warning', words: `${node.name}: ${node.resources.memoryLow}.` });
   if (node.lifecycle === 'NODE_LIFECYCLE_DRAINING') {
     found.push(
       node.shardsPlaced > 0
-        ? { level: 'busy', words: `${node.name} is being emptied: ${several(node.shardsPlaced, 'replica')} to go.` }
+        ? { level: 'busy', words: `${node.name} is draining: ${several(node.shardsPlaced, 'replica')} left.` }
         : {
             level: 'busy',
-            words: `${node.name} is empty.`,
-            advice: 'Stop it, and take it out of the cluster:',
+            words: `${node.name} is drained.`,
+            advice: 'Stop it, then remove it:',
             command: `lockstepctl node remove ${operand(node.name)}`,
           },
     );
@@ -126,17 +127,17 @@ export function health(status) {
   found.push(...nodes.flatMap(ofNode));
   // While nodes are away, replicas wait for them: that says nothing new.
   for (const obstacle of away.length > 0 ? [] : status.obstacles.slice(0, MAX_OBSTACLES)) {
-    found.push({ level: 'warning', words: `Replicas are not where they should be: ${obstacle}.` });
+    found.push({ level: 'warning', words: `Rebalancing is blocked: ${obstacle}.` });
   }
   const moving = moves(status);
   if (moving.length > 0) {
     const targets = [...new Set(moving.map((one) => nameOf(nodes, one.node)))];
-    found.push({ level: 'busy', words: `${several(moving.length, 'replica')} ${isAre(moving.length, 'is', 'are')} on the way to ${list(targets)}.` });
+    found.push({ level: 'busy', words: `${several(moving.length, 'replica')} ${isAre(moving.length, 'is', 'are')} moving to ${list(targets)}.` });
   }
   if (found.length === 0) {
     found.push({
       level: 'good',
-      words: `${nodes.length === 1 ? 'The only node is' : `All ${nodes.length} nodes are`} ready, and all ${several(shards.length, 'shard')} are served.`,
+      words: `${nodes.length === 1 ? 'The only node is' : `All ${nodes.length} nodes are`} ready, and all ${several(shards.length, 'shard')} are available.`,
     });
   }
   return found.sort((one, other) => LEVELS.indexOf(one.level) - LEVELS.indexOf(other.level));

@@ -4,6 +4,11 @@ import { useEffect, useState } from './view.js';
 
 /** How often what changes all the time is asked for. */
 export const PERIOD_MS = 2_000;
+/** As a period: load once, and again only at `reloadAll`. */
+export const ONCE = 0;
+
+/** Reloads everything on the page, as after a change. */
+export const reloadAll = () => dispatchEvent(new Event('reload'));
 
 /**
  * What `load` gives, renewed every `period` milliseconds after it came, and at once when `key` changes. Nothing is asked
@@ -11,6 +16,12 @@ export const PERIOD_MS = 2_000;
  */
 export function useLive(load, key = '', period = PERIOD_MS) {
   const [seen, show] = useState({ data: undefined, fault: undefined, at: 0 });
+  const [reloads, setReloads] = useState(0);
+  useEffect(() => {
+    const reload = () => setReloads((sum) => sum + 1);
+    addEventListener('reload', reload);
+    return () => removeEventListener('reload', reload);
+  }, []);
   useEffect(() => {
     const stop = new AbortController();
     let timer;
@@ -26,9 +37,10 @@ export function useLive(load, key = '', period = PERIOD_MS) {
       } catch (fault) {
         next = (last) => ({ ...last, fault });
       }
-      asking = false;
       if (stop.signal.aborted) return;
       show(next);
+      if (period === ONCE) return;
+      asking = false;
       timer = setTimeout(look, period);
     };
     look();
@@ -38,6 +50,6 @@ export function useLive(load, key = '', period = PERIOD_MS) {
       clearTimeout(timer);
       document.removeEventListener('visibilitychange', look);
     };
-  }, [key, period]);
+  }, [key, period, reloads]);
   return seen;
 }

@@ -1,16 +1,16 @@
 // The first page: is it healthy, if not what is wrong, and what to do.
 
 import { html } from './view.js';
-import { holdings } from './calls.js';
-import { Command, Figure, inAWord, Nothing, Sign, Table } from './elements.js';
+import { queueSummary } from './calls.js';
+import { Command, Figure, inAWord, Nothing, Sign, Table, Usage, numbers } from './elements.js';
 import { useLive } from './live.js';
 import { bytes, clock, count, several, span } from './words.js';
 
 const STATES = {
-  lost: ['down', 'given up'],
-  away: ['down', 'does not answer'],
+  lost: ['down', 'lost'],
+  away: ['down', 'unreachable'],
   unready: ['warning', 'not ready'],
-  draining: ['busy', 'being emptied'],
+  draining: ['busy', 'draining'],
   ready: ['good', 'ready'],
 };
 
@@ -24,6 +24,15 @@ function stateOf(node) {
 /** The most entries that a replica of the node is behind. */
 const lag = (status, node) =>
   Math.max(0, ...status.shards.flatMap((shard) => shard.replicas.filter((one) => one.nodeId === node.nodeId).map((one) => Number(one.lag))));
+
+/** Memory and disk, for `Usage`. A node of an earlier release reports no `resources`. */
+function usage({ resources: of = {}, diskTotalBytes, diskFreeBytes }) {
+  const total = Number(diskTotalBytes);
+  return {
+    memory: { used: Number(of.memoryBytes), total: Number(of.memoryLimitBytes), mark: Number(of.memoryWatermarkBytes) },
+    disk: { used: total - Number(diskFreeBytes), total, mark: total - Number(of.diskMinFreeBytes) },
+  };
+}
 
 /** The sentence. It is read out when it changes. */
 export const Health = ({ findings, since }) => {
@@ -48,10 +57,12 @@ const Nodes = ({ status }) => html`
   <h2>Nodes</h2>
   <${Table}
     caption="Nodes"
-    columns=${['Name', 'State', 'Zone', { name: 'Leads', number: true }, { name: 'Replicas', number: true }, { name: 'Entries behind', number: true }, 'Clients connect to', 'Version']}
+    class="nodes"
+    columns=${['Name', 'State', 'Zone', ...numbers('Leaders', 'Replicas', 'Lag'), 'Memory', 'Disk', 'Client address', 'Version']}
   >
     ${status.nodes.map((node) => {
       const [level, words] = stateOf(node);
+      const { memory, disk } = usage(node);
       return html`<tr key=${node.nodeId}>
         <th scope="row">${node.name}${node.nodeId === status.answeredBy && html` <small>this node</small>`}</th>
         <td><span class="state"><${Sign} level=${level} />${words}</span></td>
@@ -59,6 +70,8 @@ const Nodes = ({ status }) => html`
         <td class="number">${count(node.shardsLed)}</td>
         <td class="number">${count(node.shardsPlaced)}</td>
         <td class="number">${node.reachable ? count(lag(status, node)) : '–'}</td>
+        <td><${Usage} ...${memory} /></td>
+        <td><${Usage} ...${disk} /></td>
         <td class="code">${node.clientAddress}</td>
         <td>${node.version}</td>
       </tr>`;
@@ -67,7 +80,7 @@ const Nodes = ({ status }) => html`
 `;
 
 function Figures({ status, findings }) {
-  const seen = useLive((signal) => holdings({ rows: 0 }, signal));
+  const seen = useLive((signal) => queueSummary({}, signal));
   const ready = status.nodes.filter((node) => node.ready && node.reachable).length;
   const led = status.shards.filter((shard) => shard.leader !== '0').length;
   const full = status.shards.filter((shard) => shard.replicas.filter((one) => one.voter).length >= status.replicationFactor).length;
@@ -78,10 +91,11 @@ function Figures({ status, findings }) {
     <dl class="figures">
       <${Figure} name="Nodes ready" value="${ready} of ${status.nodes.length}" level=${ready < status.nodes.length && 'warning'} />
       <${Figure} name="Shards with a leader" value=${down ? '–' : `${led} of ${status.shards.length}`} level=${led < status.shards.length && 'warning'} />
-      <${Figure} name="Copies of each shard" value=${status.replicationFactor} note=${missing > 0 && `${several(missing, 'shard')} with fewer`} level=${missing > 0 && 'warning'} />
+      <${Figure} name="Replication factor" value=${status.replicationFactor} note=${missing > 0 && `${several(missing, 'shard')} under-replicated`} level=${missing > 0 && 'warning'} />
+      <${Figure} name="Cluster version" value=${status.clusterVersion} note=${status.availableClusterVersion > 0 && `${status.availableClusterVersion} available`} />
       <${Figure} name="Messages ready" value=${all ? count(all.ready) : '–'} note=${all && all.ready + all.delayed + all.inFlight > 0 && `oldest ${span(all.oldestAgeMs)}`} />
       <${Figure} name="Dead messages" value=${all ? count(all.dead) : '–'} level=${all?.dead > 0 && 'warning'} />
-      <${Figure} name="In queues" value=${all ? bytes(all.bytes) : '–'} />
+      <${Figure} name="Queue size" value=${all ? bytes(all.bytes) : '–'} />
     </dl>
   `;
 }
@@ -91,9 +105,9 @@ export function Overview({ status, findings, since, changes }) {
     <${Health} findings=${findings} since=${since} />
     <${Figures} status=${status} findings=${findings} />
     <${Nodes} status=${status} />
-    <h2>Changes since you opened this page</h2>
-    <${Table} caption="Changes since you opened this page" columns=${['Time', 'What']} class="narrow">
-      ${changes.length === 0 && html`<${Nothing} columns="2">Nothing has changed.<//>`}
+    <h2>Events since you opened this page</h2>
+    <${Table} caption="Events since you opened this page" columns=${['Time', 'Event']} class="narrow">
+      ${changes.length === 0 && html`<${Nothing} columns="2">No events.<//>`}
       ${changes.slice(0, 20).map((change) => html`<tr><td>${clock(change.at)}</td><td>${change.words}</td></tr>`)}
     <//>
   `;

@@ -20,7 +20,7 @@ function Expiry({ at }) {
 }
 
 const Protection = ({ of }) => html`
-  <td class=${of.certificateSubject && 'code'}>${of.certificateSubject || 'none: no TLS'}</td>
+  <td class=${of.certificateSubject && 'code'}>${of.certificateSubject || 'TLS is off'}</td>
   <td>${of.certificateSubject ? html`<${Expiry} at=${of.certificateExpiresAtMs} />` : '–'}</td>
   <td>${of.authenticates ? 'required' : 'off'}</td>
   <td>${of.encryptionKeyId ? `key ${of.encryptionKeyId}` : 'off'}</td>
@@ -46,7 +46,7 @@ const token = ({ id, expiresAtMs }) => (expiresAtMs === '0' ? id : `${id} until 
 /** Users or roles; `kind` is their command in `lockstepctl`. */
 const Listed = ({ caption, kind, columns, all, cells }) => html`<${Table} caption=${caption} columns=${columns}>
   ${all.slice(0, MAX_ROWS).map((one) => html`<tr key=${one.name}><th scope="row">${one.name}</th>${cells(one).map((of) => html`<${Lines} of=${of} />`)}</tr>`)}
-  ${all.length === 0 && html`<${Nothing} columns=${columns.length}>There is no ${kind}. <code>lockstepctl ${kind} add NAME</code> makes one.<//>`}
+  ${all.length === 0 && html`<${Nothing} columns=${columns.length}>No ${kind}s. Create one with <code>lockstepctl ${kind} add NAME</code>.<//>`}
   ${all.length > MAX_ROWS && html`<${Nothing} columns=${columns.length}><code>lockstepctl ${kind} ls</code> shows all ${count(all.length)}.<//>`}
 <//>`;
 
@@ -58,7 +58,7 @@ export function Users() {
     <h2>Users</h2>
     <${Problem} seen=${seen} />
     ${seen.data &&
-    html`<${Listed} caption="Users" kind="user" columns=${['User', 'Roles', 'Own rules', 'Tokens', 'Managed by']} all=${users} cells=${cells} />
+    html`<${Listed} caption="Users" kind="user" columns=${['User', 'Roles', 'Direct rules', 'Tokens', 'Managed by']} all=${users} cells=${cells} />
       <h2>Roles</h2>
       <${Listed} caption="Roles" kind="role" columns=${['Role', 'Rules']} all=${roles} cells=${(role) => [role.rules.map(rule)]} />`}
   `;

@@ -17,6 +17,6 @@ export function SignIn() {
       <button>Sign in</button>
     </form>
     ${fault && html`<p class="problem" role="alert"><${Sign} level="warning" /><span>${fault.message}.</span></p>`}
-    <p>You see what the rights of its owner allow. <code>lockstepctl token new NAME</code> makes a token.</p>
+    <p>You get the rights of the token’s user. Create a token with <code>lockstepctl token new NAME</code>.</p>
   </main>`;
 }

@@ -38,7 +38,7 @@ export function bytes(value) {
 }
 
 /** Part of a whole in percent; a dash if there is no whole. */
-export const share = (part, whole) => (whole > 0 ? `${((100 * part) / whole).toFixed(1)} %` : '–');
+export const share = (part, whole) => (whole > 0 ? `${((100 * part) / whole).toFixed(1)}%` : '–');
 
 /** `14:02:05` by this machine's clock. */
 export const clock = (at) => new Date(Number(at)).toLocaleTimeString('en-GB');
@@ -55,18 +55,56 @@ export const session = (id) => BigInt(id).toString(16).padStart(16, '0');
 /** The number of a session, of what `session` wrote. */
 export const sessionNumber = (text) => BigInt(`0x${text}`).toString();
 
-/** Protobuf's bytes as text; what is no text, in hexadecimal. */
-export function text(base64) {
-  const raw = Uint8Array.from(atob(base64 ?? ''), (sign) => sign.charCodeAt(0));
+/** Protobuf's JSON has bytes in base64. */
+export function fromBase64(base64) {
+  const binary = atob(base64 ?? '');
+  const raw = new Uint8Array(binary.length);
+  for (let at = 0; at < raw.length; at += 1) raw[at] = binary.charCodeAt(at);
+  return raw;
+}
+
+export const toBase64 = (raw) => btoa(Array.from(raw, (byte) => String.fromCharCode(byte)).join(''));
+
+export const hex = (raw, between = '') => Array.from(raw, (byte) => byte.toString(16).padStart(2, '0')).join(between);
+
+export function fromHex(words) {
+  const digits = words.replace(/\s/g, '');
+  if (/[^0-9a-f]/i.test(digits) || digits.length % 2) throw new Error('Write two hex digits for each byte');
+  return Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));
+}
+
+/** Bytes as text; nothing unless they are UTF-8 without control characters. If `isCut`, they may end inside a character. */
+export function asText(raw, isCut = false) {
+  if (raw.some((byte) => byte < 32 && ![9, 10, 13].includes(byte))) return undefined;
   try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(raw);
+    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(raw, { stream: isCut });
   } catch {
-    return `0x${Array.from(raw, (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
+    return undefined;
   }
 }
 
+/** Protobuf's bytes as text, or else in hex. */
+export const text = (base64) => asText(fromBase64(base64)) ?? `0x${hex(fromBase64(base64))}`;
+
 /** Text as protobuf's bytes. */
-export const toBytes = (words) => btoa(Array.from(new TextEncoder().encode(words), (byte) => String.fromCharCode(byte)).join(''));
+export const toBytes = (words) => toBase64(new TextEncoder().encode(words));
+
+const UNITS = { h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
+
+/** Milliseconds exactly, as `lockstepctl` takes them: `90s`, `2h`. */
+export function duration(milliseconds) {
+  if (Number(milliseconds) === 0) return '0s';
+  const [unit, size] = Object.entries(UNITS).find(([, one]) => milliseconds % one === 0);
+  return `${milliseconds / size}${unit}`;
+}
+
+/** The milliseconds in what `duration` writes, or in days; 0 for an empty text. */
+export function parseDuration(words, label) {
+  if (words.trim() === '') return '0';
+  const [, number, unit] = /^\s*(\d{1,12})\s*(ms|s|m|h|d)\s*$/.exec(words) ?? [];
+  if (!unit) throw new Error(`${label} must be a whole number with a unit, such as 500ms, 30s, 5m, 2h or 7d`);
+  return String(BigInt(number) * BigInt(UNITS[unit] ?? 24 * UNITS.h));
+}
 
 /** `LOCK_MODE_EXCLUSIVE` → `exclusive`. */
 export const constant = (name, prefix) => (name ?? '').replace(prefix, '').toLowerCase().replaceAll('_', ' ');

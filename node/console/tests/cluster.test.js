@@ -41,12 +41,15 @@ test('every page shows what lockstepctl made', { skip }, async () => {
   try {
     for (const [path, words] of [
       ['', 'All 3 nodes are ready'],
+      ['', 'iB of '],
       ['locks', 'orders/42'],
       ['locks?lock=orders/42', 'lockstepctl/'],
       ['queues', 'mails'],
-      ['queues?queue=mails', 'to all consumers'],
+      ['queues?queue=mails', 'No consumers'],
+      ['sessions', 'lockstepctl/'],
+      ['topics', 'No topics'],
       ['cache', 'flags'],
-      ['cache?namespace=flags&key=dark-mode', 'As its home has it'],
+      ['cache?namespace=flags&key=dark-mode', 'Directory state'],
       ['cluster', 'leader'],
     ]) {
       await page.goto(`${url}#/${path}`);
@@ -80,7 +83,11 @@ test('other sites get nothing', { skip }, async () => {
   assert.match(own.headers['content-security-policy'], /default-src 'self'.*frame-ancestors 'none'/);
   assert.equal((await ask({ ...json, host: 'rebound.example.com' })).answer.reason, 'OTHER_HOST');
   assert.equal((await ask({ 'content-type': 'text/plain' })).code, 400);
-  assert.equal((await ask(json, 'lockstep.queue.v1.QueueService/DeleteQueue')).answer.reason, 'NOT_OFFERED');
+  assert.equal((await ask({ ...json, 'sec-fetch-site': 'same-site' })).answer.reason, 'OTHER_HOST');
+  assert.equal((await ask(json, 'lockstep.auth.v1.AuthService/AddToken')).answer.reason, 'NOT_OFFERED');
+  for (const name of ['lockstep.queue.v1.QueueService/DeleteQueue', 'lockstep.queue.v1.QueueService/PeekQueue', 'lockstep.cache.v1.CacheService/Scan', 'value']) {
+    assert.equal((await ask(json, name)).answer.reason, 'CALLERS_UNKNOWN', name);
+  }
 });
 
 test('the sentence follows nodes that die, and the page loads without a majority', { skip }, async (test) => {
@@ -92,7 +99,7 @@ test('the sentence follows nodes that die, and the page loads without a majority
   await cluster.kill(2);
   const began = Date.now();
   // Within three seconds where nothing else runs.
-  await sentence.getByText('node-3 does not answer').waitFor({ timeout: 10_000 });
+  await sentence.getByText('node-3 is unreachable.').waitFor({ timeout: 10_000 });
   test.diagnostic(`seen after ${Date.now() - began} ms`);
   assert.deepEqual(asked.filter((one) => one.endsWith('GetStatus')), [], 'it came as an event');
   await cluster.kill(1);
@@ -140,7 +147,7 @@ test('ten thousand queues are listed at once', { skip }, async (test) => {
   };
   await Promise.all(Array.from({ length: agent.maxSockets }, create));
   agent.destroy();
-  // Nobody has looked at this node's queues, so it has to make the whole table.
+  // Nobody has looked at this node's queues, so it has no summary of them yet.
   const { page } = await open(browser, `${cluster.nodes[1].url}#/cluster`);
   await loaded(page);
   const took = await page.evaluate(async () => {
@@ -149,7 +156,7 @@ test('ten thousand queues are listed at once', { skip }, async (test) => {
     while (!document.querySelector('.pager, .problem')) await new Promise(requestAnimationFrame);
     return performance.now() - began;
   });
-  await page.getByText('1 to 50 of 10,000').waitFor();
+  await page.getByText('Queues10,000').waitFor();
   await page.close();
   test.diagnostic(`listed after ${Math.round(took)} ms`);
   // The goal is 200 ms where nothing else runs.

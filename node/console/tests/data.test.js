@@ -5,6 +5,8 @@ import { test } from 'node:test';
 
 import { perSecond, remember } from '../pages/history.js';
 import { patched } from '../pages/status.js';
+import { dump, indented } from '../pages/value.js';
+import { asText, duration, fromHex, parseDuration } from '../pages/words.js';
 
 test('a patch merges objects, replaces lists, removes nulls, and leaves the old status alone', () => {
   const before = Object.freeze({ kept: 1, gone: 2, list: [1, 2], inner: Object.freeze({ a: 1, b: 2 }) });
@@ -19,4 +21,24 @@ test('a history keeps five minutes, a second apart', () => {
 test('a counter that falls or is unknown leaves a gap', () => {
   const samples = [10, 30, 4, null, 50, 50].map((value, place) => ({ at: place * 2_000, values: [value] }));
   assert.deepEqual(perSecond(samples).flatMap((one) => one.values), [10, null, null, null, 0]);
+});
+
+test('only UTF-8 without control characters is text, and a cut may split a character', () => {
+  const of = (digits, isCut) => asText(fromHex(digits), isCut);
+  assert.deepEqual([of('61c3a9 0a'), of('efbbbf61'), of('61c3', true)], ['aé\n', '\ufeffa', 'a']);
+  assert.deepEqual([of('61c3'), of('6100'), of('1b5b324a')], [undefined, undefined, undefined]);
+  assert.throws(() => fromHex('abc'));
+  assert.equal(dump(fromHex('00417f')), `0000  ${'00 41 7f'.padEnd(47)}  .A.`);
+});
+
+test('indenting JSON changes no token', () => {
+  assert.equal(indented('{"a,{":[9007199254740993,1.0],"b\\"":{}}'), '{\n  "a,{": [\n    9007199254740993,\n    1.0\n  ],\n  "b\\"": {}\n}');
+  assert.deepEqual(['{"a":', '7'].map(indented), [undefined, undefined]);
+  assert.ok(indented(`${'['.repeat(2_000)}${']'.repeat(2_000)}`).length < 200_000);
+});
+
+test('a duration is read back as it was written', () => {
+  assert.deepEqual(['1500ms', '120s', ' 2 d', ''].map((words) => parseDuration(words, 'TTL')), ['1500', '120000', '172800000', '0']);
+  assert.deepEqual(['1500', '120000', '172800000'].map(duration), ['1500ms', '2m', '48h']);
+  for (const words of ['5', '-1s', '1.5h']) assert.throws(() => parseDuration(words, 'TTL'), /TTL must be/);
 });

@@ -10,6 +10,7 @@ const AUTH = 'lockstep.auth.v1.AuthService';
 const SESSION = 'lockstep.session.v1.SessionService';
 const LOCK = 'lockstep.lock.v1.LockService';
 const QUEUE = 'lockstep.queue.v1.QueueService';
+const TOPIC = 'lockstep.queue.v1.TopicService';
 const CACHE = 'lockstep.cache.v1.CacheService';
 
 /** What a call is refused with. */
@@ -28,6 +29,8 @@ const SESSIONS = [
   ['12648430', {}],
 ];
 
+const GIB = 2 ** 30;
+
 function node(id, changes = {}) {
   return {
     nodeId: String(id),
@@ -44,6 +47,15 @@ function node(id, changes = {}) {
     shardsPlaced: 9,
     notReady: '',
     diskLow: '',
+    diskTotalBytes: String(100 * GIB),
+    diskFreeBytes: String((69 - id) * GIB),
+    resources: {
+      memoryBytes: String(Math.round((2.1 + 0.3 * id) * GIB)),
+      memoryLimitBytes: String(8 * GIB),
+      memoryWatermarkBytes: String(5 * GIB),
+      memoryLow: '',
+      diskMinFreeBytes: String(2 * GIB),
+    },
     security: {
       certificateSubject: `spiffe://example.org/lockstep/demo/node/node-${id}`,
       certificateExpiresAtMs: String(NOW + (id === 3 ? 3.5 : 61.5) * 86_400_000),
@@ -72,6 +84,8 @@ function status(changes = {}) {
     obstacles: [],
     settled: true,
     replicationFactor: 3,
+    clusterVersion: 3,
+    availableClusterVersion: 0,
     ...changes,
   };
 }
@@ -229,6 +243,61 @@ const NAMESPACES = [
   namespace('sessions', { defaultTtlMs: '86400000' }),
 ];
 
+const base64 = (words) => Buffer.from(words).toString('base64');
+const PNG = Buffer.from('89504e470d0a1a0a0000000d49484452000000400000004008060000', 'hex');
+
+/** Keys with their values and TTLs. An object is a hash. */
+const KEYS = [
+  ['avatar:1042', PNG, 0],
+  ['cart:1042', { 'sku-7731': '2', 'sku-9920': '1' }, 3_400_000],
+  ['report:2026', 'x'.repeat(3 << 20), 0],
+  ['user:1042', '{"id":9007199254740993,"name":"Ada Lovelace","roles":["admin"],"theme":"dark"}', 81_000_000],
+  ['user:1043', '{"id":1043,"name":"Alan Turing","roles":[]}', 43_000_000],
+  [Buffer.from([0xff, 0, 1]), 'binary key', 0],
+];
+
+const isHash = (value) => value.constructor === Object;
+
+function cacheCalls(keys) {
+  const size = (value) => (isHash(value) ? 26 : value.length);
+  return {
+    [`${CACHE}/Scan`]: ({ prefix }) => ({
+      entries: keys
+        .filter(([key]) => String(key).startsWith(atob(prefix)))
+        .map(([key, value, ttlMs]) => ({ key: base64(key), ttlMs: String(ttlMs), valueBytes: String(size(value)), isHash: isHash(value) })),
+      nextPageToken: '',
+    }),
+    value: (asked) => {
+      const [, value, ttlMs] = keys.find(([key]) => base64(key) === asked.key) ?? [];
+      if (!value) return {};
+      const content = isHash(value)
+        ? { fields: Object.entries(value).map(([name, one]) => ({ name: base64(name), value: base64(one) })) }
+        : { value: base64(value.slice(0, 64 << 10)) };
+      return { found: { ...content, bytes: size(value), ttlMs, version: { term: '4', grant: '18', sequence: '2' } } };
+    },
+  };
+}
+
+const excerpt = (partition, sequence, data, deadReason, changes, message) => ({
+  peeked: { partition, sequence, state: 'MESSAGE_STATE_DEAD', attempts: 0, ageMs: '412000', message: { data: base64(data), ...message }, ...changes },
+  dataBytes: data.length,
+  deadReason,
+});
+
+const MESSAGES = [
+  excerpt(2, '17', '{"to": "ada@example.com", "template": "welcome"}', 'MAX_DELIVERIES', { attempts: 16, lastError: 'SMTP 550: mailbox unavailable' }, { key: 'ada', id: 'signup-1042', headers: { tenant: 'acme', type: 'welcome' } }),
+  excerpt(0, '94', PNG, 'REJECTED', { attempts: 1, ageMs: '95000', lastError: 'not JSON' }),
+  excerpt(2, '18', '<b onclick="window.hit=1">hello</b>', '', { state: 'MESSAGE_STATE_READY', ageMs: '900' }),
+];
+
+const CONSUMERS = [
+  { consumerId: '1', inFlight: '256', client: { address: '10.0.7.21:51834', user: 'mailer', node: 'node-1', ageMs: '8100000', polls: false, prefetch: 256 } },
+  { consumerId: '2', inFlight: '246', client: { address: '10.0.7.22:40112', user: 'mailer', node: 'node-3', ageMs: '420000', polls: true, prefetch: 0 } },
+  { consumerId: '3', inFlight: '10' },
+];
+
+const TOPICS = [{ name: 'orders', manager: '', subscriptions: [{ queue: 'audit', filter: {} }, { queue: 'orders/paid', filter: { status: 'paid' } }] }];
+
 const rule = (service, verb, names) => ({ service, verb, names });
 
 const USERS = [
@@ -259,7 +328,7 @@ function page(rows, { prefix = '', pageSize = 100, pageToken = '' }) {
   return { rows: found.slice(0, pageSize), next: found.length > pageSize ? found[pageSize - 1].name : '' };
 }
 
-function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlocks = DEADLOCKS, namespaces = NAMESPACES, ...of } = {}) {
+function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlocks = DEADLOCKS, namespaces = NAMESPACES, keys = KEYS, topics = TOPICS, ...of } = {}) {
   const info = ([sessionId, labels]) => ({
     sessionId,
     ttlMs: '10000',
@@ -291,16 +360,16 @@ function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlock
     },
     [`${LOCK}/ListDeadlocks`]: { deadlocks, count: String(deadlocks.length) },
     queues: (asked) => table(queues, asked),
+    'queue-page': ({ prefix, after, rows }) => ({ ...page(queues, { prefix, pageSize: rows, pageToken: after }), silentShards: [] }),
+    [`${QUEUE}/ListConsumers`]: { consumers: CONSUMERS, truncated: false },
+    [`${TOPIC}/ListTopics`]: { topics, nextPageToken: '' },
+    [`${TOPIC}/GetTopic`]: ({ name }) => ({ topic: topics.find((one) => one.name === name) }),
+    ...cacheCalls(keys),
     [`${QUEUE}/GetQueue`]: ({ name }) =>
       queues.some((one) => one.name === name)
         ? { queue: { name, settings: SETTINGS, revision: '1', manager: '' }, partitions: [0, 1, 2, 3].map(partition) }
         : missing,
-    [`${QUEUE}/Peek`]: {
-      messages: [
-        { partition: 2, sequence: '17', message: { data: btoa('{"to": "ada@example.com", "template": "welcome"}'), key: 'ada' }, state: 'MESSAGE_STATE_DEAD', attempts: 16, ageMs: '412000', bytes: 61 },
-        { partition: 2, sequence: '18', message: { data: btoa('<b onclick="window.hit=1">hello</b>'), key: '' }, state: 'MESSAGE_STATE_READY', attempts: 0, ageMs: '900', bytes: 38 },
-      ],
-    },
+    [`${QUEUE}/PeekQueue`]: ({ deadOnly }) => ({ messages: MESSAGES.filter((one) => one.deadReason || !deadOnly), nextPageToken: '' }),
     [`${QUEUE}/Publish`]: { results: [{ stored: { partition: 2, sequence: '18' } }] },
     [`${QUEUE}/Purge`]: { messages: '12' },
     [`${CACHE}/ListNamespaces`]: (asked) => {
@@ -329,7 +398,7 @@ function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlock
       home: 'node-3',
       version: { term: '4', grant: '18', sequence: '2' },
       hasValue: true,
-      valueBytes: '212',
+      valueBytes: '78',
       lines: ['node-1', 'node-2', 'node-3'].map((name, place) => ({
         node: name,
         state: place === 2 ? 'LINE_STATE_INVALID' : 'LINE_STATE_SHARED',
@@ -342,7 +411,7 @@ function cluster({ locks = LOCKS, queues = QUEUES, sessions = SESSIONS, deadlock
 /** As somebody sees it who has signed in. */
 export const signedIn = (of, name = 'ops') => ({ ...of, [`${AUTH}/WhoAmI`]: { name } });
 
-const away = (id) => node(id, { reachable: false, ready: false, shardsHeld: 0, shardsLed: 0, security: undefined });
+const away = (id) => node(id, { reachable: false, ready: false, shardsHeld: 0, shardsLed: 0, security: undefined, resources: undefined, diskTotalBytes: '0', diskFreeBytes: '0' });
 
 /** Names that would do something if they were taken for HTML, a path or a pattern. */
 const HOSTILE = [
@@ -377,6 +446,8 @@ function hostile() {
     deadlocks,
     queues: HOSTILE.map((one) => queue(one, [1, 1, 1, 1, 1, 1])),
     namespaces: HOSTILE.map((one) => namespace(one)),
+    keys: [...HOSTILE.map((one) => [one, one, 0]), ['hash', { [name]: name }, 0]],
+    topics: [{ name, manager: name, subscriptions: HOSTILE.map((queue) => ({ queue, filter: { [name]: name } })) }],
     nodes: [node(1, bad(0)), node(2, bad(1)), node(3, bad(2))],
     obstacles: HOSTILE,
     clusterId: name,
@@ -384,6 +455,9 @@ function hostile() {
   const settings = { ...SETTINGS, deadLetterQueue: name, overflow: name };
   of[`${QUEUE}/GetQueue`] = ({ name: asked }) => ({ queue: { name: asked, settings, revision: '1', manager: name }, partitions: [] });
   of[`${CACHE}/Inspect`] = { ...of[`${CACHE}/Inspect`], home: name, lines: [{ node: name, state: name, directory: name }] };
+  of[`${QUEUE}/ListConsumers`] = { consumers: [{ ...CONSUMERS[0], client: { ...CONSUMERS[0].client, address: name, user: name, node: name } }] };
+  const message = { key: name, id: name, contentType: name, headers: { [name]: name } };
+  of[`${QUEUE}/PeekQueue`] = { messages: [excerpt(0, '1', name, name, { lastError: name, origin: { queue: name } }, message)] };
   const rules = [rule(name, name, name)];
   of[`${AUTH}/ListUsers`] = { users: HOSTILE.map((one) => ({ name: one, roles: HOSTILE, rules, tokens: [{ id: name, expiresAtMs: '0' }], manager: name })) };
   of[`${AUTH}/ListRoles`] = { roles: [{ name, rules }] };
@@ -406,7 +480,7 @@ export const fixtures = {
   lost: {
     ...cluster({ nodes: [node(1), away(2), away(3)], settled: false }),
     ...Object.fromEntries(
-      [`${LOCK}/ListLocks`, `${SESSION}/ListSessions`, `${LOCK}/ListDeadlocks`, 'queues', `${CACHE}/ListNamespaces`].map((name) => [
+      [`${LOCK}/ListLocks`, `${SESSION}/ListSessions`, `${LOCK}/ListDeadlocks`, 'queues', 'queue-page', `${TOPIC}/ListTopics`, `${CACHE}/ListNamespaces`].map((name) => [
         name,
         new Refused(503, 'unavailable', 'NO_LEADER', 'no leader of shard 0 can be reached; try again'),
       ]),
@@ -420,14 +494,14 @@ export const fixtures = {
     ),
     settled: false,
   }),
-  empty: cluster({ locks: [], queues: [], sessions: [], deadlocks: [], namespaces: [] }),
+  empty: cluster({ locks: [], queues: [], sessions: [], deadlocks: [], namespaces: [], topics: [] }),
   hostile: hostile(),
   many: cluster({
     locks: Array.from({ length: 10_000 }, (_, place) => lock(`orders/${String(place).padStart(5, '0')}`, [holder('1', 'EXCLUSIVE', place, 5)])),
     queues: Array.from({ length: 10_000 }, (_, place) => queue(`tenant/${String(place).padStart(5, '0')}`, [(place * 7919) % 10_007, 1, 0, 0, 100, 1])),
   }),
   /** The caller may use locks only. */
-  limited: { ...cluster(), [GET_STATUS]: refused, queues: refused, [`${CACHE}/GetActivity`]: refused, [`${CACHE}/ListNamespaces`]: refused },
+  limited: { ...cluster(), [GET_STATUS]: refused, queues: refused, 'queue-page': refused, [`${CACHE}/GetActivity`]: refused, [`${CACHE}/ListNamespaces`]: refused },
 };
 
 /** A token that no other run has. */

@@ -15,14 +15,14 @@ const first = (of) => {
 };
 
 test('the worst is said first, and what to do', () => {
-  assert.deepEqual(first(status('healthy')), ['good', 'All 3 nodes are ready, and all 9 shards are served.', undefined]);
+  assert.deepEqual(first(status('healthy')), ['good', 'All 3 nodes are ready, and all 9 shards are available.', undefined]);
   assert.deepEqual(first(status('degraded')), [
     'warning',
-    'node-3 does not answer. All shards are served. If one more fails, 9 shards may stop.',
+    'node-3 is unreachable. All shards are available. If one more node fails, 9 shards may become unavailable.',
     'lockstepctl node replace node-3',
   ]);
-  assert.deepEqual(first(status('lost')), ['down', 'No shard has a majority, because node-2 and node-3 do not answer.', undefined]);
-  assert.deepEqual(first(status('moving')), ['busy', 'node-3 is being emptied: 5 replicas to go.', undefined]);
+  assert.deepEqual(first(status('lost')), ['down', 'No shard has a majority, because node-2 and node-3 are unreachable.', undefined]);
+  assert.deepEqual(first(status('moving')), ['busy', 'node-3 is draining: 5 replicas left.', undefined]);
 });
 
 test('a leader without a majority serves nothing', () => {
@@ -38,6 +38,12 @@ test('a shard without a leader is named', () => {
   assert.deepEqual(first({ ...healthy, shards }), ['warning', 'Shard meta has no leader.', undefined]);
 });
 
+test('a node that is short of memory is named', () => {
+  const healthy = status('healthy');
+  const nodes = healthy.nodes.map((node) => (node.nodeId === '2' ? { ...node, resources: { memoryLow: 'memory is low' } } : node));
+  assert.deepEqual(first({ ...healthy, nodes }), ['warning', 'node-2: memory is low.', undefined]);
+});
+
 test('a name is quoted for the shell', () => {
   const degraded = status('degraded');
   const nodes = degraded.nodes.map((node) => (node.reachable ? node : { ...node, name: "a'; rm -rf $HOME #" }));
@@ -46,7 +52,7 @@ test('a name is quoted for the shell', () => {
 
 test('changes are told in words', () => {
   assert.deepEqual(differences(status('healthy'), status('healthy')), []);
-  assert.deepEqual(differences(status('healthy'), status('degraded')), ['node-3 is away', 'node-1 leads shards 2, 5 and 8']);
+  assert.deepEqual(differences(status('healthy'), status('degraded')), ['node-3 is unreachable', 'node-1 leads shards 2, 5 and 8']);
 });
 
 test('a shell reads back what was quoted, and a name is never an option', () => {

@@ -50,9 +50,9 @@ export class Cluster {
   /** The environment of `lockstepctl`. */
   client = {};
 
-  /** Founds the cluster. `settings` gives more of the environment for a node's name. */
+  /** Founds the cluster. `settings` gives more of the environment for a node's name and a spare port. */
   async found(settings = () => ({})) {
-    const addresses = (await until(() => freePorts(9), 'free ports')).map((port) => `127.0.0.1:${port}`);
+    const addresses = (await until(() => freePorts(10), 'free ports')).map((port) => `127.0.0.1:${port}`);
     this.nodes = ['node-1', 'node-2', 'node-3'].map((name, at) => {
       const env = {
         LOCKSTEP_NAME: name,
@@ -61,7 +61,7 @@ export class Cluster {
         LOCKSTEP_PEER_LISTEN: addresses[3 + at],
         LOCKSTEP_HTTP_LISTEN: addresses[6 + at],
         LOCKSTEP_INITIAL_NODES: addresses.slice(3, 6).join(),
-        ...settings(name),
+        ...settings(name, Number(addresses[9].split(':')[1])),
       };
       return { name, env, url: `${env.LOCKSTEP_TLS_DIR ? 'https' : 'http'}://${env.LOCKSTEP_HTTP_LISTEN}/` };
     });

@@ -10,7 +10,7 @@ import { GET_STATUS, HOSTILE_NAMES, NOW, Refused, TOKEN, fixtures, guarded, sign
 import { until } from './nodes.js';
 import { start } from './server.js';
 
-const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'queues', 'queues?queue=mails', 'cache', 'cache?namespace=flags&key=a', 'cluster'];
+const PAGES = ['overview', 'locks', 'locks?lock=migrate/schema', 'locks?session=0000000000000001', 'sessions', 'queues', 'queues?queue=mails', 'queues?queue=mails&tab=dead', 'topics', 'topics?topic=orders', 'cache', 'cache?states=1', 'cache?namespace=flags&key=user:1042', 'cluster'];
 
 let browser;
 before(async () => {
@@ -73,7 +73,7 @@ for (const colorScheme of ['light', 'dark']) {
 test('names are text, whatever they are', async () => {
   const [name] = HOSTILE_NAMES;
   const at = encodeURIComponent(name);
-  const paths = [...PAGES.filter((path) => !path.includes('?')), `locks?lock=${at}`, 'locks?session=0000000000000001', `queues?queue=${at}`, `cache?namespace=${at}&key=${at}`];
+  const paths = [...PAGES.filter((path) => !path.includes('?')), `locks?lock=${at}`, 'locks?session=0000000000000001', `queues?queue=${at}`, `queues?queue=${at}&tab=dead`, `topics?topic=${at}`, `cache?namespace=${at}&key=${at}`, `cache?namespace=${at}&key=hash`];
   await onEach(fixtures.hostile, paths, async (page, path) => {
     await page.locator('main').getByText(name).first().waitFor();
     assert.equal(await page.evaluate(() => globalThis.hit), undefined, path);
@@ -90,18 +90,18 @@ test('the sentence follows the cluster, and says what happened', async () => {
     const sentence = page.getByRole('status');
     await sentence.getByText('All 3 nodes are ready').waitFor();
     server.fixture = fixtures.degraded;
-    await sentence.getByText('node-3 does not answer').waitFor({ timeout: 3_000 });
+    await sentence.getByText('node-3 is unreachable.').waitFor({ timeout: 3_000 });
     await page.getByRole('cell', { name: 'node-1 leads shards 2, 5 and 8' }).waitFor();
     server.fixture = fixtures.lost;
     await sentence.getByText('No shard has a majority').waitFor({ timeout: 3_000 });
     assert.ok(!server.calls.includes(GET_STATUS), 'it all came as events');
     await server.stop();
-    await sentence.getByText('The node that served this page does not answer').waitFor({ timeout: 3_000 });
+    await sentence.getByText('The node that served this page is not responding').waitFor({ timeout: 3_000 });
   });
 });
 
 test('without a majority every page loads and says what is missing', async () => {
-  for (const [path, words] of [['', 'No shard has a majority'], ['locks', 'no leader of shard 0'], ['queues', 'no leader of shard 0'], ['cache', 'no leader of shard 0'], ['cluster', 'away']]) {
+  for (const [path, words] of [['', 'No shard has a majority'], ['locks', 'no leader of shard 0'], ['queues', 'no leader of shard 0'], ['cache', 'no leader of shard 0'], ['sessions', 'no leader of shard 0'], ['topics', 'no leader of shard 0'], ['cluster', 'unreachable']]) {
     await on(fixtures.lost, path, (page) => page.locator('main').getByText(words).first().waitFor());
   }
 });
@@ -111,7 +111,7 @@ test('a node that refuses the stream is asked again and again instead', async ()
   await on({ ...fixtures.healthy, events }, '', async (page, server) => {
     await page.getByText('All 3 nodes are ready').waitFor();
     server.fixture = { ...fixtures.degraded, events };
-    await page.getByText('node-3 does not answer').waitFor();
+    await page.getByText('node-3 is unreachable.').waitFor();
   });
 });
 
@@ -133,17 +133,17 @@ test('the cluster page has users and certificates, and transfers leads', async (
     await page.getByRole('row', { name: /^orders shop .* SyncUser shop\/orders/ }).waitFor();
     await page.getByRole('row', { name: /^shop lock use orders/ }).waitFor();
     await page.getByRole('row', { name: /^node-3 .* in 3 d/ }).locator('.sign.warning').waitFor();
-    await page.getByRole('button', { name: 'Transfer leads of node-2…' }).click();
+    await page.getByRole('button', { name: 'Transfer leadership from node-2…' }).click();
     await page.getByText('lockstepctl leader transfer node-2').waitFor();
     await page.getByRole('dialog').getByRole('button', { name: 'Transfer' }).click();
-    await page.getByText('2 leads transferred. It still leads 1 shard').waitFor();
+    await page.getByText('2 shards transferred. It still leads 1 shard').waitFor();
   });
 });
 
 test('a chart draws what it has seen', async () => {
   await on(fixtures.healthy, 'queues', async (page) => {
     await page.getByRole('figure', { name: 'Backlog' }).getByText('ready: 22,448').waitFor();
-    await page.getByRole('figure', { name: 'Messages a second' }).getByText('published: 0').waitFor();
+    await page.getByRole('figure', { name: 'Messages per second' }).getByText('published: 0').waitFor();
     // Axes and labels are grey; the first line is green.
     const hasLine = (canvas) => canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height).data.some((red, at, all) => at % 4 === 0 && all[at + 3] > 200 && all[at + 1] - red > 80);
     await until(() => page.locator('canvas').first().evaluate(hasLine), 'a line is drawn');
@@ -162,30 +162,32 @@ test('a change shows its line for the shell, and asks for the name where somethi
     assert.ok(await purge.isDisabled());
     await question.getByRole('textbox').fill('mails');
     await purge.click();
-    await question.getByText('12 messages dropped.').waitFor();
+    await question.getByText('12 messages deleted.').waitFor();
     await question.getByRole('button', { name: 'Close' }).click();
     await page.getByRole('button', { name: 'Publish…' }).click();
     await question.getByLabel('Message').fill("it's $HOME");
     await question.getByText("printf %s 'it'\\''s $HOME' | lockstepctl queue publish --null mails").waitFor();
     await question.getByRole('button', { name: 'Publish' }).click();
-    await question.getByText('stored in partition 2').waitFor();
+    await question.getByText('Published to partition 2').waitFor();
     await page.keyboard.press('Escape');
     await question.waitFor({ state: 'detached' });
     // The same key has not closed the queue as well.
     await page.getByRole('button', { name: 'Publish…' }).waitFor();
-    await page.getByRole('link', { name: 'Messages of partition 2' }).click();
+    await page.getByRole('link', { name: 'Messages' }).click();
     await page.getByText('"template": "welcome"').waitFor();
     await isAccessible(page, 'messages');
   });
   await on(fixtures.healthy, 'queues?queue=mails', async (page) => {
-    await page.getByText('to all consumers').waitFor();
+    await page.getByText('Visibility timeout').waitFor();
     assert.equal(await page.getByRole('button', { name: 'Purge…' }).count(), 0);
+    await page.getByRole('link', { name: 'Messages' }).click();
+    await page.getByText('turn on authentication').waitFor();
   });
 });
 
 test('a page that the rights do not cover says so, and others work', async () => {
   await on(fixtures.limited, '', async (page) => {
-    await page.getByRole('status').getByText('Refused. "orders" may not read everything').waitFor();
+    await page.getByRole('status').getByText('Access denied. "orders" may not read everything').waitFor();
     await page.getByRole('link', { name: 'Locks' }).click();
     await page.getByRole('link', { name: 'orders/42' }).waitFor();
   });
@@ -193,7 +195,7 @@ test('a page that the rights do not cover says so, and others work', async () =>
 
 test('among ten thousand, the server finds and sorts', async () => {
   await on(fixtures.many, 'queues', async (page) => {
-    await page.getByText('1 to 50 of 10,000').waitFor();
+    await page.getByText('Queues10,000').waitFor();
     await page.getByRole('link', { name: 'Ready' }).click();
     await page.getByRole('row', { name: /^tenant\/\d+ 10,006/ }).waitFor();
     await page.keyboard.press('/');
@@ -207,6 +209,54 @@ test('among ten thousand, the server finds and sorts', async () => {
     await page.getByRole('link', { name: 'Next 100' }).click();
     await page.getByRole('link', { name: 'orders/00199' }).waitFor();
     assert.equal(await page.locator('tbody tr').count(), 100);
+  });
+});
+
+test('the list of queues does not wait for the totals', async () => {
+  await on({ ...fixtures.many, queues: new Refused(503, 'unavailable', 'NO_ANSWER', 'too slow') }, 'queues', async (page) => {
+    await page.getByRole('link', { name: 'Next 50' }).click();
+    await page.getByRole('link', { name: 'tenant/00099' }).waitFor();
+  });
+});
+
+test('binary and large values are shown in part, and cannot be damaged by an edit', async () => {
+  await on(signedIn(fixtures.healthy), 'cache?namespace=flags', async (page) => {
+    const value = page.getByRole('group', { name: 'Value' });
+    await page.getByRole('link', { name: 'report:2026' }).click();
+    await page.getByText('first 64 KiB of 3.0 MiB').waitFor();
+    assert.equal(await page.getByRole('button', { name: 'Edit value…' }).count(), 0);
+    await page.getByRole('link', { name: 'cart:1042' }).click();
+    await page.getByRole('row', { name: 'sku-7731 2' }).waitFor();
+    assert.equal(await page.getByRole('button', { name: 'Edit value…' }).count(), 0);
+    await page.getByRole('link', { name: '0xff0001' }).click();
+    await value.getByText('binary key').waitFor();
+    await page.getByRole('link', { name: 'avatar:1042' }).click();
+    await value.getByText('89 50 4e 47').waitFor();
+    await page.getByRole('button', { name: 'Edit value…' }).click();
+    assert.equal(await page.getByLabel('Encoding').inputValue(), 'hex');
+    await isAccessible(page, 'editing a value');
+  });
+});
+
+test('an edit sends the settings that it does not know, and the revision that was shown', async () => {
+  const [GET, UPDATE] = ['GetQueue', 'UpdateQueue'].map((method) => `lockstep.queue.v1.QueueService/${method}`);
+  const shown = fixtures.healthy[GET]({ name: 'mails' });
+  const settings = { ...shown.queue.settings, ofTomorrow: 7 };
+  const at = (revision) => ({ ...shown, queue: { ...shown.queue, settings, revision } });
+  const sent = [];
+  await on({ ...signedIn(fixtures.healthy), [GET]: at('1'), [UPDATE]: (asked) => sent.push(asked) }, 'queues?queue=mails', async (page, server) => {
+    await page.getByRole('button', { name: 'Edit…' }).click();
+    server.fixture[GET] = { ...at('2'), partitions: [] };
+    await page.getByText('No partition has been used yet').waitFor();
+    await page.getByLabel('Visibility timeout').fill('soon');
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('Visibility timeout must be a whole number with a unit').waitFor();
+    await page.getByLabel('Visibility timeout').fill('120s');
+    await page.getByText('lockstepctl queue update --visibility=2m mails').waitFor();
+    await isAccessible(page, 'editing a queue');
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('Saved.').waitFor();
+    assert.deepEqual(sent, [{ name: 'mails', settings: { ...settings, visibilityMs: '120000' }, expectedRevision: '1' }]);
   });
 });
 

@@ -17,9 +17,21 @@ function busy() {
   return { ...fixtures.healthy, queues };
 }
 
+/** The same for one queue. */
+function busyQueue() {
+  const GET = 'lockstep.queue.v1.QueueService/GetQueue';
+  const { queues } = busy();
+  const moving = (asked) => {
+    const { published, acknowledged } = queues({}).all;
+    const { queue, partitions: [first, ...others] } = fixtures.healthy[GET](asked);
+    return { queue, partitions: [{ ...first, ready: String(4_600 + published - acknowledged), totals: { published, acknowledged } }, ...others] };
+  };
+  return { ...fixtures.healthy, [GET]: moving };
+}
+
 async function nodeDies(page, server) {
   server.fixture = fixtures.degraded;
-  await page.getByText('node-3 does not answer').waitFor();
+  await page.getByText('node-3 is unreachable.').waitFor();
 }
 
 async function minutePasses(page) {
@@ -31,16 +43,18 @@ async function minutePasses(page) {
 }
 
 const PICTURES = [
-  ['console', 'light', 560, '', fixtures.healthy, nodeDies],
-  ['console-dark', 'dark', 560, '', fixtures.healthy, nodeDies],
-  ['console-queues', 'dark', 600, 'queues', busy(), minutePasses],
+  ['console', 'light', 600, 'queues?queue=mails', signedIn(busyQueue()), minutePasses],
+  ['console-overview', 'dark', 520, '', fixtures.healthy, nodeDies],
+  ['console-queues', 'dark', 600, 'queues', signedIn(busy()), minutePasses],
+  ['console-dead-letters', 'light', 600, 'queues?queue=mails&tab=dead', signedIn(fixtures.healthy)],
+  ['console-cache', 'light', 600, 'cache?namespace=sessions&key=user:1042', signedIn(fixtures.healthy)],
   ['console-cluster', 'light', 600, 'cluster', signedIn(fixtures.healthy)],
 ];
 
 const browser = await launch();
 for (const [name, colorScheme, height, path, fixture, happen] of PICTURES) {
   const server = await start(fixture);
-  const { page } = await open(browser, 'about:blank', { colorScheme, viewport: { width: 1120, height } });
+  const { page } = await open(browser, 'about:blank', { colorScheme, viewport: { width: 1200, height } });
   await page.clock.setFixedTime(NOW);
   await page.goto(`${server.url}#/${path}`);
   await loaded(page);

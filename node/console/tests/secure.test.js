@@ -1,9 +1,11 @@
 // The console of a real cluster with TLS and users: signing in, changes, rights and the audit log.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { connect } from 'node:tls';
 
 import { isAccessible, launch, open, signIn } from './browser.js';
 import { Cluster, skip, until } from './nodes.js';
@@ -13,6 +15,7 @@ const path = (name) => join(cluster.dir, name);
 const ctl = async (...args) => (await cluster.ctl(...args)).stdout.trim();
 const tokens = {};
 let browser;
+let redisPort;
 
 before(async () => {
   if (skip) return;
@@ -23,10 +26,16 @@ before(async () => {
   tokens.ops = await ctl('token', 'new', 'ops', '--add-to', 'auth/tokens');
   await writeFile(path('ops.token'), tokens.ops);
   cluster.client = { LOCKSTEP_CA: 'pki/ca.crt', LOCKSTEP_TOKEN_FILE: 'ops.token' };
-  await cluster.found((name) => ({ LOCKSTEP_TLS_DIR: path(`pki/${name}`), LOCKSTEP_AUTH_DIR: path('auth'), LOCKSTEP_AUDIT_FILE: path(`${name}.audit`) }));
+  await cluster.found((name, spare) => {
+    if (name === 'node-1') redisPort = spare;
+    const redis = name === 'node-1' && { LOCKSTEP_REDIS_LISTEN: `127.0.0.1:${spare}` };
+    return { LOCKSTEP_TLS_DIR: path(`pki/${name}`), LOCKSTEP_AUTH_DIR: path('auth'), LOCKSTEP_AUDIT_FILE: path(`${name}.audit`), ...redis };
+  });
   await ctl('role', 'add', 'viewer', '--allow', '* read *');
   await ctl('user', 'add', 'ada', '--role', 'viewer');
   tokens.ada = await ctl('token', 'new', 'ada');
+  await ctl('user', 'add', 'shop', '--allow', 'queue read shop/*', '--allow', 'cache read shop');
+  tokens.shop = await ctl('token', 'new', 'shop');
   await ctl('queue', 'create', 'mails');
   browser = await launch();
 });
@@ -49,12 +58,12 @@ async function as(user, where, look) {
   }
 }
 
-/** Makes a change, and expects the dialog's answer. */
-async function act(page, label, answer, typed) {
-  await page.getByRole('button', { name: `${label}…` }).click();
+/** Makes a change with these `fields` by label, and expects the dialog's answer. */
+async function act(page, label, answer, fields = {}) {
+  await page.getByRole('button', { name: `${label}…`, exact: true }).first().click();
   const question = page.getByRole('dialog');
-  if (typed) await question.getByRole('textbox').fill(typed);
-  await question.getByRole('button', { name: label }).click();
+  for (const [name, typed] of Object.entries(fields)) await question.getByRole('textbox', { name: new RegExp(`^${name}`) }).fill(typed);
+  await question.locator('button.main, button.danger').click();
   assert.match(await question.getByRole('status').filter({ hasText: /./ }).textContent(), answer);
   await page.keyboard.press('Escape');
   await question.waitFor({ state: 'detached' });
@@ -78,29 +87,148 @@ test('the cookie is out of reach of scripts and other sites, and signing out rem
 
 test('changes to a queue take effect, and are audited', { skip }, () =>
   as('ops', 'queues?queue=mails', async (page) => {
-    await act(page, 'Publish', /stored in partition/, '<b>hello</b>');
-    await page.getByRole('row', { name: /^Messages of partition \d+ \d+ 1 / }).getByRole('link').click();
+    await act(page, 'Publish', /Published to partition/, { Message: '<b>hello</b>', Headers: 'tenant=acme' });
+    await page.getByRole('link', { name: 'Messages' }).click();
     await page.getByText('<b>hello</b>').waitFor();
+    await page.getByText('tenant: acme').waitFor();
     await act(page, 'Pause', /Done/);
     await act(page, 'Resume', /Done/);
-    await act(page, 'Redrive', /0 messages/);
-    await act(page, 'Drop dead', /0 messages dropped/, 'mails');
-    await act(page, 'Purge', /1 message dropped/, 'mails');
-    for (const method of ['UpdateQueue', 'Redrive', 'Purge']) await audited('administered', 'ops', method);
+    await page.getByRole('link', { name: 'Dead letters' }).click();
+    await act(page, 'Redrive all', /0 messages/);
+    await act(page, 'Delete all', /0 messages deleted/, { Type: 'mails' });
+    await act(page, 'Purge', /1 message deleted/, { Type: 'mails' });
+    for (const method of ['Publish', 'PeekQueue', 'UpdateQueue', 'Redrive', 'Purge']) await audited('administered', 'ops', method);
   }));
+
+const described = async (...args) => JSON.parse(await ctl(...args, '-o', 'json'));
+
+test('a queue is created, edited, watched, cleared of dead letters one by one, and deleted', { skip }, () =>
+  as('ops', 'queues', async (page) => {
+    await act(page, 'Create queue', /Created/, { Name: 'jobs', Partitions: '2', 'Max deliveries': '1' });
+    await act(page, 'Edit', /Saved/, { 'Visibility timeout': '2m' });
+    await page.getByText('Visibility timeout2m').waitFor();
+    for (const Message of ['first', 'second']) await act(page, 'Publish', /Published/, { Message });
+    await ctl('queue', 'consume', 'jobs', '--count', '2', '--exec', 'false').catch(() => {});
+    await page.getByText('Dead2').waitFor();
+    await page.getByRole('link', { name: 'Dead letters' }).click();
+    await page.getByText('max deliveries reached').nth(1).waitFor();
+    await act(page, 'Delete', /Deleted/);
+    await page.getByText('max deliveries reached').nth(1).waitFor({ state: 'detached' });
+    await act(page, 'Redrive', /Redriven/);
+    await page.getByText('No dead letters').waitFor();
+    assert.equal((await described('queue', 'peek', 'jobs')).messages.length, 1);
+    const consumer = cluster.ctl('queue', 'consume', 'jobs', '--exec', 'while kill -0 $PPID; do sleep 1; done');
+    try {
+      await page.getByRole('link', { name: 'Summary' }).click();
+      await page.getByRole('row', { name: /^127.0.0.1:\d+ ops node-\d 1 / }).waitFor();
+      const [{ user, in_flight: inFlight }] = (await described('queue', 'consumers', 'jobs')).consumers;
+      assert.deepEqual([user, inFlight], ['ops', 1]);
+    } finally {
+      consumer.child.kill('SIGKILL');
+      consumer.catch(() => {});
+    }
+    await act(page, 'Delete queue', /Deleted/, { Type: 'jobs' });
+    await page.getByRole('link', { name: 'mails' }).waitFor();
+    await assert.rejects(ctl('queue', 'describe', 'jobs'));
+    for (const method of ['CreateQueue', 'DeleteDeadLetter', 'RedriveDeadLetter', 'DeleteQueue']) await audited('administered', 'ops', method);
+  }));
+
+test('a key is added, edited, given a TTL and deleted, and an edit never overwrites a newer value', { skip }, () =>
+  as('ops', 'cache', async (page) => {
+    const value = page.getByRole('group', { name: 'Value' });
+    await act(page, 'Create namespace', /Created/, { Name: 'flags' });
+    await act(page, 'Add key', /Added/, { Key: 'theme', Value: 'secret-1', TTL: '2h' });
+    await value.getByText('secret-1').waitFor();
+    await ctl('cache', 'put', 'flags', 'theme', 'secret-2');
+    await act(page, 'Edit value', /has changed/, { Value: 'lost' });
+    await page.getByRole('button', { name: 'Refresh' }).last().click();
+    await value.getByText('secret-2').waitFor();
+    await act(page, 'Edit value', /Saved/, { Value: 'secret-3' });
+    await value.getByText('secret-3').waitFor();
+    await page.getByText(/TTL1 h \d+ min/).waitFor();
+    await act(page, 'Set TTL', /Saved/);
+    await page.getByText('TTLnone').waitFor();
+    assert.equal(await ctl('cache', 'get', 'flags', 'theme'), 'secret-3');
+    await act(page, 'Delete key', /Deleted/);
+    await page.getByText('No keys.').waitFor();
+
+    const large = Buffer.alloc(900_000, Buffer.from([0, 255, 7]));
+    const putting = cluster.ctl('cache', 'put', 'flags', 'large');
+    putting.child.stdin.end(large);
+    await putting;
+    await page.getByRole('button', { name: 'Refresh' }).click();
+    await page.getByRole('link', { name: 'large' }).click();
+    await page.getByText('Binary, first 4.0 KiB of 879 KiB').waitFor();
+    const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Download' }).click()]);
+    assert.ok(large.equals(await readFile(await download.path())));
+    for (const method of ['Put', 'Touch', 'Delete', 'Scan', 'Get']) await audited('administered', 'ops', method);
+    assert.doesNotMatch(await readFile(path('node-1.audit'), 'utf8'), /secret-|c2VjcmV0/);
+  }));
+
+test('a hash of a Redis client is shown by field', { skip }, async () => {
+  const socket = connect({ host: '127.0.0.1', port: redisPort, rejectUnauthorized: false });
+  const ask = async (...words) => {
+    socket.write(`*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`);
+    return String((await once(socket, 'data'))[0]).trim();
+  };
+  try {
+    assert.deepEqual([await ask('AUTH', tokens.ops), await ask('HSET', 'cart', 'apples', '2', 'pears', '5')], ['+OK', ':2']);
+  } finally {
+    socket.destroy();
+  }
+  await as('ops', 'cache?namespace=redis-0', async (page) => {
+    await page.getByRole('row', { name: /^cart hash/ }).getByRole('link').click();
+    await page.getByRole('row', { name: 'pears 5' }).waitFor();
+    await act(page, 'Set TTL', /Saved/, { TTL: '10m' });
+    await page.getByText(/TTL\d+ min/).first().waitFor();
+    await act(page, 'Delete key', /Deleted/);
+    await page.getByText('No keys.').waitFor();
+  });
+});
+
+test('a topic passes a message to the queue that subscribes', { skip }, () =>
+  as('ops', 'topics', async (page) => {
+    await ctl('queue', 'create', 'billing');
+    await act(page, 'Create topic', /Created/, { Name: 'orders' });
+    await act(page, 'Subscribe', /Subscribed/, { Queue: 'billing', Filter: 'status=paid' });
+    await page.getByRole('row', { name: /^billing status=paid/ }).waitFor();
+    for (const status of ['paid', 'open']) await act(page, 'Publish', /Published/, { Message: status, Headers: `status=${status}` });
+    assert.equal((await described('queue', 'peek', 'billing')).messages.length, 1);
+    await act(page, 'Unsubscribe', /Unsubscribed/);
+    await page.getByText('No subscriptions').waitFor();
+    await act(page, 'Delete topic', /Deleted/, { Type: 'orders' });
+    await page.getByText('No topics').waitFor();
+    for (const method of ['Subscribe', 'Unsubscribe', 'DeleteTopic']) await audited('administered', 'ops', method);
+  }));
+
+test('rights to a prefix list its queues, and show no others and no values', { skip }, async () => {
+  await ctl('queue', 'create', 'shop/orders');
+  await ctl('cache', 'ns', 'create', 'private');
+  await ctl('cache', 'put', 'private', 'pin', '1234');
+  await as('shop', 'queues', async (page) => {
+    await page.locator('.problem').getByText('may not').waitFor();
+    await page.getByRole('searchbox').fill('shop/');
+    await page.getByRole('link', { name: 'shop/orders' }).waitFor();
+    await page.getByText('Queues1', { exact: true }).waitFor();
+    const ask = async (name, message) => (await import('./console/calls.js')).call(name, message).catch((fault) => fault.code);
+    for (const call of [['value', { namespace: 'private', key: btoa('pin') }], ['queue-page', { prefix: 'sho' }], ['queues', { prefix: 'm' }]]) {
+      assert.equal(await page.evaluate(`(${ask})(...${JSON.stringify(call)})`), 'permission_denied', call[0]);
+    }
+  });
+});
 
 test('the cluster page shows users and certificates, and transfers leads', { skip }, () =>
   as('ops', 'cluster', async (page) => {
     await page.getByRole('row', { name: /^ada viewer/ }).waitFor();
     await page.getByRole('row', { name: /^node-2 spiffe:.* in \d+ d.* required/ }).waitFor();
     await isAccessible(page, 'cluster');
-    await act(page, 'Transfer leads of node-2', /leads? transferred/);
+    await act(page, 'Transfer leadership from node-2', /shards? transferred/);
     await audited('administered', 'ops', 'TransferLeaders');
   }));
 
 test('a reader changes nothing, and is signed out when deleted', { skip }, () =>
   as('ada', 'queues?queue=mails', async (page) => {
-    await act(page, 'Purge', /may not/, 'mails');
+    await act(page, 'Purge', /may not/, { Type: 'mails' });
     await audited('denied', 'ada', 'Purge');
     await ctl('user', 'rm', 'ada');
     await page.getByLabel('Token').waitFor();

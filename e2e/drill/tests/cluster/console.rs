@@ -80,11 +80,7 @@ async fn the_console_tells_what_there_is_and_what_is_wrong() -> anyhow::Result<(
                 "lockstep.queue.v1.QueueService/Purge",
                 "CALLERS_UNKNOWN",
             ),
-            (
-                JSON,
-                "lockstep.queue.v1.QueueService/DeleteQueue",
-                "NOT_OFFERED",
-            ),
+            (JSON, "lockstep.auth.v1.AuthService/AddToken", "NOT_OFFERED"),
         ] {
             let (status, refused) = ask(cluster, call, head, &none).await?;
             ensure!(status >= 400 && refused["reason"] == reason, "{refused}");

@@ -9,13 +9,14 @@ mod files;
 mod login;
 mod offer;
 mod queues;
+mod value;
 
 use std::{sync::Arc, time::Duration};
 
 use axum::{
     Router as Routes,
     body::Bytes,
-    extract::{DefaultBodyLimit, Path, State},
+    extract::{DefaultBodyLimit, Path, Request, State},
     http::request::Parts,
     middleware::{from_fn_with_state, map_request, map_response},
     response::{IntoResponse as _, Response},
@@ -24,6 +25,7 @@ use axum::{
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::Semaphore, time::timeout};
 use tokio_util::sync::CancellationToken;
+use tonic::Code;
 
 use self::{
     events::Latest,
@@ -39,15 +41,16 @@ use crate::{
         is_json, json,
         refusal::{Refusal, excerpt},
     },
+    net::transport::origin::Remote,
     service::context::EntryPoint,
 };
 
-/// Largest request: names and prefixes.
-const MAX_REQUEST_BYTES: usize = 64 << 10;
+/// Largest request: a value or message of 64 KiB in base64, with its headers.
+const MAX_REQUEST_BYTES: usize = 256 << 10;
 /// Calls at once, of all who look: each may go to every shard.
 const MAX_CALLS: usize = 64;
 /// How long a call may take: longer than a request looks for a leader, so that the answer says which shard has none.
-const PATIENCE: Duration = Duration::from_secs(12);
+const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Serves the pages and their calls. Cheap to clone.
 #[derive(Clone)]
@@ -86,15 +89,27 @@ impl Console {
         let host_check = HostCheck::new(self.entry.clone(), self.authorizer.authenticates());
         Routes::new()
             .route("/api/queues", post(queues))
+            .route("/api/queue-page", post(queue_page))
+            .route("/api/value", post(value))
             .route("/api/{service}/{method}", post(call))
             .route("/api/events", get(events::serve))
             .route("/api/login", post(login::login))
             .route("/api/logout", post(login::logout))
             .layer(map_request(login::show_token))
+            .layer(map_request(same_origin))
             .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
             .with_state(self)
             .merge(files::routes())
             .layer(from_fn_with_state(host_check, host_check::guard))
+    }
+
+    /// Whoever may list queues may see their depths.
+    async fn may_list(&self, prefix: &str, head: &Parts) -> Result<(), Refusal> {
+        let one = written(&serde_json::json!({"prefix": prefix, "pageSize": 1}))?;
+        self.calls
+            .call(offer::QUEUE, "ListQueues", &one, head)
+            .await
+            .map(drop)
     }
 
     /// The JSON of an answer, if there is room for another call and it comes in time.
@@ -103,11 +118,11 @@ impl Console {
         asked: impl Future<Output = Result<Vec<u8>, Refusal>>,
     ) -> Result<Vec<u8>, Refusal> {
         let Ok(_permit) = self.room.try_acquire() else {
-            let words = format!("the console has {MAX_CALLS} calls under way: try again");
+            let words = format!("the console already has {MAX_CALLS} calls in flight: try again");
             return Err(Fault::unavailable(Reason::Overloaded, words).into());
         };
-        timeout(PATIENCE, asked).await.unwrap_or_else(|_| {
-            let words = "the cluster did not answer in time: see its health in the overview";
+        timeout(TIMEOUT, asked).await.unwrap_or_else(|_| {
+            let words = "the request timed out: check the cluster's health in the overview";
             Err(Fault::unavailable(Reason::NoAnswer, words).into())
         })
     }
@@ -146,16 +161,59 @@ async fn queues(
 ) -> Result<Response, Refusal> {
     is_json(&head.headers)?;
     let asked = async {
-        let asked = parse(&message)?;
-        // Whoever may list queues may see what they hold.
-        let (service, method) = (offer::QUEUE, "ListQueues");
-        let one = br#"{"pageSize":1}"#;
-        console.calls.call(service, method, one, &head).await?;
+        let asked: queues::Asked = parse(&message)?;
+        console.may_list(&asked.prefix, &head).await?;
         let router = console.entry.router()?;
         let table = console.holdings.table(&router).await?;
         written(&table.page(&asked))
     };
     console.answer(asked).await.map(json)
+}
+
+/// A page of queues by name.
+async fn queue_page(
+    State(console): State<Console>,
+    head: Parts,
+    message: Bytes,
+) -> Result<Response, Refusal> {
+    is_json(&head.headers)?;
+    let asked = async {
+        let asked: queues::page::Asked = parse(&message)?;
+        console.may_list(&asked.prefix, &head).await?;
+        let router = console.entry.router()?;
+        written(&queues::page::read(&router, &asked).await?)
+    };
+    console.answer(asked).await.map(json)
+}
+
+/// The start of a cached value.
+async fn value(
+    State(console): State<Console>,
+    head: Parts,
+    message: Bytes,
+) -> Result<Response, Refusal> {
+    is_json(&head.headers)?;
+    offer(offer::CACHE, "Get", console.authorizer.authenticates())?;
+    let asked = async {
+        let remote = Remote::of(&head.extensions);
+        let caller = console
+            .authorizer
+            .identify_bearer(&remote, &head.headers, "Get");
+        let (caller, asked) = (caller.await?, parse(&message)?);
+        written(&value::read(console.calls.services(), &caller, &asked).await?)
+    };
+    console.answer(asked).await.map(json)
+}
+
+/// Refuses what a browser sends for a page of another origin. `SameSite` lets the cookie through for another port or
+/// subdomain, so without this only the content type would stand in their way.
+async fn same_origin(request: Request) -> Result<Request, Refusal> {
+    let site = request.headers().get("sec-fetch-site");
+    if site.is_none_or(|site| site == "same-origin" || site == "none") {
+        return Ok(request);
+    }
+    let words = "the console refuses calls from other origins: open it on a node";
+    Err(Fault::new(Code::PermissionDenied, Reason::OtherHost, words).into())
 }
 
 fn parse<T: DeserializeOwned>(message: &[u8]) -> Result<T, Refusal> {

@@ -46,7 +46,8 @@ pub(super) async fn serve(
 ) -> Result<impl IntoResponse, Refusal> {
     let first = status(&console, &head).await?;
     let seat = VIEWERS.try_acquire().map_err(|_| {
-        let words = format!("{MAX_VIEWERS} viewers follow this node: use another");
+        let words =
+            format!("{MAX_VIEWERS} viewers are already connected to this node: use another");
         Fault::unavailable(Reason::Overloaded, words)
     })?;
     let whole = event("status", &first);

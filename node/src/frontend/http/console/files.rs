@@ -31,6 +31,7 @@ const FILES: &[File] = files![
     "act.js",
     "app.js",
     "cache.js",
+    "cache_actions.js",
     "calls.js",
     "changes.js",
     "chart.js",
@@ -39,18 +40,29 @@ const FILES: &[File] = files![
     "elements.js",
     "health.js",
     "history.js",
+    "holders.js",
     "icon.svg",
     "index.html",
+    "key.js",
     "keys.js",
     "live.js",
     "locks.js",
+    "messages.js",
+    "namespace.js",
     "overview.js",
+    "publish.js",
+    "queue.js",
+    "queue_actions.js",
     "queues.js",
     "route.js",
     "security.js",
+    "sessions.js",
+    "settings.js",
     "signin.js",
     "status.js",
     "style.css",
+    "topics.js",
+    "value.js",
     "vendor/LICENSES.txt",
     "vendor/hooks.js",
     "vendor/htm.js",
@@ -73,7 +85,7 @@ pub(super) fn routes() -> Routes {
 
 fn answer(path: &str) -> Response {
     let Some(file) = FILES.iter().find(|file| file.path == path) else {
-        let words = "there is no such file: the console begins at /\n";
+        let words = "not found: the console is at /\n";
         return (StatusCode::NOT_FOUND, words).into_response();
     };
     let headers = [

@@ -40,9 +40,9 @@ pub(super) async fn login(
 ) -> Result<impl IntoResponse, Refusal> {
     is_json(&head.headers)?;
     let token = serde_json::from_slice::<Login>(&body).map(|login| login.token);
-    let token = token.map_err(|_| Fault::invalid("token", "must be a text"))?;
+    let token = token.map_err(|_| Fault::invalid("token", "must be a string"))?;
     let shown = bearer(token.trim().as_bytes())
-        .ok_or_else(|| Fault::unauthenticated("the token has signs that no token has"))?;
+        .ok_or_else(|| Fault::unauthenticated("the token contains invalid characters"))?;
     let headers = HeaderMap::from_iter([(AUTHORIZATION, shown)]);
     console
         .authorizer

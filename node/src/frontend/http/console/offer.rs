@@ -14,7 +14,7 @@ pub(super) const CLUSTER: &str = "lockstep.cluster.v1.ClusterService";
 const SESSION: &str = "lockstep.session.v1.SessionService";
 const LOCK: &str = "lockstep.lock.v1.LockService";
 pub(super) const QUEUE: &str = "lockstep.queue.v1.QueueService";
-const CACHE: &str = "lockstep.cache.v1.CacheService";
+pub(super) const CACHE: &str = "lockstep.cache.v1.CacheService";
 
 /// Methods by service.
 type Methods = &'static [(&'static str, &'static [&'static str])];
@@ -28,7 +28,7 @@ const FOR_ALL: Methods = &[
         &["GetLock", "GetSession", "ListDeadlocks", "ListLocks"],
     ),
     (SESSION, &["ListSessions"]),
-    (QUEUE, &["GetQueue", "ListQueues"]),
+    (QUEUE, &["GetQueue", "ListConsumers", "ListQueues"]),
     (
         CACHE,
         &["GetActivity", "GetNamespace", "Inspect", "ListNamespaces"],
@@ -41,15 +41,34 @@ const FOR_KNOWN: Methods = &[
     (
         QUEUE,
         &[
+            "CreateQueue",
+            "DeleteDeadLetter",
+            "DeleteQueue",
             "Peek",
+            "PeekQueue",
             "Publish",
             "Purge",
             "PurgeDeadLetters",
             "Redrive",
+            "RedriveDeadLetter",
             "UpdateQueue",
         ],
     ),
+    (
+        CACHE,
+        &[
+            "CreateNamespace",
+            "Delete",
+            "DeleteNamespace",
+            "Get",
+            "Put",
+            "Scan",
+            "Touch",
+            "UpdateNamespace",
+        ],
+    ),
 ];
+
 /// What a call is to the console.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Offer {
@@ -72,7 +91,8 @@ pub(super) fn offer(service: &str, method: &str, asks_who_calls: bool) -> Result
     } else if asks_who_calls {
         Ok(Offer::Action)
     } else {
-        let words = "the console does this only where callers say who they are: set auth_dir, or use lockstepctl";
+        let words =
+            "the console does this only with authentication: set auth_dir, or use lockstepctl";
         Err(Fault::new(
             Code::PermissionDenied,
             Reason::CallersUnknown,

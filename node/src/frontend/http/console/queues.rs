@@ -1,8 +1,11 @@
-//! What all queues hold, in one table, so that the deepest or oldest can be found among thousands.
+//! What all queues hold, in one table, so that the deepest or oldest can be found among thousands. A page in name order
+//! does not need the table: see [`page`].
 //!
 //! Invariants: the table is made only when somebody looks, and once for all who do. Between two tables there is a
 //! [`REST`] times as long pause as it took to make one, so looking costs at most a hundredth of a processor here. A
 //! shard that does not answer is named, and what it holds is missing.
+
+pub(super) mod page;
 
 use std::{
     cmp::Reverse,
@@ -14,6 +17,7 @@ use std::{
 use futures::future::join_all;
 use lockstep_model::{
     Answer, MetaAnswer, MetaQuery, Query, QueueAnswer, QueueQuery, ShardId, ShardTime,
+    meta::QueueRecord,
     page::MAX_PAGE,
     queue::{id::QueueId, query::PartitionView},
 };
@@ -31,19 +35,25 @@ const REST: u32 = 100;
 const REST_PER_ROW: Duration = Duration::from_millis(1);
 /// How long a shard may take to tell of its queues.
 const SHARD_LIMIT: Duration = Duration::from_secs(2);
+/// Nobody waits for a new table of more queues: they get the old one, with its age, while the next is made.
+const MAX_AWAITED_ROWS: usize = 500;
 /// Most rows of a page.
 const MAX_ROWS: usize = 200;
 
 /// The last table.
 #[derive(Default)]
-pub(super) struct Holdings(tokio::sync::Mutex<Option<Arc<Table>>>);
+pub(super) struct Holdings {
+    last: Mutex<Option<Arc<Table>>>,
+    /// Held while a table is made.
+    making: Arc<tokio::sync::Mutex<()>>,
+}
 
 /// What somebody wants to see.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Asked {
     /// Only queues whose names begin so.
-    prefix: String,
+    pub(super) prefix: String,
     order: Order,
     /// How many rows come before the page.
     skip: usize,
@@ -120,15 +130,34 @@ impl Holdings {
     ///
     /// # Errors
     /// If the meta shard, which knows the names, does not answer.
-    pub(super) async fn table(&self, router: &Router) -> Result<Arc<Table>, RouteError> {
-        let mut last = self.0.lock().await;
-        if let Some(table) = &*last
-            && table.at.elapsed() < table.life()
-        {
-            return Ok(Arc::clone(table));
+    pub(super) async fn table(
+        self: &Arc<Self>,
+        router: &Arc<Router>,
+    ) -> Result<Arc<Table>, RouteError> {
+        let last = self.last.lock().clone();
+        let Some(large) = last.filter(|table| table.rows.len() > MAX_AWAITED_ROWS) else {
+            let _making = self.making.lock().await;
+            return self.renew(router).await;
+        };
+        if let Ok(making) = Arc::clone(&self.making).try_lock_owned() {
+            let (holdings, router) = (Arc::clone(self), Arc::clone(router));
+            tokio::spawn(async move {
+                if let Err(error) = holdings.renew(&router).await {
+                    tracing::debug!(%error, "the console keeps its old table of queues");
+                }
+                drop(making);
+            });
+        }
+        Ok(large)
+    }
+
+    async fn renew(&self, router: &Router) -> Result<Arc<Table>, RouteError> {
+        let last = self.last.lock().clone();
+        if let Some(table) = last.filter(|table| table.at.elapsed() < table.life()) {
+            return Ok(table);
         }
         let table = Arc::new(Table::make(router).await?);
-        *last = Some(Arc::clone(&table));
+        *self.last.lock() = Some(Arc::clone(&table));
         Ok(table)
     }
 }
@@ -182,6 +211,17 @@ impl Table {
             all,
             silent_shards: self.silent_shards.clone(),
             age_ms: u64::try_from(self.at.elapsed().as_millis()).unwrap_or(u64::MAX),
+        }
+    }
+}
+
+impl Row {
+    fn empty(record: &QueueRecord) -> Self {
+        Self {
+            name: record.name.as_str().to_owned(),
+            partitions: record.definition.partitions,
+            paused: record.definition.paused,
+            holding: Holding::default(),
         }
     }
 }
@@ -252,13 +292,7 @@ async fn names(router: &Router) -> Result<BTreeMap<QueueId, Row>, RouteError> {
         };
         after = page.rows.last().map(|record| record.name.clone());
         for record in page.rows {
-            let row = Row {
-                name: record.name.as_str().to_owned(),
-                partitions: record.definition.partitions,
-                paused: record.definition.paused,
-                holding: Holding::default(),
-            };
-            rows.insert(record.queue, row);
+            rows.insert(record.queue, Row::empty(&record));
         }
         if !page.more || after.is_none() {
             return Ok(rows);

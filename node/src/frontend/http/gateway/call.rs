@@ -95,6 +95,11 @@ impl Calls {
         Self { services, methods }
     }
 
+    /// The services behind the calls.
+    pub(crate) const fn services(&self) -> &Services {
+        &self.services
+    }
+
     /// All methods for clients that need no stream.
     pub(super) fn methods(&self) -> Vec<MethodDescriptor> {
         let methods = self.methods.0.values();

@@ -1,0 +1,78 @@
+// One key of the cache: its value and TTL, and which nodes have a copy.
+
+import { html } from './view.js';
+import { Act, Actions, NeedsSignIn } from './act.js';
+import { editValue, removeKey, setTtl } from './cache_actions.js';
+import { cache, cachedValue, isSignedIn } from './calls.js';
+import { Details, Nothing, Problem, Refresh, Table } from './elements.js';
+import { ONCE, useLive } from './live.js';
+import { to } from './route.js';
+import { MAX_EDITED_BYTES, Value } from './value.js';
+import { beginning, bytes, constant, count, fromHex, span, text, toBase64, toBytes } from './words.js';
+
+/** Most fields of a hash that are shown, and characters of each name and value. */
+const MAX_FIELDS = 500;
+const MAX_SHOWN = 1_000;
+
+const Hash = ({ fields }) => html`<${Table} caption="Fields" columns=${['Field', 'Value']} class="hash">
+  ${fields.slice(0, MAX_FIELDS).map(({ name, value }) => html`<tr><th scope="row" class="code">${beginning(text(name), MAX_SHOWN)}</th><td class="code wrap">${beginning(text(value), MAX_SHOWN)}</td></tr>`)}
+  ${fields.length > MAX_FIELDS && html`<${Nothing} columns="2">The first ${MAX_FIELDS} of ${count(fields.length)} fields.<//>`}
+<//>`;
+
+/** Loaded once: each read is audited. */
+function Content({ asked, close }) {
+  const seen = useLive((signal) => cachedValue(asked, signal), '', ONCE);
+  const found = seen.data?.found;
+  const whole = async () => {
+    const { value } = await cache('Get', asked);
+    if (value === undefined) throw new Error('The key no longer exists');
+    return value;
+  };
+  return html`
+    <${Problem} seen=${seen} />
+    ${seen.data && !found && html`<p>This key does not exist.</p>`}
+    ${found &&
+    html`<dl class="facts">
+        <dt>Type</dt><dd>${found.fields ? 'hash' : 'string'}</dd>
+        <dt>TTL</dt><dd>${found.ttlMs === null ? 'unknown' : found.ttlMs > 0 ? span(found.ttlMs - (Date.now() - seen.at)) : 'none'}</dd>
+      </dl>
+      ${found.fields ? html`<${Hash} fields=${found.fields} />` : html`<${Value} label="Value" data=${found.value} size=${found.bytes} whole=${whole} />`}`}
+    <${Actions}>
+      <${Refresh} />
+      ${found && !found.fields && found.bytes <= MAX_EDITED_BYTES && html`<${Act} act=${editValue(asked, found)} />`}
+      ${found && html`<${Act} act=${setTtl(asked)} /><${Act} act=${removeKey(asked, close)} />`}
+    <//>
+  `;
+}
+
+function Copies({ asked }) {
+  const seen = useLive((signal) => cache('Inspect', asked, signal));
+  const of = seen.data;
+  const state = (name) => constant(name, 'LINE_STATE_') || '–';
+  return html`
+    <h3>Coherence</h3>
+    <${Problem} seen=${seen} />
+    ${of &&
+    html`<dl class="facts">
+        <dt>Committed size</dt><dd>${of.hasValue ? bytes(of.valueBytes) : 'no value'}</dd>
+        <dt>Home node</dt><dd>${of.home}, leader of shard ${of.shard}</dd>
+      </dl>
+      <${Table} caption="The key on each node" columns=${['Node', 'MESI state', 'Directory state']}>
+        ${of.lines.map((line) => html`<tr><th scope="row">${line.node}</th><td>${state(line.state)}</td><td>${state(line.directory)}</td></tr>`)}
+      <//>`}
+  `;
+}
+
+/** The key that an address names, in base64; empty if there is none. */
+export function chosenKey({ key = '', hex = '' }) {
+  return /^([0-9a-f]{2})+$/.test(hex) ? toBase64(fromHex(hex)) : toBytes(key);
+}
+
+export function Key({ at }) {
+  const asked = { namespace: at.namespace, key: chosenKey(at) };
+  const close = to('cache', { ...at, key: '', hex: '' });
+  return html`<${Details} title=${text(asked.key)} close=${close}>
+    ${isSignedIn() ? html`<${Content} asked=${asked} close=${close} />` : html`<${NeedsSignIn} what="see its value" />`}
+    <${Copies} asked=${asked} />
+  <//>`;
+}

@@ -1,0 +1,25 @@
+// The form that publishes one message, to a queue or a topic.
+
+import { quoted } from './health.js';
+import { valueFields, valueOf } from './value.js';
+import { toBase64 } from './words.js';
+
+/** `name=value` on each line, as pairs. */
+export function parseHeaders(text) {
+  const lines = text.split('\n').filter((line) => line.trim());
+  if (lines.some((line) => line.indexOf('=') < 1)) throw new Error('Write each header as name=value');
+  return lines.map((line) => [line.slice(0, line.indexOf('=')).trim(), line.slice(line.indexOf('=') + 1).trim()]);
+}
+
+/** `command` makes the `lockstepctl` line of its options; `send` publishes a message, and says what became of it. */
+export const publishing = (name, command, send) => ({
+  label: 'Publish',
+  title: `Publish a message to ${name}`,
+  fields: [...valueFields('Message'), { name: 'key', label: 'Ordering key', hint: 'none' }, { name: 'headers', label: 'Headers (name=value, one per line)', rows: 2 }],
+  line: ({ value, encoding, key, headers }) => {
+    const options = [...(key ? [`--key=${key}`] : []), ...parseHeaders(headers).map((pair) => `--header=${pair.join('=')}`)];
+    const words = options.map((option) => ` ${option.replace(/=(.*)/s, (_, text) => `=${quoted(text)}`)}`).join('');
+    return encoding === 'text' && `printf %s ${quoted(value)} | ${command(`publish --null${words}`)}`;
+  },
+  run: (values) => send({ data: toBase64(valueOf(values)), key: values.key, headers: Object.fromEntries(parseHeaders(values.headers)) }),
+});

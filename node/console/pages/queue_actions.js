@@ -1,0 +1,137 @@
+// A queue's settings, and what can be done with it.
+
+import { queues } from './calls.js';
+import { operand } from './health.js';
+import { publishing } from './publish.js';
+import { to } from './route.js';
+import { BYTES, DURATION, NAME, NUMBER, SWITCH, choice, settingsForm } from './settings.js';
+import { count, several } from './words.js';
+
+const OVERFLOW = choice([
+  ['OVERFLOW_REJECT', 'reject new messages', 'reject'],
+  ['OVERFLOW_DROP_OLDEST', 'drop the oldest', 'drop-oldest'],
+]);
+
+/** Queues of SQS clients have the largest number. */
+const DELIVERIES = { ...NUMBER, show: (value) => (value === 2 ** 32 - 1 ? 'no limit' : NUMBER.show(value)) };
+
+export const QUEUE_SETTINGS = [
+  { name: 'partitions', label: 'Partitions', type: NUMBER, flag: 'partitions', hint: 'default', fixed: true },
+  { name: 'visibilityMs', label: 'Visibility timeout', type: DURATION, flag: 'visibility', hint: 'default; e.g. 30s or 5m' },
+  { name: 'maxDeliveries', label: 'Max deliveries', type: DELIVERIES, flag: 'max-deliveries', hint: 'default' },
+  { name: 'deadLetterQueue', label: 'Dead-letter queue', type: NAME, flag: 'dead-letter-queue', hint: 'none', link: (queue) => to('queues', { queue }) },
+  { name: 'maxLength', label: 'Max length per partition', type: NUMBER, flag: 'max-length', hint: 'no limit' },
+  { name: 'maxBytes', label: 'Max bytes per partition', type: BYTES, flag: 'max-bytes', hint: 'no limit' },
+  { name: 'overflow', label: 'When full', type: OVERFLOW, flag: 'overflow' },
+  { name: 'maxMessageBytes', label: 'Max message bytes', type: BYTES, flag: 'max-message-bytes', hint: 'default' },
+  { name: 'idWindowMs', label: 'Deduplication window', type: DURATION, flag: 'id-window', hint: '5m' },
+  { name: 'maxInFlight', label: 'Max in flight per consumer', type: NUMBER, flag: 'max-in-flight', hint: '4096' },
+  { name: 'retentionMs', label: 'Retention', type: DURATION, flag: 'retention', hint: 'no limit' },
+  { name: 'singleActiveConsumer', label: 'Single active consumer', type: SWITCH, flag: 'single-active-consumer' },
+  { name: 'requireEncryption', label: 'Require encryption at rest', type: SWITCH, flag: 'require-encryption' },
+];
+
+export const queueCommand = (verb, name) => `lockstepctl queue ${verb} ${operand(name)}`;
+const deleted = ({ messages }) => `${several(Number(messages), 'message')} deleted.`;
+
+export function create() {
+  const form = settingsForm(QUEUE_SETTINGS);
+  return {
+    label: 'Create queue',
+    title: 'Create a queue',
+    fields: [{ name: 'name', label: 'Name', required: true, wide: true }, ...form.fields],
+    line: (values) => values.name && queueCommand(`create${form.options(values)}`, values.name),
+    run: (values) => queues('CreateQueue', { name: values.name, settings: form.settings(values) }).then(() => 'Created.'),
+    next: ({ name }) => to('queues', { queue: name }),
+  };
+}
+
+export function edit({ name, settings, revision }) {
+  const form = settingsForm(QUEUE_SETTINGS, settings);
+  return {
+    label: 'Edit',
+    submit: 'Save',
+    title: `Edit ${name}`,
+    fields: form.fields,
+    line: (values) => queueCommand(`update${form.options(values)}`, name),
+    run: (values) => queues('UpdateQueue', { name, settings: form.settings(values), expectedRevision: revision }).then(() => 'Saved.'),
+  };
+}
+
+export const publish = ({ name }) =>
+  publishing(
+    name,
+    (verb) => queueCommand(verb, name),
+    async (message) => {
+      const [{ failure, stored }] = (await queues('Publish', { queue: name, messages: [message] })).results;
+      if (failure) throw new Error(failure.message);
+      return stored ? `Published to partition ${stored.partition}.` : 'Dropped as a duplicate.';
+    },
+  );
+
+export const pause = ({ name, settings, revision }) => ({
+  label: settings.paused ? 'Resume' : 'Pause',
+  title: `${settings.paused ? 'Resume' : 'Pause'} ${name}`,
+  words: settings.paused ? undefined : 'Nothing is delivered until you resume it. Publishing continues.',
+  line: queueCommand(settings.paused ? 'resume' : 'pause', name),
+  run: async () => void (await queues('UpdateQueue', { name, settings: { ...settings, paused: !settings.paused }, expectedRevision: revision })),
+});
+
+export const purge = ({ name }) => ({
+  label: 'Purge',
+  title: `Delete all waiting messages of ${name}`,
+  words: 'This cannot be undone. In-flight and dead messages are kept.',
+  name,
+  line: queueCommand('purge', name),
+  run: () => queues('Purge', { queue: name }).then(deleted),
+});
+
+export const remove = ({ name }) => ({
+  label: 'Delete queue',
+  title: `Delete ${name} and all its messages`,
+  words: 'This cannot be undone. Its consumers and producers get an error.',
+  name,
+  line: queueCommand('rm', name),
+  run: () => queues('DeleteQueue', { name }).then(() => 'Deleted.'),
+  next: () => to('queues'),
+});
+
+export const redriveAll = (name) => ({
+  label: 'Redrive all',
+  title: `Redrive all dead letters of ${name}`,
+  words: 'Each goes to the tail of its source queue.',
+  line: queueCommand('redrive', name),
+  run: async () => {
+    const done = await queues('Redrive', { queue: name });
+    const words = [`${several(Number(done.messages), 'message')} redriven.`];
+    if (Number(done.moving) > 0) words.push(`Waiting for room in the source queue: ${count(done.moving)}.`);
+    if (Number(done.skipped) > 0) words.push(`Skipped, because the source queue no longer exists: ${count(done.skipped)}.`);
+    return words.join(' ');
+  },
+});
+
+export const purgeDead = (name) => ({
+  label: 'Delete all',
+  title: `Delete all dead letters of ${name}`,
+  words: 'This cannot be undone. It includes those that came from other queues.',
+  name,
+  line: queueCommand('purge --dead', name),
+  run: () => queues('PurgeDeadLetters', { queue: name }).then(deleted),
+});
+
+export const redriveOne = (queue, { partition, sequence, origin }) => ({
+  label: 'Redrive',
+  title: `Redrive message ${partition}:${sequence}`,
+  words: `It goes to the tail of ${origin?.queue ?? queue}.`,
+  line: queueCommand(`redrive --partition ${partition} --sequence ${sequence}`, queue),
+  run: async () => ((await queues('RedriveDeadLetter', { queue, partition, sequence })).moving ? 'It moves as soon as the queue has room.' : 'Redriven.'),
+});
+
+export const removeOne = (queue, { partition, sequence }) => ({
+  label: 'Delete',
+  title: `Delete message ${partition}:${sequence} of ${queue}`,
+  words: 'This cannot be undone.',
+  destroys: true,
+  line: queueCommand(`purge --dead --partition ${partition} --sequence ${sequence}`, queue),
+  run: () => queues('DeleteDeadLetter', { queue, partition, sequence }).then(() => 'Deleted.'),
+});

@@ -1,0 +1,105 @@
+//! The start of a cached value, with its type and TTL.
+//!
+//! Invariant: the answer is small, however large the value is. Rights and limits are those of `Get`.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use lockstep_proto::cache::v1 as pb;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::{
+    auth::{Caller, Service},
+    error::{fault::Fault, reason::Reason},
+    service::{Services, cache::program::Database},
+};
+
+/// Most bytes of a string that are sent. A hash is never larger.
+const MAX_SHOWN_BYTES: usize = 64 << 10;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Asked {
+    namespace: String,
+    /// In base64.
+    key: String,
+}
+
+/// `{"found": ...}`, with null if the key has no value. The read is audited.
+pub(super) async fn read(
+    services: &Services,
+    caller: &Caller,
+    asked: &Asked,
+) -> Result<Value, Fault> {
+    let access = caller.access(Service::Cache, "Get");
+    let audit = access.audit(|| json!({"namespace": asked.namespace}));
+    let found = Box::pin(find(services, caller, asked)).await;
+    audit.finish(&found);
+    Ok(json!({"found": found?}))
+}
+
+async fn find(services: &Services, caller: &Caller, asked: &Asked) -> Result<Option<Value>, Fault> {
+    let key = STANDARD.decode(&asked.key);
+    let key = Bytes::from(key.map_err(|_| Fault::invalid("key", "must be base64"))?);
+    let get = pb::GetRequest {
+        namespace: asked.namespace.clone(),
+        key: key.clone(),
+    };
+    let got = match services.cache.get(caller, get).await {
+        // The caller's right was checked before the type.
+        Err(fault) if fault.reason == Reason::WrongType => {
+            return hash(services, &asked.namespace, &key).await;
+        }
+        got => got?,
+    };
+    let Some(value) = got.value else {
+        return Ok(None);
+    };
+    let scan = pb::ScanRequest {
+        namespace: asked.namespace.clone(),
+        prefix: key.clone(),
+        page_size: 1,
+        page_token: String::new(),
+        keys_only: true,
+    };
+    // A namespace with a Redis behind it cannot be scanned, so the TTL is unknown there.
+    let scanned = services.cache.scan(caller, scan).await.unwrap_or_default();
+    let listed = scanned.entries.iter().find(|entry| entry.key == key);
+    let version = got.version.unwrap_or_default();
+    Ok(Some(json!({
+        "value": STANDARD.encode(value.get(..MAX_SHOWN_BYTES).unwrap_or(&value)),
+        "bytes": value.len(),
+        "ttlMs": listed.map(|entry| entry.ttl_ms),
+        // As text, like protobuf's JSON: JavaScript rounds 64-bit numbers.
+        "version": {
+            "term": version.term.to_string(),
+            "grant": version.grant.to_string(),
+            "sequence": version.sequence.to_string(),
+        },
+    })))
+}
+
+async fn hash(services: &Services, namespace: &str, key: &[u8]) -> Result<Option<Value>, Fault> {
+    let database = Database::open(&services.entry.context()?, namespace).await?;
+    let entry = database.read(&[key]).await?.get(key).unwrap_or_default();
+    let ttl = entry.ttl.map_or(0, |left| left.0.max(1));
+    let value = entry
+        .value
+        .filter(|value| value.kind() == lockstep_model::cache::id::Kind::Hash);
+    Ok(value.map(|value| json!({"fields": fields(value.as_bytes()), "ttlMs": ttl})))
+}
+
+/// A hash is its names and values in turn, each behind its length in two big-endian bytes.
+fn fields(mut rest: &[u8]) -> Vec<Value> {
+    let mut next = || {
+        let (length, after) = rest.split_first_chunk()?;
+        let (bytes, after) = after.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+        rest = after;
+        Some(STANDARD.encode(bytes))
+    };
+    std::iter::from_fn(|| {
+        let (name, value) = (next()?, next()?);
+        Some(json!({"name": name, "value": value}))
+    })
+    .collect()
+}
