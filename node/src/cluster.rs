@@ -1,5 +1,6 @@
 //! Who leads what: routing, replication, founding a cluster, and moving its replicas.
 
+pub mod clock_sync;
 pub mod fan_out;
 pub mod follow;
 pub mod formation;

@@ -450,47 +450,42 @@ fn compare(document: &str, listed: &BTreeSet<String>, real: &BTreeSet<String>) {
     conclude(&complaints);
 }
 
+/// The texts in a file's `reasons!` list.
+fn reasons(path: &str) -> BTreeSet<String> {
+    let code = read(path);
+    let (_, list) = code.split_once("\nreasons! {").expect("a list of reasons");
+    let (list, _) = list.split_once("\n}").expect("its end");
+    lex(list).texts.iter().map(ToString::to_string).collect()
+}
+
+const REASONS: &str = "node/src/error/reason.rs";
+
 #[test]
 fn the_reasons_of_errors_are_documented() {
-    let is_reason =
-        |text: &&&str| text.len() > 3 && text.chars().all(|c| c.is_ascii_uppercase() || c == '_');
-    let is_api = |source: &&Source| {
-        [
-            "node/src/auth/caller.rs",
-            "node/src/auth/gate.rs",
-            "node/src/auth/issuers.rs",
-            "node/src/auth/limits.rs",
-            "node/src/service/admin/",
-            "node/src/error/fault.rs",
-            "node/src/service/locks/",
-            "node/src/service/queues/consumer/",
-            "node/src/service/queues/dead_letters.rs",
-            "node/src/service/queues/deletion.rs",
-            "node/src/service/queues/stream.rs",
-            "node/src/service/cache/borrow.rs",
-            "node/src/service/cache/convert.rs",
-            "node/src/service/cache/coherence/redis/error.rs",
-            "node/src/cluster/entry.rs",
-        ]
-        .iter()
-        .any(|place| source.path.starts_with(place))
-    };
-    let sources = sources();
-    let real = sources
-        .iter()
-        .filter(is_api)
-        .flat_map(|source| {
-            let texts = lex(source.production()).texts;
-            let reasons = texts.iter().filter(is_reason);
-            reasons.map(|text| (*text).to_owned()).collect::<Vec<_>>()
-        })
-        .collect();
     let document = read("docs/reference/errors.md");
     compare(
         "docs/reference/errors.md, Error reasons",
         &table(&document, "## Error reasons"),
-        &real,
+        &reasons(REASONS),
     );
+}
+
+#[test]
+fn the_rust_client_knows_every_reason() {
+    const LIST: &str = "clients/rust/src/error/reason.rs";
+    compare(LIST, &reasons(LIST), &reasons(REASONS));
+}
+
+/// It hands reasons on as strings, and lists only those that it acts on.
+#[test]
+fn the_python_client_names_only_reasons_that_exist() {
+    const LIST: &str = "clients/python/src/lockstep/errors.py";
+    let code = read(LIST);
+    let is_reason =
+        |text: &&str| text.len() > 3 && text.chars().all(|c| c.is_ascii_uppercase() || c == '_');
+    let named = code.split('"').filter(is_reason).map(str::to_owned);
+    let named: BTreeSet<String> = named.collect();
+    compare(LIST, &named, &(&named & &reasons(REASONS)));
 }
 
 #[test]

@@ -23,7 +23,7 @@ use self::{append::append, replicate::Replicating};
 use crate::{
     auth::Authorizer,
     cluster::{
-        follow,
+        clock_sync, follow,
         formation::{Lobby, joining},
         replication::kept_entries,
         router::Router,
@@ -39,7 +39,6 @@ use crate::{
         wire,
     },
     replica::{Replica, eligibility::Withheld, members},
-    server::replica_host::clock_sync,
     service::{
         accounts::following,
         admin::{cluster_version, nodes},

@@ -2,7 +2,7 @@
 //!
 //! It runs on the monotonic clock, like the [shard's time](super::shard_clock), and so ignores wall clocks that jump.
 //! But a replica that has just started only knows the time of its last batch. It has to be *synced* before it serves
-//! queues or the cache: `replica_host/clock_sync.rs` does that.
+//! queues or the cache: `cluster/clock_sync.rs` does that.
 //!
 //! Invariant: it never goes back. Before cluster version 3 it is the shard's time.
 

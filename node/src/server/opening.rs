@@ -6,19 +6,32 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use lockstep_envelope::Keyring;
-use tokio::{task::spawn_blocking, time::sleep};
+use lockstep_proto::raft::v1::ProbeRequest;
+use tokio::{
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     frontend::http,
-    net::transport::{self, tls::Tls},
+    net::{
+        peer,
+        transport::{self, Dialer, tls::Tls},
+    },
     process::config::Config,
-    storage::{OpenError, Storage, migration},
+    storage::{
+        OpenError, Storage,
+        migration::{self, old_peers},
+    },
 };
 
 /// How often it is tried again.
 const RETRY: Duration = Duration::from_secs(1);
+/// How long a peer may take to answer before it counts as stopped.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What came of an attempt.
 enum Attempt {
@@ -102,9 +115,28 @@ async fn migrate_and_open(config: &Config) -> anyhow::Result<Attempt> {
         Err(refusal) if migration::is_needed(&refusal) => {}
         opened => return Ok(Attempt::Opened(opened?)),
     }
-    if let Some(words) = migration::obstacle(config).await {
+    if let Some(words) = old_peer(config).await {
         return Ok(Attempt::Waiting(words));
     }
     migration::migrate(config, keys.clone()).await?;
     Ok(Attempt::Opened(open().await??))
+}
+
+/// Why the node must not migrate yet, if one of its initial nodes still runs 7544b96.
+async fn old_peer(config: &Config) -> Option<String> {
+    // That release has no TLS, whatever this node is configured with.
+    let dialer = Dialer::new(config.dial.clone(), Tls::OFF);
+    let peers = config.initial_nodes.iter();
+    let peers = peers.filter(|address| **address != config.peer_advertise);
+    let old = peers.map(async |address| {
+        let mut client = peer::client(address, &dialer).ok()?;
+        let answer = timeout(PROBE_TIMEOUT, client.probe(ProbeRequest::default()));
+        old_peers::is_old(&answer.await.ok()?).then_some(address)
+    });
+    let address = join_all(old).await.into_iter().flatten().next()?;
+    Some(format!(
+        "{address} {}. This node then migrates its data directory; until then the directory is unchanged, and the old \
+         release can be put back",
+        old_peers::ADVICE
+    ))
 }

@@ -5,7 +5,6 @@
 //! tables do not place here can be deleted. A Raft group is started only by its founders, once. From an
 //! older copy of the directory nothing is opened.
 
-pub mod clock_sync;
 mod older_copy;
 mod opener;
 pub mod reaper;
@@ -31,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::opener::Opener;
 use crate::{
-    cluster::router::Router,
+    cluster::{clock_sync, router::Router},
     process::config::Config,
     raft::types::PeerAddress,
     replica::Replica,

@@ -176,7 +176,7 @@ macro_rules! operations {
     ) => {
         $(#[$doc])*
         #[derive(Clone)]
-        pub struct $entry(pub(in crate::service) std::sync::Arc<$server>);
+        pub struct $entry(pub(in super::super) std::sync::Arc<$server>);
 
         #[expect(non_upper_case_globals, reason = "operations are named as in the protos")]
         impl $entry {

@@ -10,6 +10,7 @@ mod clients;
 mod convert;
 pub mod first_entries;
 mod format1;
+pub mod legacy_marks;
 mod meta;
 pub mod old_peers;
 mod old_storage;
@@ -17,27 +18,18 @@ mod replay;
 mod staging;
 mod state;
 
-use std::{io, time::Duration};
+use std::io;
 
 use anyhow::{Context as _, bail};
-use futures::future::join_all;
 use lockstep_envelope::Keyring;
 use lockstep_model::{DecodeError, FencingToken};
-use lockstep_proto::raft::v1::ProbeRequest;
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::task::spawn_blocking;
 
 pub use self::staging::{Staged, finish};
 use crate::{
-    net::{
-        peer,
-        transport::{Dialer, tls::Tls},
-    },
     process::config::Config,
     storage::{EngineError, OpenError},
 };
-
-/// How long a peer may take to answer before it counts as stopped.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The greatest token in the snapshot of a data shard, whichever release has written it: all that a restore needs.
 ///
@@ -51,25 +43,6 @@ pub fn last_token(snapshot: &[u8]) -> Result<FencingToken, DecodeError> {
 #[must_use]
 pub fn is_needed(refusal: &OpenError) -> bool {
     matches!(refusal, OpenError::Format { found, .. } if found == "2")
-}
-
-/// Why the node must not migrate yet, if one of its initial nodes still runs 7544b96.
-pub async fn obstacle(config: &Config) -> Option<String> {
-    // That release has no TLS, whatever this node is configured with.
-    let dialer = Dialer::new(config.dial.clone(), Tls::OFF);
-    let peers = config.initial_nodes.iter();
-    let peers = peers.filter(|address| **address != config.peer_advertise);
-    let old = peers.map(async |address| {
-        let mut client = peer::client(address, &dialer).ok()?;
-        let answer = timeout(PROBE_TIMEOUT, client.probe(ProbeRequest::default()));
-        old_peers::is_old(&answer.await.ok()?).then_some(address)
-    });
-    let address = join_all(old).await.into_iter().flatten().next()?;
-    Some(format!(
-        "{address} {}. This node then migrates its data directory; until then the directory is unchanged, and the old \
-         release can be put back",
-        old_peers::ADVICE
-    ))
 }
 
 /// Migrates the directory of a node that is about to serve.

@@ -100,6 +100,16 @@ reasons! {
     PermissionDenied = "PERMISSION_DENIED" => Final,
     /// A field is missing or out of bounds.
     InvalidArgument = "INVALID_ARGUMENT" => Final,
+    /// The node does not offer this call, or not over this protocol.
+    NotOffered = "NOT_OFFERED" => Final,
+    /// Over HTTP: the request's host is no name of the node.
+    OtherHost = "OTHER_HOST" => Final,
+    /// Over HTTP: the console offers this only where callers authenticate.
+    CallersUnknown = "CALLERS_UNKNOWN" => Final,
+    /// Over HTTP: the call timed out, and may have taken effect.
+    NoAnswer = "NO_ANSWER" => Retry,
+    /// Over HTTP: the node cannot open its storage yet.
+    NotStarted = "NOT_STARTED" => Retry,
     /// The shard has no leader right now.
     NoLeader = "NO_LEADER" => Retry,
     /// The operation may or may not have taken effect; it is safe to repeat with the same serial.

@@ -50,65 +50,55 @@ const MODEL: Crate = Crate {
 
 const NODE: Crate = Crate {
     src: "node/src/",
+    // The twelve rooms, each with the layers inside it.
     layers: &[
-        &["text_file"],
-        // The process, and what it counts.
-        &[
-            "boot_time",
-            "clock",
-            "config",
-            "crash",
-            "directory",
-            "keygen",
-            "memory",
-            "metrics",
-            "signals",
-            "throttle",
-            "traces",
-            "version",
-        ],
-        // What is asked of a shard, and why that fails.
-        &["request", "route_error"],
-        &["fault", "served", "reload", "log_filter"],
-        // Raft's types and messages, the disk, and the network.
+        &["telemetry"],
+        &["process/text_file"],
+        &["process"],
+        &["error"],
         &["raft"],
+        // The disk.
         &[
-            "locks/legacy",
-            "migration/first_entries + migration/old_peers",
+            "storage/migration/first_entries + storage/migration/old_peers",
+            "storage/migration/legacy_marks",
         ],
-        &["storage", "transport"],
-        &["access", "identity", "peer"],
-        &["migration"],
-        &["recover"],
-        // A shard's copy, and what the router knows beside it.
-        &["replica", "placement_progress", "state_turns"],
-        &["coherence"],
-        &["router"],
-        &["replication"],
-        // What asks shards, wherever they are.
+        &["storage"],
+        &["storage/identity"],
+        &["storage/migration"],
+        &["storage/recover"],
+        // Connections.
+        &["net", "net/transport"],
+        &["net/peer"],
+        &["auth"],
+        &["replica"],
+        // Who leads what: the router, then what asks shards through it.
+        &["cluster/placement_progress"],
+        &["cluster/router"],
+        &["cluster/replication"],
+        &["cluster"],
+        &["cluster/formation", "cluster/placement"],
+        // The operations.
         &[
-            "everywhere",
-            "execute",
-            "follow",
-            "neighbours",
-            "scrape",
-            "session_ends",
-            "shard_state",
-            "status",
-            "telling",
-            "watch",
+            "service/cache/coherence",
+            "service/operation",
+            "service/propagate",
         ],
-        &["placement", "formation"],
-        &["entry"],
-        // The services.
-        &["accounts", "cache", "locks", "queues"],
-        // All together.
-        &["api", "replica_host"],
-        &["gateway"],
-        &["console"],
-        &["http"],
-        &["peer_service"],
-        &["node"],
+        &["service/context"],
+        &[
+            "service/accounts",
+            "service/cache",
+            "service/locks",
+            "service/queues",
+        ],
+        &["service/admin"],
+        &["service"],
+        // The protocols.
+        &["frontend/grpc", "frontend/http/gateway", "frontend/peer"],
+        &["frontend/http/console"],
+        &["frontend/http"],
+        &["frontend"],
+        &["server/replica_host"],
+        &["server"],
     ],
 };
 

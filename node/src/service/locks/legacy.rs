@@ -8,18 +8,11 @@
 //! Invariant: the translation depends only on the request and on its session's labels, so every node makes the same
 //! command of a repeated request, and nodes of every later release apply it alike.
 
-use lockstep_model::{
-    Owner, Value,
-    locks::{command::LockSpec, mode::Mode},
-    session::Labels,
-};
+use lockstep_model::{Owner, locks::mode::Mode, session::Labels};
 use lockstep_proto::lock::v1 as pb;
 
-/// The label, as key and value, of a session that a client of the first release has opened.
-pub const SESSION_LABEL: (&str, &str) = ("lockstep.dev/api", "1");
-/// Prefix of the stored owner of a legacy campaign. Later clients cannot name such an owner, and those that the model
-/// derives have digits after their `~`.
-const MARK: &str = "~~";
+use crate::storage::migration::legacy_marks::MARK;
+pub use crate::storage::migration::legacy_marks::{SESSION_LABEL, translate};
 
 /// By which rules a session's acquisitions are read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,26 +51,6 @@ impl Api {
 #[must_use]
 pub fn is_ambiguous(operation: &pb::AcquireOperation) -> bool {
     operation.owner.is_empty() || operation.owner.starts_with('~') || !operation.value.is_empty()
-}
-
-/// Turns an acquisition of the first release into the one that means the same today.
-pub fn translate(owner: &mut Owner, locks: &mut [LockSpec], value: &Value) {
-    if let [only] = locks
-        && only.mode == Mode::Exclusive
-        && !value.as_bytes().is_empty()
-    {
-        only.mode = Mode::Lead;
-        *owner = mark(owner);
-    } else if owner.as_str().is_empty() {
-        // It was an owner like any other, and so re-entrant. Today each such acquisition would get its own.
-        *owner = mark(owner);
-    }
-}
-
-/// The owner with the mark. One that is too long for it stays as it is: its campaign is then shown as `LEAD`.
-#[must_use]
-pub fn mark(owner: &Owner) -> Owner {
-    Owner::new(&format!("{MARK}{}", owner.as_str())).unwrap_or_else(|_| owner.clone())
 }
 
 /// A stored owner as its client named it.

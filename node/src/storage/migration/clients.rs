@@ -8,13 +8,13 @@ use lockstep_model::{Mode, Owner, session::MAX_LABELS};
 
 use super::{
     format1::EMPTY_OWNER,
+    legacy_marks,
     state::{Goal, Presence, Role, State},
 };
-use crate::service::locks::legacy;
 
 /// Labels the sessions as those of old clients, and turns campaigns into elections.
 pub(super) fn adapt(state: &mut State) {
-    let (key, value) = legacy::SESSION_LABEL;
+    let (key, value) = legacy_marks::SESSION_LABEL;
     for presence in state.sessions.values_mut() {
         if let Presence::Open {
             role: Role::Home(home),
@@ -41,7 +41,7 @@ fn hold_elections(state: &mut State) {
         };
         let (mut owner, mut locks) = (as_sent(&asked.owner), asked.locks.clone());
         let value = asked.value.clone();
-        legacy::translate(&mut owner, &mut locks, &value);
+        legacy_marks::translate(&mut owner, &mut locks, &value);
         let is_campaign = locks != asked.locks;
         if is_campaign || owner != asked.owner {
             // Its client repeats it after the restart, and it then arrives translated.
@@ -60,7 +60,7 @@ fn hold_elections(state: &mut State) {
             && !leader.value.as_bytes().is_empty()
         {
             lock.mode = Mode::Lead;
-            leader.owner = legacy::mark(&as_sent(&leader.owner));
+            leader.owner = legacy_marks::mark(&as_sent(&leader.owner));
         }
     }
     for (key, owner, locks) in campaigns {
@@ -98,7 +98,7 @@ fn name_empty_owners(state: &mut State) {
         .into_iter()
         .filter(|owner| owner.as_str() == EMPTY_OWNER)
     {
-        *owner = legacy::mark(&Owner::default());
+        *owner = legacy_marks::mark(&Owner::default());
     }
     for deadlock in &mut state.deadlocks {
         let edges = deadlock.cycle.iter_mut();
