@@ -11,7 +11,6 @@ pub mod crd;
 mod events;
 mod finalizer;
 pub mod health;
-mod hex;
 pub mod http;
 pub mod job;
 pub mod kubernetes;

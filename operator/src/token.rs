@@ -9,8 +9,6 @@ use ring::{
     rand::{SecureRandom as _, SystemRandom},
 };
 
-use crate::hex::hex;
-
 /// Random bytes in a token.
 const BYTES: usize = 32;
 /// Digits of the hash by which nodes name a token.
@@ -31,7 +29,7 @@ pub(crate) fn random_digits() -> Result<String, NoRandomness> {
     SystemRandom::new()
         .fill(&mut random)
         .map_err(|_| NoRandomness)?;
-    Ok(hex(&random))
+    Ok(hex::encode(random))
 }
 
 impl Token {
@@ -56,7 +54,7 @@ impl Token {
     }
 
     pub(crate) fn id(&self) -> String {
-        hex(&self.sha256()).chars().take(ID_DIGITS).collect()
+        hex::encode(self.sha256()).chars().take(ID_DIGITS).collect()
     }
 }
 

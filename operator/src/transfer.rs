@@ -17,7 +17,6 @@ use tokio::{
     process,
 };
 
-use crate::hex::hex;
 use store::Location;
 
 /// Bytes of one part of an upload. S3 takes 10,000 parts, so a backup may have 156 GiB.
@@ -157,7 +156,7 @@ async fn pump(
     }
     let status = child.wait().await?;
     ensure!(status.success(), "lockstepctl failed ({status})");
-    let sha256 = hex(sum.finish().as_ref());
+    let sha256 = hex::encode(sum.finish().as_ref());
     Ok(Receipt { bytes, sha256 })
 }
 
@@ -176,7 +175,7 @@ async fn restore(
         file.write_all(&chunk).await?;
     }
     file.flush().await?;
-    let found = hex(sum.finish().as_ref());
+    let found = hex::encode(sum.finish().as_ref());
     ensure!(
         sha256.is_none_or(|expected| expected == found),
         "{path} has another checksum, {found}: nothing was restored"

@@ -227,7 +227,7 @@ fn millis(span: Duration) -> u64 {
 
 /// Bytes in hexadecimal, if they are no text.
 fn hex_unless_text(bytes: &[u8]) -> Option<String> {
-    let hex = || bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = || hex::encode(bytes);
     std::str::from_utf8(bytes).is_err().then(hex)
 }
 

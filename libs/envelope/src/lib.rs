@@ -96,12 +96,7 @@ impl Key {
     }
 
     fn parse(line: &str) -> Option<Self> {
-        let mut digits = line.chars().map(|digit| digit.to_digit(16));
-        let mut secret = [0; 32];
-        for byte in &mut secret {
-            *byte = u8::try_from(digits.next()?? * 16 + digits.next()??).ok()?;
-        }
-        digits.next().is_none().then(|| Self::new(secret))
+        hex::FromHex::from_hex(line).ok().map(Self::new)
     }
 
     /// The key and nonce of one value.
@@ -158,7 +153,7 @@ impl Keyring {
     #[must_use]
     pub fn expose(&self) -> String {
         self.keys()
-            .map(|key| key.secret.map(|byte| format!("{byte:02x}")).concat() + "\n")
+            .map(|key| hex::encode(key.secret) + "\n")
             .collect()
     }
 

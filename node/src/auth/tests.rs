@@ -254,11 +254,7 @@ fn what_is_no_rule_is_told_by_its_line() {
 fn a_token_is_known_by_its_hash_and_its_name() {
     // Of "a.b.0123".
     let hash = ring::digest::digest(&ring::digest::SHA256, b"a.b.0123");
-    let hash: String = hash
-        .as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let hash = hex::encode(hash);
     let old = "00".repeat(32);
     let tokens: Tokens = format!("a.b {old}\na.b {hash}\n").parse().unwrap();
     assert!(tokens.has("a.b", &tokens::hash("a.b.0123")));

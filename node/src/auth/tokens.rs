@@ -68,12 +68,5 @@ fn entry(line: &str) -> Option<(&str, TokenHash)> {
     let (name, digits, None) = (words.next()?, words.next()?, words.next()) else {
         return None;
     };
-    if digits.len() != 2 * SHA256_OUTPUT_LEN || !digits.is_ascii() {
-        return None;
-    }
-    let mut hash = [0; SHA256_OUTPUT_LEN];
-    for (at, byte) in hash.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(digits.get(2 * at..2 * at + 2)?, 16).ok()?;
-    }
-    Some((name, TokenHash(hash)))
+    Some((name, TokenHash(hex::FromHex::from_hex(digits).ok()?)))
 }

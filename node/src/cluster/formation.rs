@@ -416,7 +416,7 @@ impl Lobby {
         if !answer.cluster_id.is_empty() {
             return Err(format!(
                 "a place in cluster {}: {address} belongs to it, so no other can be founded",
-                hex(&answer.cluster_id)
+                hex::encode(&answer.cluster_id)
             ));
         }
         if answer.initial_nodes != self.config.initial_nodes {
@@ -560,8 +560,4 @@ fn namesakes(nodes: &[pb::ProbeResponse]) -> Option<String> {
             node.peer_address, node.name
         ))
     })
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -75,7 +75,7 @@ pub(crate) fn add_to_file(name: &str, file: &Path) -> Result<Token, Failure> {
         )));
     }
     let token = Token::generate(name);
-    let hash = hex(&token.hash().0);
+    let hash = hex::encode(token.hash().0);
     let added = || {
         // A last line that was written by hand may lack its end.
         let before = match fs::read(file) {
@@ -100,8 +100,4 @@ pub(crate) fn add_to_file(name: &str, file: &Path) -> Result<Token, Failure> {
         Failure::Other(format!("{} cannot be written: {error}", file.display()))
     })?;
     Ok(token)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -118,7 +118,7 @@ impl From<Option<Mode>> for LockMode {
 
 impl From<&[u8]> for Value {
     fn from(bytes: &[u8]) -> Self {
-        let hex = || bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = || hex::encode(bytes);
         Self {
             value: String::from_utf8_lossy(bytes).into_owned(),
             value_hex: std::str::from_utf8(bytes).is_err().then(hex),

@@ -5,7 +5,7 @@
 //!
 //! The Python client uses the same lock names, so programs in both languages share their loads.
 
-use std::{collections::HashMap, fmt::Write as _, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -163,11 +163,11 @@ impl Cache {
 }
 
 fn lock_name(namespace: &str, key: &[u8]) -> String {
-    let mut name = format!("cache-load/{namespace}/");
-    for byte in digest(&SHA256, key).as_ref().iter().take(HASH_BYTES) {
-        let _infallible = write!(name, "{byte:02x}");
-    }
-    name
+    let hash = hex::encode(digest(&SHA256, key));
+    format!(
+        "cache-load/{namespace}/{hash:.digits$}",
+        digits = 2 * HASH_BYTES
+    )
 }
 
 #[cfg(test)]

@@ -208,7 +208,6 @@ const OPERATOR: Crate = Crate {
             "events",
             "finalizer",
             "health",
-            "hex",
             "kubernetes",
             "lease",
             "metrics",

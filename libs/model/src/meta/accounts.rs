@@ -26,11 +26,7 @@ impl TokenHash {
     /// What listings show: its first 8 bytes, in hexadecimal digits.
     #[must_use]
     pub fn id(&self) -> String {
-        self.0
-            .iter()
-            .take(8)
-            .map(|byte| format!("{byte:02x}"))
-            .collect()
+        format!("{:.16}", hex::encode(self.0))
     }
 }
 

@@ -195,7 +195,7 @@ pub struct ClusterId(pub [u8; 16]);
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -209,11 +209,8 @@ impl FromStr for ClusterId {
 
     /// Reads what [`ClusterId`]'s `Display` writes.
     fn from_str(text: &str) -> Result<Self, ClusterIdError> {
-        let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let number = u128::from_str_radix(text, 16).map_err(|_| ClusterIdError)?;
-        is_hex
-            .then_some(Self(number.to_be_bytes()))
-            .ok_or(ClusterIdError)
+        let bytes = hex::FromHex::from_hex(text);
+        bytes.map(Self).map_err(|_| ClusterIdError)
     }
 }
 

@@ -460,10 +460,6 @@ fn every_command() -> Batch {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// The bytes of version 4. If this fails, logs that were written cannot be read any more: raise
 /// the version, do not change the text alone.
 #[test]
@@ -471,7 +467,7 @@ fn the_format_of_batches_is_pinned() {
     let pinned = include_str!("format/batch.hex")
         .split_whitespace()
         .collect::<String>();
-    assert_eq!(hex(&every_command().encode()), pinned);
+    assert_eq!(hex::encode(every_command().encode()), pinned);
 }
 
 /// The same for the commands that came later.
@@ -479,16 +475,16 @@ fn the_format_of_batches_is_pinned() {
 fn the_format_of_later_commands_is_pinned() {
     let above = FencingToken(300);
     let raise = Command::Lock(LockCommand::RaiseTokens { above });
-    assert_eq!(hex(&raise.encode()), "060209ac02");
+    assert_eq!(hex::encode(raise.encode()), "060209ac02");
     let shard = ShardId(3);
     let refused = Reply::Refused(Refusal::Lock(LockRefusal::NotEmpty { shard }));
-    assert_eq!(hex(&refused.encode()), "0602041003");
+    assert_eq!(hex::encode(refused.encode()), "0602041003");
     let timed_out = Command::Lock(LockCommand::CancelWait {
         session: SessionId(1),
         serial: Serial(2),
         timed_out: true,
     });
-    assert_eq!(hex(&timed_out.encode()), "06020a010000000000000002");
+    assert_eq!(hex::encode(timed_out.encode()), "06020a010000000000000002");
     let party = |session| Party {
         session: SessionId(session),
         owner: Owner::new("o").unwrap(),
@@ -515,7 +511,7 @@ fn the_format_of_later_commands_is_pinned() {
         }],
     });
     assert_eq!(
-        hex(&abort.encode()),
+        hex::encode(abort.encode()),
         "06020701000000000000000203010100000000000000016f01040302030\
          16c0500000000000000016f06"
     );
@@ -526,7 +522,7 @@ fn the_format_of_later_commands_is_pinned() {
         value: Value::new(b"v").unwrap(),
     });
     assert_eq!(
-        hex(&proclaim.encode()),
+        hex::encode(proclaim.encode()),
         "0602050100000000000000020000016c030176"
     );
     let modes = [
@@ -537,7 +533,7 @@ fn the_format_of_later_commands_is_pinned() {
     for (mode, pinned) in modes {
         let mut bytes = Vec::new();
         lockstep_model::codec::Encode::encode_into(&mode, &mut bytes);
-        assert_eq!(hex(&bytes), pinned);
+        assert_eq!(hex::encode(&bytes), pinned);
     }
     let endless = Command::Lock(LockCommand::RaiseTokens {
         above: FencingToken(u64::MAX),
@@ -551,5 +547,5 @@ fn the_format_of_snapshots_is_pinned() {
     let pinned = include_str!("format/snapshot.hex")
         .split_whitespace()
         .collect::<String>();
-    assert_eq!(hex(&busy_machine().snapshot()), pinned);
+    assert_eq!(hex::encode(busy_machine().snapshot()), pinned);
 }

@@ -123,11 +123,9 @@ fn the_format_of_the_cache_is_pinned() {
             answers: Answers::default(),
         },
     };
-    let hex =
-        |bytes: Vec<u8>| -> String { bytes.iter().map(|byte| format!("{byte:02x}")).collect() };
     let letter = encode_versioned(&(key.clone(), message.clone()));
     assert_eq!(
-        hex(letter),
+        hex::encode(letter),
         "0607036b657904ac0202ac020102ac0202020576616c75650309000000"
     );
     let LineToHome::Write { write, .. } = message else {
@@ -136,7 +134,7 @@ fn the_format_of_the_cache_is_pinned() {
     let (write, _) = RowWrite::split(write, crc32fast::hash);
     let command = Command::Cache(CacheCommand::Write { key, write });
     assert_eq!(
-        hex(command.encode()),
+        hex::encode(command.encode()),
         "06060307036b657902ac020102ac02020205b4b0ddeb010309000000"
     );
 }

@@ -9,7 +9,7 @@ use lockstep_proto::raft::v1 as pb;
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::{ANSWER, FormationError, Lobby, hex};
+use super::{ANSWER, FormationError, Lobby};
 use crate::{
     net::peer,
     process::version,
@@ -102,7 +102,7 @@ impl Lobby {
             if !answer.cluster_id.is_empty() && answer.cluster_id.as_ref() != identity.cluster.0 {
                 return Err(FormationError::OtherCluster {
                     own: identity.cluster,
-                    other: hex(&answer.cluster_id),
+                    other: hex::encode(&answer.cluster_id),
                     peer: address.clone(),
                 });
             }

@@ -91,7 +91,7 @@ pub async fn scan(
     let last = last.filter(|_| page.more || is_cut);
     Ok(pb::ScanResponse {
         entries,
-        next_page_token: last.map(|key| hex(key.name())).unwrap_or_default(),
+        next_page_token: last.map(|key| hex::encode(key.name())).unwrap_or_default(),
     })
 }
 
@@ -235,15 +235,6 @@ fn token(namespace: NamespaceId, text: &str) -> Result<Option<CacheKey>, Fault> 
         return Ok(None);
     }
     let bad = || Fault::invalid("page_token", "must be one that an earlier answer has given");
-    let digits = text.as_bytes().chunks(2).map(|pair| {
-        let pair = str::from_utf8(pair).ok().filter(|pair| pair.len() == 2)?;
-        u8::from_str_radix(pair, 16).ok()
-    });
-    let bytes: Option<Vec<u8>> = digits.collect();
-    let key = CacheKey::new(namespace, &bytes.ok_or_else(bad)?);
+    let key = CacheKey::new(namespace, &hex::decode(text).map_err(|_| bad())?);
     key.map(Some).map_err(|_| bad())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -12,12 +12,9 @@ use lockstep_authority::Pair;
 use serde_json::{Value, json};
 
 use super::{CONTAINER, Valid, defaults::variable, metadata};
-use crate::{
-    controllers::cluster::{
-        certificates::{ADMIN, CLIENTS, Held, Renewed, service_host},
-        stage::Stage,
-    },
-    hex::hex,
+use crate::controllers::cluster::{
+    certificates::{ADMIN, CLIENTS, Held, Renewed, service_host},
+    stage::Stage,
 };
 
 /// A certificate in a Secret, as Kubernetes and cert-manager name it.
@@ -128,7 +125,7 @@ pub(super) fn secrets(valid: &Valid, made: &Renewed) -> Vec<Secret> {
     let seal = seal.iter().map(|key| (SEAL.to_owned(), key.0.clone()));
     let hashes = admin_token
         .iter()
-        .map(|token| format!("{ADMIN} {}\n", hex(&token.sha256())));
+        .map(|token| format!("{ADMIN} {}\n", hex::encode(token.sha256())));
     let shared = [
         (TOKENS.to_owned(), hashes.collect()),
         (AUTHORITIES.to_owned(), believed.clone()),

@@ -8,7 +8,7 @@ use lockstep_authority::Pair;
 use ring::digest::{SHA256, digest};
 
 use super::OPERATOR;
-use crate::{hex::hex, token::Token};
+use crate::token::Token;
 
 /// What the Secrets of nodes and clients hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -64,6 +64,6 @@ impl Held {
             &SHA256,
             format!("{}{certificate}", self.believed).as_bytes(),
         );
-        format!("{:.16}", hex(sum.as_ref()))
+        format!("{:.16}", hex::encode(sum.as_ref()))
     }
 }
