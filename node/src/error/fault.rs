@@ -326,82 +326,70 @@ impl From<LockRefusal> for Fault {
 impl From<MetaRefusal> for Fault {
     fn from(refusal: MetaRefusal) -> Self {
         let words = refusal.to_string();
+        let failed = |reason: Reason| Self::new(Code::FailedPrecondition, reason, &words);
+        let exists = |reason: Reason| Self::new(Code::AlreadyExists, reason, &words);
+        let too_many = |reason: Reason| Self::new(Code::ResourceExhausted, reason, &words);
         match refusal {
             MetaRefusal::Accounts(refusal) => refusal.into(),
             MetaRefusal::NoSuchNode { node } => {
                 Self::new(Code::NotFound, Reason::NodeNotFound, words).with("node", node)
             }
             MetaRefusal::OtherRevision { actual, .. } => {
-                Self::failed(Reason::OtherRevision, words).with("revision", actual)
+                failed(Reason::OtherRevision).with("revision", actual)
             }
             MetaRefusal::TooManyNodes { limit } => {
-                Self::new(Code::ResourceExhausted, Reason::TooManyNodes, words).with("limit", limit)
+                too_many(Reason::TooManyNodes).with("limit", limit)
             }
-            MetaRefusal::TooFewNodes { node, .. } => {
-                Self::of_node(Reason::TooFewNodes, words, node)
-            }
-            MetaRefusal::NoMajorityWithout { node, shard } => {
-                Self::failed(Reason::NoMajorityWithout, words)
-                    .with("node", node)
-                    .with("shard", shard)
-            }
-            MetaRefusal::NodeNotEmpty { node, replicas } => {
-                Self::failed(Reason::NodeNotEmpty, words)
-                    .with("node", node)
-                    .with("replicas", replicas)
-            }
-            MetaRefusal::NodeActive { node } => Self::of_node(Reason::NodeActive, words, node),
+            MetaRefusal::TooFewNodes { node, .. } => failed(Reason::TooFewNodes).with("node", node),
+            MetaRefusal::NoMajorityWithout { node, shard } => failed(Reason::NoMajorityWithout)
+                .with("node", node)
+                .with("shard", shard),
+            MetaRefusal::NodeNotEmpty { node, replicas } => failed(Reason::NodeNotEmpty)
+                .with("node", node)
+                .with("replicas", replicas),
+            MetaRefusal::NodeActive { node } => failed(Reason::NodeActive).with("node", node),
             MetaRefusal::NodeNotPrepared { node } => {
-                Self::of_node(Reason::OtherRevision, words, node)
+                failed(Reason::OtherRevision).with("node", node)
             }
-            MetaRefusal::NodeReplaced { node, by } => Self::failed(Reason::NodeReplaced, words)
+            MetaRefusal::NodeReplaced { node, by } => failed(Reason::NodeReplaced)
                 .with("node", node)
                 .with("by", by),
             MetaRefusal::NoSuchQueue { name } => Self::no_queue(&name),
             MetaRefusal::NoSuchDeadLetter { queue } => {
-                Self::failed(Reason::NoDeadLetterQueue, words).with("queue_id", queue)
+                failed(Reason::NoDeadLetterQueue).with("queue_id", queue)
             }
-            MetaRefusal::QueueExists { name } => {
-                Self::new(Code::AlreadyExists, Reason::QueueExists, words).with("queue", name)
-            }
+            MetaRefusal::QueueExists { name } => exists(Reason::QueueExists).with("queue", name),
             MetaRefusal::TooManyQueues { limit } => {
-                Self::new(Code::ResourceExhausted, Reason::TooManyQueues, words)
-                    .with("limit", limit)
+                too_many(Reason::TooManyQueues).with("limit", limit)
             }
             MetaRefusal::QueueLeaving { name } => {
                 Self::unavailable(Reason::QueueBeingDeleted, words).with("queue", name)
             }
-            MetaRefusal::QueueManaged { name, by } => Self::failed(Reason::QueueManaged, words)
+            MetaRefusal::QueueManaged { name, by } => failed(Reason::QueueManaged)
                 .with("queue", name)
                 .with("manager", by),
             MetaRefusal::FixedPartitions { partitions } => {
-                Self::failed(Reason::FixedPartitions, words).with("partitions", partitions)
+                failed(Reason::FixedPartitions).with("partitions", partitions)
             }
-            MetaRefusal::NotEmpty => Self::failed(Reason::NotEmpty, words).with("shard", 0),
-            MetaRefusal::RestoreUnfinished => Self::failed(Reason::RestoreUnfinished, words),
-            MetaRefusal::DeadLetterCycle => Self::failed(Reason::DeadLetterCycle, words),
-            MetaRefusal::IsDeadLetter { name, of } => {
-                Self::failed(Reason::IsDeadLetterQueue, words)
-                    .with("queue", name)
-                    .with("of", of)
-            }
+            MetaRefusal::NotEmpty => failed(Reason::NotEmpty).with("shard", 0),
+            MetaRefusal::RestoreUnfinished => failed(Reason::RestoreUnfinished),
+            MetaRefusal::DeadLetterCycle => failed(Reason::DeadLetterCycle),
+            MetaRefusal::IsDeadLetter { name, of } => failed(Reason::IsDeadLetterQueue)
+                .with("queue", name)
+                .with("of", of),
             MetaRefusal::NoSuchNamespace { name } => Self::no_namespace(&name),
             MetaRefusal::NamespaceExists { name } => {
-                Self::new(Code::AlreadyExists, Reason::NamespaceExists, words)
-                    .with("namespace", name)
+                exists(Reason::NamespaceExists).with("namespace", name)
             }
             MetaRefusal::TooManyNamespaces { limit } => {
-                Self::new(Code::ResourceExhausted, Reason::TooManyNamespaces, words)
-                    .with("limit", limit)
+                too_many(Reason::TooManyNamespaces).with("limit", limit)
             }
             MetaRefusal::NamespaceLeaving { name } => {
                 Self::unavailable(Reason::NamespaceBeingDeleted, words).with("namespace", name)
             }
-            MetaRefusal::NamespaceManaged { name, by } => {
-                Self::failed(Reason::NamespaceManaged, words)
-                    .with("namespace", name)
-                    .with("manager", by)
-            }
+            MetaRefusal::NamespaceManaged { name, by } => failed(Reason::NamespaceManaged)
+                .with("namespace", name)
+                .with("manager", by),
         }
     }
 }
