@@ -139,6 +139,12 @@ spec:
                   can delay a writer. Default `true`.
                 nullable: true
                 type: boolean
+              oneShard:
+                description: |-
+                  Keeps all keys in one shard, so that a transaction may have several. Cannot be changed later. Not with `backing`
+                  or `WriteBackLocal`. Default `false`.
+                nullable: true
+                type: boolean
               requireEncryption:
                 description: >-
                   Refused unless the cluster has `spec.encryption`. Not with `backing`. Default

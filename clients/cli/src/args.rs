@@ -20,7 +20,7 @@ pub(crate) use self::{
     accounts::{RoleAction, TokenAction, UserAction},
     cache::{
         CacheAction, EvictionOption, NamespaceAction, NamespaceOptions, PolicyOption, PutOptions,
-        TtlOptions,
+        TransactOptions, TtlOptions, lifetime,
     },
     certs::{CertsAction, Init, Issue},
     lock::{BarrierAction, ElectAction, LockAction, SemaphoreAction},

@@ -8,6 +8,7 @@ mod entry;
 mod load;
 mod namespaces;
 mod near;
+mod transaction;
 mod typed;
 mod watch;
 mod write;
@@ -31,6 +32,7 @@ pub use self::{
         Redis, RedisStatus, WritePolicy,
     },
     near::NearCacheStats,
+    transaction::{OperationResult, Transacted, Transaction},
     typed::{TypedCache, TypedEntry, TypedReadError},
     watch::{CacheEvent, CacheWatch},
     write::{Delete, Increment, Put},

@@ -95,8 +95,9 @@ pub use self::{
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
         CacheRow, CacheWatch, Delete, Eviction, Increment, LineState, LoadError, Namespace,
-        NamespaceDescription, NamespaceInfo, NamespaceSettings, Namespaces, NearCacheStats, Put,
-        Redis, RedisStatus, TypedCache, TypedEntry, TypedReadError, WritePolicy, Written,
+        NamespaceDescription, NamespaceInfo, NamespaceSettings, Namespaces, NearCacheStats,
+        OperationResult, Put, Redis, RedisStatus, Transacted, Transaction, TypedCache, TypedEntry,
+        TypedReadError, WritePolicy, Written,
     },
     client::usage::{NodeUsage, Usage},
     client::{Client, Release},

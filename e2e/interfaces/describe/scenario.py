@@ -134,6 +134,7 @@ def _cache(shell: "_Shell") -> None:
     shell.run("cache get", "pages nothing", code=73)
     shell.run("cache incr", "pages count")
     shell.run("cache touch", "pages text --ttl 2h")
+    shell.run("cache transact", "pages --if-present count incr count 1 get count touch count 1h")
     shell.run("cache scan", "pages")
     shell.run("cache inspect", "pages text")
     with shell.follow("cache watch", "pages count") as read:

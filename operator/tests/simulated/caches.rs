@@ -130,6 +130,13 @@ impl CacheService for Door {
         Err(Status::unimplemented(UNUSED))
     }
 
+    async fn transact(
+        &self,
+        _: Request<pb::TransactRequest>,
+    ) -> Result<Response<pb::TransactResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
     async fn touch(
         &self,
         _: Request<pb::TouchRequest>,
@@ -249,6 +256,28 @@ async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
     settle_held::<SyncCache>(&world, &client, "sessions").await;
     assert!(world.lock().namespaces.is_empty());
     assert!(world.lock().get("synccaches", "sessions").is_err());
+    members.abort();
+}
+
+#[tokio::test]
+async fn one_shard_is_set_at_creation_and_never_changed() {
+    let (world, client, members) = crate::upkeep::cluster(3, json!({})).await;
+    world.lock().plant("synccaches/redis-0", json!({
+        "metadata": {"name": "redis-0", "namespace": "default", "uid": "cache", "generation": 1},
+        "spec": {"clusterRef": {"name": "demo"}, "oneShard": true},
+    }));
+    settle_held::<SyncCache>(&world, &client, "redis-0").await;
+    let patch = json!({"spec": {"oneShard": false}});
+    let patched = world
+        .lock()
+        .patch("synccaches", "redis-0", &patch, false, false);
+    assert!(patched.is_ok());
+    settle_held::<SyncCache>(&world, &client, "redis-0").await;
+    let found = world.lock().namespaces["redis-0"].clone();
+    assert_eq!(
+        (found.revision, found.settings.unwrap().one_shard),
+        (1, true)
+    );
     members.abort();
 }
 

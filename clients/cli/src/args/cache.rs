@@ -67,6 +67,11 @@ pub(crate) enum CacheAction {
         #[arg(long, value_name = "SPAN", value_parser = lifetime)]
         ttl: Lifetime,
     },
+    /// Carry out several operations at one moment, if all conditions hold
+    ///
+    /// More than one key needs a namespace that was created with --one-shard.
+    #[command(after_long_help = exit::HELP)]
+    Transact(TransactOptions),
     /// List keys and their values
     Scan {
         /// The keys' namespace
@@ -134,6 +139,32 @@ pub(crate) struct PutOptions {
     pub(crate) condition: ConditionOptions,
 }
 
+/// A transaction.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TransactOptions {
+    /// The keys' namespace
+    pub(crate) namespace: String,
+    /// In order, any of: get KEY, put KEY VALUE, del KEY, incr KEY N, touch KEY SPAN
+    #[arg(
+        required = true,
+        value_name = "OPERATION",
+        allow_negative_numbers = true
+    )]
+    pub(crate) operations: Vec<String>,
+    /// Only if this key has no value; may be repeated, as may all conditions
+    #[arg(long, value_name = "KEY")]
+    pub(crate) if_absent: Vec<String>,
+    /// Only if this key has a value
+    #[arg(long, value_name = "KEY")]
+    pub(crate) if_present: Vec<String>,
+    /// Only if this key has this value
+    #[arg(long, num_args = 2, value_names = ["KEY", "VALUE"], allow_negative_numbers = true)]
+    pub(crate) if_value: Vec<String>,
+    /// Only if this key has a value of this version, as `get --output json` shows it
+    #[arg(long, num_args = 2, value_names = ["KEY", "VERSION"])]
+    pub(crate) if_version: Vec<String>,
+}
+
 /// How long a value lives.
 #[derive(Clone, Copy, Debug, clap::Args)]
 #[group(multiple = false)]
@@ -175,6 +206,9 @@ pub(crate) enum NamespaceAction {
     Create {
         /// Its name, 1 to 255 bytes
         name: String,
+        /// Keep all keys in one shard, so that a transaction may have several. It cannot be changed later
+        #[arg(long)]
+        one_shard: bool,
         #[command(flatten)]
         settings: NamespaceOptions,
     },
@@ -278,7 +312,7 @@ pub(crate) enum EvictionOption {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lifetime(pub(crate) Option<Duration>);
 
-fn lifetime(text: &str) -> Result<Lifetime, String> {
+pub(crate) fn lifetime(text: &str) -> Result<Lifetime, String> {
     if text == "forever" {
         return Ok(Lifetime(None));
     }

@@ -5,6 +5,7 @@
 mod look;
 mod namespace;
 mod top;
+mod transact;
 mod watch;
 
 use std::io::{IsTerminal as _, Read as _};
@@ -83,6 +84,7 @@ pub(crate) async fn act(
             prefix,
             count,
         } => watch::watch(&client.cache(namespace), &prefix, count, output).await?,
+        CacheAction::Transact(options) => transact::transact(client, options, output).await?,
         CacheAction::Top => top::top(client, output).await?,
         CacheAction::Ns { action } => namespace::act(client, action, output).await?,
     }

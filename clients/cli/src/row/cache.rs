@@ -173,6 +173,7 @@ pub(crate) struct Settings {
     pub(crate) eviction: &'static str,
     pub(crate) near_cache: bool,
     pub(crate) require_encryption: bool,
+    pub(crate) one_shard: bool,
     /// The URL of the Redis behind it.
     pub(crate) redis: Option<String>,
 }
@@ -313,17 +314,21 @@ impl Namespace {
                     message: failure.map(|(_, words)| words.clone()),
                 }
             }),
-            ..Self::new(&info.namespace, found.eviction)
+            ..Self::new(&info.namespace, found.eviction, found.one_shard)
         }
     }
 
     /// Without what it holds.
-    pub(crate) fn new(namespace: &lockstep_client::Namespace, eviction: Eviction) -> Self {
+    pub(crate) fn new(
+        namespace: &lockstep_client::Namespace,
+        eviction: Eviction,
+        one_shard: bool,
+    ) -> Self {
         Self {
             name: namespace.name.clone(),
             revision: namespace.revision,
             manager: namespace.manager.clone(),
-            settings: Settings::new(&namespace.settings, eviction),
+            settings: Settings::new(&namespace.settings, eviction, one_shard),
             keys: None,
             bytes: None,
             redis: None,
@@ -332,7 +337,7 @@ impl Namespace {
 }
 
 impl Settings {
-    fn new(settings: &NamespaceSettings, eviction: Eviction) -> Self {
+    fn new(settings: &NamespaceSettings, eviction: Eviction, one_shard: bool) -> Self {
         let delay = match settings.write_policy {
             WritePolicy::BackLocal { delay } => Some(millis(delay)),
             WritePolicy::Unspecified | WritePolicy::Back | WritePolicy::Through => None,
@@ -346,6 +351,7 @@ impl Settings {
             eviction: eviction.as_str(),
             near_cache: settings.near_cache,
             require_encryption: settings.require_encryption,
+            one_shard,
             redis: settings.redis.as_ref().map(|redis| redis.url.clone()),
         }
     }

@@ -5,6 +5,7 @@ from lockstep.cache import Cache, Entry, Version, Written
 from lockstep.caches.entry import CacheActivity, CacheLine, KeyInfo, Row
 from lockstep.caches.namespace import NamespaceDefinition, NamespaceInfo, NamespaceSettings, RedisSettings, RedisStatus
 from lockstep.caches.near import NearCacheStats
+from lockstep.caches.transaction import Transacted, Transaction
 from lockstep.caches.watch import CacheWatch
 from lockstep.client import Client, connect
 from lockstep.locks.acquire import Session
@@ -80,6 +81,8 @@ __all__ = [
     "ShardStatus",
     "Token",
     "Totals",
+    "Transacted",
+    "Transaction",
     "User",
     "Version",
     "Waiter",

@@ -385,6 +385,7 @@ class Cache(Face[aio.Cache]):
     delete = blocking(aio.Cache.delete)
     increment = blocking(aio.Cache.increment)
     touch = blocking(aio.Cache.touch)
+    transact = blocking(aio.Cache.transact)
 
     @property
     def namespace(self) -> str:

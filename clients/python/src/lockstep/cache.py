@@ -24,6 +24,8 @@ from lockstep.caches.namespace import (
     confirm,
 )
 from lockstep.caches.near import NearCache, NearCacheStats
+from lockstep.caches.options import condition_of, lifetime_of
+from lockstep.caches.transaction import Transacted, Transaction, commit
 from lockstep.caches.watch import CacheWatch
 from lockstep.connection.wire import CACHE, cache
 from lockstep.errors import InvalidArgumentError
@@ -69,6 +71,7 @@ class Cache:
         max_value_bytes: int = 0,
         near_cache: bool = True,
         require_encryption: bool = False,
+        one_shard: bool = False,
     ) -> None:
         """Create the namespace: that is no error if it exists with the same settings.
 
@@ -86,6 +89,7 @@ class Cache:
             max_value_bytes=max_value_bytes,
             near_cache=near_cache,
             require_encryption=require_encryption,
+            one_shard=one_shard,
         )
         request = cache.CreateNamespaceRequest(name=self.namespace, settings=apply(wanted, cache.NamespaceSettings()))
         confirm(wanted, (await self._caller.nodes.call(CACHE.CreateNamespace, request)).namespace)
@@ -188,7 +192,7 @@ class Cache:
 
     def begin_load(self, key: bytes | str, ttl: float | None, timeout: float | None) -> "Load":
         """The steps of `get_or_load` after a miss, for a caller that loads in another thread."""
-        _lifetime(ttl)
+        lifetime_of(ttl)
         if timeout is not None and timeout != math.inf:
             millis("timeout", timeout)
         return Load(self, _bytes(key), ttl, LoadLock(self._loads, lock_name(self.namespace, _bytes(key)), timeout))
@@ -239,7 +243,7 @@ class Cache:
     ) -> None:
         """Give several keys their values. Each is written by itself: after an error, the others may be written."""
         pairs = entries.items() if isinstance(entries, Mapping) else entries
-        values, lifetime = {_key(key): _bytes(value) for key, value in pairs}, _lifetime(ttl)
+        values, lifetime = {_key(key): _bytes(value) for key, value in pairs}, lifetime_of(ttl)
         puts = [
             cache.Operation(key=key, put=cache.Put(value=value, lifetime=lifetime)) for key, value in values.items()
         ]
@@ -263,8 +267,8 @@ class Cache:
             namespace=self.namespace,
             key=_bytes(key),
             value=_bytes(value),
-            lifetime=_lifetime(ttl, ttl_if_new, clear_ttl=clear_ttl),
-            condition=_condition(absent=if_absent, present=if_present, version=if_version, value=if_value),
+            lifetime=lifetime_of(ttl, ttl_if_new, clear_ttl=clear_ttl),
+            condition=condition_of(absent=if_absent, present=if_present, version=if_version, value=if_value),
         )
         written = await self._caller.write(CACHE.Put, request)
         return Written(written.written, version_of(written))
@@ -276,7 +280,7 @@ class Cache:
         request = cache.DeleteRequest(
             namespace=self.namespace,
             key=_bytes(key),
-            condition=_condition(version=if_version, value=if_value),
+            condition=condition_of(version=if_version, value=if_value),
         )
         deleted = await self._caller.write(CACHE.Delete, request)
         return Written(deleted.deleted, version_of(deleted))
@@ -295,16 +299,24 @@ class Cache:
         Every increment renews a `ttl`. For a window that ends, as in a rate limit, use `ttl_if_new`.
         """
         by = integer("by", by, -(1 << 63), (1 << 63) - 1)
-        lifetime = _lifetime(ttl, ttl_if_new, clear_ttl=clear_ttl)
+        lifetime = lifetime_of(ttl, ttl_if_new, clear_ttl=clear_ttl)
         request = cache.IncrementRequest(namespace=self.namespace, key=_bytes(key), by=by, lifetime=lifetime)
         return int((await self._caller.write(CACHE.Increment, request)).value)
 
     async def touch(self, key: bytes | str, ttl: float | None) -> Written:
         """Change how long a key lives from now on; None or `math.inf` is for ever."""
-        lifetime = _lifetime(math.inf if ttl is None else ttl)
+        lifetime = lifetime_of(math.inf if ttl is None else ttl)
         request = cache.TouchRequest(namespace=self.namespace, key=_bytes(key), lifetime=lifetime)
         touched = await self._caller.write(CACHE.Touch, request)
         return Written(touched.touched, version_of(touched))
+
+    async def transact(self, transaction: Transaction) -> Transacted:
+        """Carry out operations on several keys at one moment, or none of them.
+
+        More than one key needs a namespace that was created with `one_shard`. Unlike a single write, a transaction is
+        not repeated when its answer is lost: that raises `UnknownOutcomeError`.
+        """
+        return await commit(self._caller.nodes, self.namespace, transaction)
 
     async def _describe(self) -> Any:
         return await self._caller.nodes.call(CACHE.GetNamespace, cache.GetNamespaceRequest(name=self.namespace))
@@ -362,34 +374,3 @@ def _key(key: bytes | str) -> bytes:
     if not 0 < len(data) <= _MAX_KEY_BYTES:
         raise InvalidArgumentError(f"a key has 1 to {_MAX_KEY_BYTES:,} bytes, not {len(data):,}")
     return data
-
-
-def _lifetime(ttl: float | None, ttl_if_new: float | None = None, *, clear_ttl: bool = False) -> Any:
-    if (ttl is not None) + (ttl_if_new is not None) + clear_ttl > 1:
-        raise InvalidArgumentError("a write takes only one of ttl, ttl_if_new and clear_ttl")
-    if clear_ttl:
-        return cache.Lifetime(clear_ttl=True)
-    if ttl_if_new is not None:
-        return cache.Lifetime(ttl_if_new_ms=millis("ttl_if_new", ttl_if_new))
-    if ttl is None:
-        return None
-    if ttl == float("inf"):
-        return cache.Lifetime(forever=True)
-    return cache.Lifetime(ttl_ms=millis("ttl", ttl))
-
-
-def _condition(
-    *, absent: bool = False, present: bool = False, version: Version | None = None, value: bytes | str | None = None
-) -> Any:
-    if version is not None and not isinstance(version, Version):
-        raise WrongTypeError(f"if_version must be the `version` of an entry, not {type(version).__name__}")
-    given: Mapping[str, Any] = {
-        "absent": absent or None,
-        "present": present or None,
-        "version": None if version is None else cache.Version(**version._asdict()),
-        "value": None if value is None else _bytes(value),
-    }
-    chosen = {name: condition for name, condition in given.items() if condition is not None}
-    if len(chosen) > 1:
-        raise InvalidArgumentError(f"a write has one condition, not {' and '.join(chosen)}")
-    return cache.Condition(**chosen) if chosen else None

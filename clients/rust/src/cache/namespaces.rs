@@ -30,6 +30,7 @@ const DELETING: Duration = Duration::from_secs(10);
 pub struct Namespaces {
     client: Client,
     redis_identity: Option<Identity>,
+    one_shard: bool,
 }
 
 /// A client certificate and its private key, in PEM.
@@ -79,6 +80,8 @@ pub struct NamespaceDescription {
     pub info: NamespaceInfo,
     /// What happens at [`NamespaceSettings::max_bytes`].
     pub eviction: Eviction,
+    /// See [`Namespaces::with_one_shard`].
+    pub one_shard: bool,
 }
 
 /// What happens to a write that would take a namespace above [`NamespaceSettings::max_bytes`].
@@ -204,6 +207,7 @@ impl Client {
         Namespaces {
             client: self.clone(),
             redis_identity: None,
+            one_shard: false,
         }
     }
 }
@@ -223,7 +227,16 @@ impl Namespaces {
         self
     }
 
+    /// Namespaces that are created through the result keep all their keys in one shard, so that a
+    /// [transaction](crate::Cache::transaction) may have several. That never changes. Needs cluster version 3.
+    #[must_use]
+    pub const fn with_one_shard(mut self) -> Self {
+        self.one_shard = true;
+        self
+    }
+
     fn with_identity(&self, mut settings: wire::NamespaceSettings) -> wire::NamespaceSettings {
+        settings.one_shard = self.one_shard;
         if let (Some(redis), Some(identity)) = (&mut settings.redis, &self.redis_identity) {
             redis.client_certificate.clone_from(&identity.certificate);
             redis.client_key.clone_from(&identity.key);
@@ -265,7 +278,12 @@ impl Namespaces {
             let request = request.clone();
             async move { service.create_namespace(request).await }
         });
-        confirmed(created.await?.namespace, Some(eviction))
+        let namespace = created.await?.namespace;
+        if self.one_shard && !namespace.as_ref().is_some_and(has_one_shard) {
+            let words = "the node is too old for one_shard, and has created the namespace without: delete it, and upgrade the cluster";
+            return Err(too_old(words));
+        }
+        confirmed(namespace, Some(eviction))
     }
 
     /// Changes some settings of a namespace, whatever the others are: `change` may be called again if
@@ -419,14 +437,18 @@ impl Namespaces {
         });
         let found = found.await?;
         let namespace = found.namespace.unwrap_or_default();
-        let eviction = Eviction::of(&namespace);
+        let (eviction, one_shard) = (Eviction::of(&namespace), has_one_shard(&namespace));
         let info = NamespaceInfo {
             namespace: namespace.into(),
             keys: found.keys,
             bytes: found.bytes,
             redis: found.redis.map(Into::into),
         };
-        Ok(NamespaceDescription { info, eviction })
+        Ok(NamespaceDescription {
+            info,
+            eviction,
+            one_shard,
+        })
     }
 
     /// A page of namespaces, by name: at most `page_size` (1 to 1,000) from `page_token`, which is empty for
@@ -476,11 +498,19 @@ fn confirmed(
         return Ok(namespace.into());
     }
     let words = "the node is too old to evict, and has applied only the other settings: upgrade the cluster, then update the namespace";
-    Err(RequestError::Refused(ServerError {
+    Err(too_old(words))
+}
+
+fn too_old(words: &str) -> RequestError {
+    RequestError::Refused(ServerError {
         code: Code::FailedPrecondition,
         reason: Reason::ClusterVersionTooLow,
         ..ServerError::protocol(words)
-    }))
+    })
+}
+
+fn has_one_shard(namespace: &wire::Namespace) -> bool {
+    namespace.settings.as_ref().is_some_and(|it| it.one_shard)
 }
 
 impl From<wire::Namespace> for Namespace {

@@ -253,7 +253,7 @@ pub(super) fn touch(ttl: Option<Duration>) -> Result<operation::Operation, Cache
     Ok(operation::Operation::Touch(wire::Touch { lifetime }))
 }
 
-fn lifetime(ttl: Option<Duration>) -> wire::Lifetime {
+pub(super) fn lifetime(ttl: Option<Duration>) -> wire::Lifetime {
     wire::Lifetime {
         lifetime: Some(match ttl {
             Some(ttl) => lifetime::Lifetime::TtlMs(to_millis(ttl)),
@@ -262,7 +262,7 @@ fn lifetime(ttl: Option<Duration>) -> wire::Lifetime {
     }
 }
 
-fn if_new(ttl: Duration) -> wire::Lifetime {
+pub(super) fn if_new(ttl: Duration) -> wire::Lifetime {
     wire::Lifetime {
         lifetime: Some(lifetime::Lifetime::TtlIfNewMs(to_millis(ttl))),
     }

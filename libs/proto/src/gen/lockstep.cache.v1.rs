@@ -859,7 +859,7 @@ pub mod cache_service_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// CacheService reads and writes keys. Every call may be sent to any node: that node then keeps the key.
-    /// Each operation on a key is linearizable. Operations on several keys are not atomic together.
+    /// Each operation on a key is linearizable. Operations on several keys are atomic together only in Transact.
     #[derive(Debug, Clone)]
     pub struct CacheServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1242,6 +1242,32 @@ pub mod cache_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
+        /// Checks conditions on several keys, and carries out operations at one moment: all or none. If an operation fails,
+        /// so does the call. After UNKNOWN_OUTCOME, read the keys before you repeat it. Needs cluster version 3.
+        pub async fn transact(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.cache.v1.CacheService/Transact",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "Transact"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Feeds a near cache: the node lends copies of keys that it has, and recalls them before they change. Apply the
         /// events in order, read copies only while the lease lasts, and drop all of them when the stream ends.
         pub async fn borrow(
@@ -1471,6 +1497,15 @@ pub mod cache_service_server {
             tonic::Response<Self::ExecuteStreamStream>,
             tonic::Status,
         >;
+        /// Checks conditions on several keys, and carries out operations at one moment: all or none. If an operation fails,
+        /// so does the call. After UNKNOWN_OUTCOME, read the keys before you repeat it. Needs cluster version 3.
+        async fn transact(
+            &self,
+            request: tonic::Request<super::TransactRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Borrow method.
         type BorrowStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BorrowResponse, tonic::Status>,
@@ -1516,7 +1551,7 @@ pub mod cache_service_server {
         >;
     }
     /// CacheService reads and writes keys. Every call may be sent to any node: that node then keeps the key.
-    /// Each operation on a key is linearizable. Operations on several keys are not atomic together.
+    /// Each operation on a key is linearizable. Operations on several keys are atomic together only in Transact.
     #[derive(Debug)]
     pub struct CacheServiceServer<T> {
         inner: Arc<T>,
@@ -2127,6 +2162,51 @@ pub mod cache_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.cache.v1.CacheService/Transact" => {
+                    #[allow(non_camel_case_types)]
+                    struct TransactSvc<T: CacheService>(pub Arc<T>);
+                    impl<
+                        T: CacheService,
+                    > tonic::server::UnaryService<super::TransactRequest>
+                    for TransactSvc<T> {
+                        type Response = super::TransactResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CacheService>::transact(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TransactSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -37,6 +37,8 @@ operations! {
         Read, |_, need| need.any(), checked_by_body;
     bidirectional ExecuteStream execute_stream(pb::ExecuteStreamRequest) -> pb::ExecuteStreamResponse:
         Read, |_, need| need.any(), checked_by_body;
+    unary Transact transact(pb::TransactRequest) -> pb::TransactResponse:
+        Use, |it, need| need.name(&it.namespace);
     bidirectional Borrow borrow(pb::BorrowRequest) -> pb::BorrowResponse:
         Read, |_, need| need.any(), checked_by_body;
 

@@ -33,6 +33,7 @@ use super::{
     inspect::{activity, inspect},
     redis,
     scan::scan,
+    transact::transact,
     watch::{Messages, watch},
 };
 use crate::{
@@ -385,6 +386,14 @@ impl CacheServer {
         may_execute(access, &request)?;
         let executed = execute(&router, request, now()).await?;
         Ok(executed)
+    }
+
+    pub(super) async fn transact(
+        &self,
+        _: &Call,
+        request: pb::TransactRequest,
+    ) -> Result<pb::TransactResponse, Fault> {
+        transact(&self.entry.context()?, request).await
     }
 
     pub(super) async fn execute_stream(

@@ -42,6 +42,8 @@ pub struct Definition {
     pub allows_near_cache: bool,
     /// Every node must encrypt its disk.
     pub requires_encryption: bool,
+    /// All keys are in one shard.
+    pub has_one_shard: bool,
     /// What is behind it.
     pub redis: Option<Redis>,
 }
@@ -60,12 +62,26 @@ pub enum Policy {
     Through,
 }
 
+impl Policy {
+    const fn new(policy: WritePolicy, delay_ms: u64) -> Self {
+        match policy {
+            WritePolicy::WriteBack => Self::Back,
+            WritePolicy::WriteBackLocal => Self::BackLocal { delay_ms },
+            WritePolicy::WriteThrough => Self::Through,
+        }
+    }
+}
+
 impl plan::Definition for Definition {
     const CONTENTS: &'static str = "keys";
 
     fn conflict(&self, found: &Self) -> Option<String> {
         const WHY: &str =
             "spec.backing cannot be added or removed: set it back, or choose another name";
+        if self.has_one_shard != found.has_one_shard {
+            let why = "spec.oneShard cannot be changed: set it back, or choose another name";
+            return Some(why.to_owned());
+        }
         (self.redis.is_some() != found.redis.is_some()).then(|| WHY.to_owned())
     }
 }
@@ -91,6 +107,8 @@ pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition,
     let max_bytes = max_bytes.map(|text| bytes(text).unwrap_or(0));
     let eviction = spec.eviction.unwrap_or_default();
     let has_limit = max_bytes.is_some_and(|most| most < MAX_BYTES);
+    let policy = spec.write_policy.or(defaults.write_policy);
+    let has_one_shard = spec.one_shard.unwrap_or(false);
     let name = name(cache);
     let checks = [
         (
@@ -123,26 +141,25 @@ pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition,
             eviction == Eviction::None || has_limit && spec.backing.is_none(),
             "LRU needs spec.maxSizePerShard, and does not go with spec.backing",
         ),
+        (
+            "spec.oneShard",
+            !has_one_shard || spec.backing.is_none() && policy != Some(WritePolicy::WriteBackLocal),
+            "does not go with spec.backing or WriteBackLocal",
+        ),
     ];
     let problems = problems(checks);
     if !problems.is_empty() {
         return Err(problems);
     }
-    let policy = spec.write_policy.or(defaults.write_policy);
     Ok(Definition {
-        policy: match policy.unwrap_or_default() {
-            WritePolicy::WriteBack => Policy::Back,
-            WritePolicy::WriteBackLocal => Policy::BackLocal {
-                delay_ms: spec.write_back_delay_ms.into(),
-            },
-            WritePolicy::WriteThrough => Policy::Through,
-        },
+        policy: Policy::new(policy.unwrap_or_default(), spec.write_back_delay_ms.into()),
         ttl,
         max_value_bytes,
         max_bytes: max_bytes.filter(|_| has_limit),
         eviction,
         allows_near_cache: spec.near_cache.unwrap_or(true),
         requires_encryption: spec.require_encryption.unwrap_or(false),
+        has_one_shard,
         // Filled in from its Secret.
         redis: spec.backing.as_ref().map(|_| Redis::default()),
     })

@@ -128,7 +128,7 @@ fn settings(definition: &Definition) -> NamespaceSettings {
         }),
         no_near_cache: !definition.allows_near_cache,
         require_encryption: definition.requires_encryption,
-        one_shard: false,
+        one_shard: definition.has_one_shard,
     }
 }
 
@@ -150,6 +150,7 @@ fn definition(settings: NamespaceSettings) -> Definition {
         },
         allows_near_cache: !settings.no_near_cache,
         requires_encryption: settings.require_encryption,
+        has_one_shard: settings.one_shard,
         redis: settings.redis.map(|redis| Redis {
             url: redis.url,
             login: None,

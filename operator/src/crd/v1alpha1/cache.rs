@@ -98,6 +98,10 @@ pub struct SyncCacheSpec {
     /// Whether clients may keep values in their own memory. With `false`, no client can delay a writer. Default `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub near_cache: Option<bool>,
+    /// Keeps all keys in one shard, so that a transaction may have several. Cannot be changed later. Not with `backing`
+    /// or `WriteBackLocal`. Default `false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub one_shard: Option<bool>,
     /// A store behind the cache. Cannot be added or removed later. Default: the cluster keeps all keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backing: Option<Backing>,

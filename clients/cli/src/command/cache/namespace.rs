@@ -32,16 +32,20 @@ pub(super) async fn act(
     match action {
         NamespaceAction::Create {
             name,
+            one_shard,
             settings: options,
         } => {
             let mut settings = NamespaceSettings::default();
             options.apply(&mut settings)?;
             let redis = RedisOptions::read(&options, &settings, output)?;
             redis.apply(&mut settings);
-            let namespaces = redis.namespaces(client);
+            let namespaces = match one_shard {
+                true => redis.namespaces(client).with_one_shard(),
+                false => redis.namespaces(client),
+            };
             let eviction = options.eviction().unwrap_or_default();
             let created = namespaces.create_with_eviction(&name, &settings, eviction);
-            changed(&created.await?, eviction, "is there", output)?;
+            changed(&created.await?, (eviction, one_shard), "is there", output)?;
             redis.check(client, &name, output).await;
             Ok(())
         }
@@ -102,7 +106,7 @@ async fn update(
         true => "is unchanged",
         false => "is updated",
     };
-    changed(&updated, eviction, how, output)?;
+    changed(&updated, (eviction, present.one_shard), how, output)?;
     redis.check(client, name, output).await;
     Ok(())
 }
@@ -165,12 +169,12 @@ fn read(option: &str, path: &Path) -> Result<String, Failure> {
 
 fn changed(
     namespace: &Namespace,
-    eviction: Eviction,
+    (eviction, one_shard): (Eviction, bool),
     how: &str,
     output: &Output,
 ) -> Result<(), Failure> {
     match output.format() {
-        Format::Json => output.json(&row::Namespace::new(namespace, eviction)),
+        Format::Json => output.json(&row::Namespace::new(namespace, eviction, one_shard)),
         Format::Table => output.write(&format!("{} {how}\n", printable(&namespace.name))),
     }
 }
@@ -249,6 +253,7 @@ fn in_words(found: &NamespaceDescription, colour: bool) -> String {
             settings.require_encryption.to_string(),
         ),
         ("near cache", settings.near_cache.to_string()),
+        ("one shard", found.one_shard.to_string()),
     ] {
         table.row([name.into(), value.into()]);
     }

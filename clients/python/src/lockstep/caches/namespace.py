@@ -48,6 +48,7 @@ class NamespaceSettings(TypedDict, total=False):
     eviction: Literal["none", "lru"]
     near_cache: bool
     require_encryption: bool
+    one_shard: bool
     redis: RedisSettings | None
 
 
@@ -72,8 +73,8 @@ def apply(changes: Mapping[str, Any], settings: Any) -> Any:
                 settings.eviction = choice(name, value, _EVICTIONS)
             case "near_cache":
                 settings.no_near_cache = not flag(name, value)
-            case "require_encryption":
-                settings.require_encryption = flag(name, value)
+            case "require_encryption" | "one_shard":
+                setattr(settings, name, flag(name, value))
             case "redis":
                 settings.ClearField("redis")
                 settings.MergeFrom(cache.NamespaceSettings(redis=value))
@@ -89,6 +90,9 @@ def confirm(wanted: Mapping[str, Any], namespace: Any) -> "NamespaceDefinition":
     definition = NamespaceDefinition.from_wire(namespace)
     if wanted.get("eviction") == "lru" and definition.settings["eviction"] != "lru":
         message = "the node is too old to evict: upgrade the cluster, then update the namespace"
+        raise RefusedError(message, reason="CLUSTER_VERSION_TOO_LOW")
+    if wanted.get("one_shard") and not definition.settings["one_shard"]:
+        message = "the node is too old for one_shard: delete the namespace, and upgrade the cluster"
         raise RefusedError(message, reason="CLUSTER_VERSION_TOO_LOW")
     return definition
 
@@ -119,6 +123,7 @@ class NamespaceDefinition:
             eviction="lru" if constant(of, "eviction") == "lru" else "none",
             near_cache=not of.no_near_cache,
             require_encryption=of.require_encryption,
+            one_shard=of.one_shard,
             redis=RedisSettings(url=of.redis.url, authorities=of.redis.authorities) if of.HasField("redis") else None,
         )
         return cls(namespace.name, settings, namespace.revision, namespace.manager)
