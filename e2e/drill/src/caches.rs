@@ -7,8 +7,9 @@ mod client;
 pub mod key;
 mod ledger;
 mod near;
+pub mod redis;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use lockstep_harness::poll::until;
@@ -95,6 +96,7 @@ impl CacheLoad {
             name: namespace.to_owned(),
             settings: Some(pb::NamespaceSettings {
                 write_policy: policy.into(),
+                one_shard: namespace == redis::NAMESPACE,
                 ..pb::NamespaceSettings::default()
             }),
             manager: String::new(),
@@ -120,6 +122,14 @@ impl CacheLoad {
             load.clients.spawn(client.run(load.stop.clone()));
         }
         Ok(load)
+    }
+
+    /// Adds clients of these Redis ports, on the same keys. The namespace must be [`redis::NAMESPACE`].
+    pub fn add_redis_clients(&mut self, nodes: &[SocketAddr], clients: usize, rng: &mut StdRng) {
+        for _ in 0..clients {
+            let client = redis::User::new(nodes, &self.ledger, rng.random());
+            self.clients.spawn(client.run(self.stop.clone()));
+        }
     }
 
     /// What has happened so far.

@@ -71,6 +71,8 @@ enum Drill {
     Queue(AskedQueue),
     /// Breaks the cluster in one way or another while keys of the cache are read and written.
     Cache(AskedCache),
+    /// As `cache`, and some clients use the Redis port, with transactions and scripts. Without TLS.
+    CacheRedis(AskedCache),
     /// Runs random programs on queues and the cache, and checks each step against a reference model.
     Model(AskedModel),
     /// Floods an evicting namespace while locks are taken, and compares its hit ratio with that of the Redis that
@@ -340,6 +342,10 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
             fault,
             policy,
         }) => cache(asked.options(), cluster("cache"), *fault, *policy).await,
+        Drill::CacheRedis(it) => {
+            let cluster = cluster("cache-redis").with_front_ends();
+            cache(it.asked.options(), cluster, it.fault, it.policy).await
+        }
         Drill::Model(asked) => model(asked.options(), cluster("model")).await,
         Drill::Evict(asked) => evict(asked.options(), cluster("evict")).await,
         Drill::Reclaim(asked) => asked.run(cluster("reclaim")).await,
@@ -382,6 +388,7 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::Model(_)
         | Drill::Queue(_)
         | Drill::Cache(_)
+        | Drill::CacheRedis(_)
         | Drill::Evict(_)
         | Drill::Restore(_) => outcome.figures.publish()?,
         // It runs where the cluster is, which may be a container that cannot write.

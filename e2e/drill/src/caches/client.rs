@@ -77,7 +77,7 @@ impl User {
         while !stop.is_cancelled() {
             let place = self.rng.random_range(0..HOT);
             let key = self.ledger.key(place);
-            let deed = self.choose(key);
+            let deed = choose(&mut self.rng, key, self.seen);
             self.carry_out(key, deed).await?;
             let thinking = self.rng.random_range(0..=MAX_THINKING_MS);
             sleep(Duration::from_millis(thinking)).await;
@@ -91,33 +91,6 @@ impl User {
             self.carry_out(key, Deed::Get(None)).await?;
         }
         Ok(())
-    }
-
-    /// A value that nobody has written yet.
-    fn new_value(&mut self) -> i64 {
-        self.rng.random_range(1..i64::MAX / 2)
-    }
-
-    fn choose(&mut self, key: KeyName) -> Deed {
-        let kind = self.rng.random_range(0..100);
-        if key.is_counter() {
-            return if kind < 50 {
-                Deed::Get(None)
-            } else {
-                Deed::Add(None)
-            };
-        }
-        match kind {
-            0..60 => Deed::Get(None),
-            60..75 => Deed::Put(self.new_value()),
-            75..90 => Deed::Swap {
-                from: self.seen,
-                to: self.new_value(),
-                done: None,
-            },
-            90..97 => Deed::Add(None),
-            _ => Deed::Delete(None),
-        }
     }
 
     /// Does it until it is known to be done, and records it.
@@ -217,6 +190,31 @@ impl User {
             |status| judge(&status, is_repeat),
             |done| Ok(Told::Done(done)),
         )
+    }
+}
+
+/// What a client does next to a key. The value that it saw last is `seen`.
+pub(super) fn choose(rng: &mut StdRng, key: KeyName, seen: i64) -> Deed {
+    let kind = rng.random_range(0..100);
+    if key.is_counter() {
+        return if kind < 50 {
+            Deed::Get(None)
+        } else {
+            Deed::Add(None)
+        };
+    }
+    // One that nobody has written yet, and that a script's floating-point numbers hold exactly.
+    let value = rng.random_range(1..1 << 46);
+    match kind {
+        0..60 => Deed::Get(None),
+        60..75 => Deed::Put(value),
+        75..90 => Deed::Swap {
+            from: seen,
+            to: value,
+            done: None,
+        },
+        90..97 => Deed::Add(None),
+        _ => Deed::Delete(None),
     }
 }
 

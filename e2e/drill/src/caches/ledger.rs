@@ -59,6 +59,10 @@ struct State {
     cycle: u32,
     seen: BTreeMap<KeyName, Vec<Span<Deed>>>,
     places: [Place; HOT],
+    redis_writes: u64,
+    /// What clients have seen that no history of a single key shows.
+    violations: Vec<String>,
+    violation_count: u64,
 }
 
 /// What is known of a place among the hot keys.
@@ -161,11 +165,37 @@ impl Ledger {
         state.seen.entry(key).or_default().push(span);
     }
 
+    /// As [`Self::record`], through the Redis port.
+    pub(super) fn record_redis(&self, key: KeyName, span: Span<Deed>) {
+        let is_write = span.ended < Moment::NEVER && !matches!(span.deed, Deed::Get(_));
+        self.state.lock().redis_writes += u64::from(is_write);
+        self.record(key, span);
+    }
+
+    /// How many writes were answered through the Redis port.
+    #[must_use]
+    pub fn redis_writes(&self) -> u64 {
+        self.state.lock().redis_writes
+    }
+
+    /// A client saw what cannot be.
+    pub(super) fn violate(&self, what: String) {
+        let mut state = self.state.lock();
+        state.violation_count += 1;
+        if state.violations.len() < MAX_TOLD {
+            state.violations.push(what);
+        }
+    }
+
     /// Judges every key's history. The last that was seen of each has to be a read.
     pub(super) fn judge(&self) -> Summary {
-        let seen = std::mem::take(&mut self.state.lock().seen);
-        let mut summary = Summary::default();
-        for (key, spans) in seen {
+        let state = std::mem::take(&mut *self.state.lock());
+        let mut summary = Summary {
+            violations: state.violations,
+            violation_count: state.violation_count,
+            ..Summary::default()
+        };
+        for (key, spans) in state.seen {
             let known = spans.iter().filter(|span| span.ended < Moment::NEVER);
             let known = known.count() as u64;
             summary.answered += known;

@@ -7,6 +7,7 @@ use lockstep_harness::{
     cluster::{Cluster, ClusterOptions},
     console::say,
     figure::{Figures, Goal, quantile},
+    poll::until,
 };
 use lockstep_proto::cache::v1 as pb;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
@@ -17,7 +18,7 @@ use super::{
     scale::{FOUNDERS, NODES, grow_and_shrink},
 };
 use crate::{
-    caches::{CacheLoad, HOT, Summary, Whereabouts},
+    caches::{CacheLoad, HOT, Summary, Whereabouts, redis},
     checker::{Verdict, Violation},
 };
 
@@ -34,6 +35,11 @@ const OWNER_GOAL: f64 = 2.5;
 /// Longest silence of a key whose home is lost: an election of up to 1.5 s, then 1.05 x (an agent's lease of 2 s and
 /// a leader's of 0.75 s), and 0.3 s.
 const HOME_GOAL: f64 = 4.7;
+
+/// Most clients of the Redis port: each fault leaves writes of theirs unknown, and judging takes exponential time in those.
+const MAX_REDIS_CLIENTS: usize = 12;
+/// How long it may take until they write again.
+const REDIS_LIMIT: Duration = Duration::from_secs(30);
 
 /// What happens to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -103,7 +109,7 @@ enum Part {
 }
 
 /// Each cycle does something to the cluster while clients read and write, and waits until every key is written again.
-/// In the end, all that was seen is judged.
+/// In the end, all that was seen is judged. If the cluster has front ends, up to half of the clients use the Redis port.
 ///
 /// # Errors
 /// If the harness itself fails.
@@ -128,16 +134,8 @@ pub async fn cache(
         return Ok(skipped);
     }
     let mut cluster = Cluster::start(cluster).await?;
-    let endpoints = cluster.endpoints().into_iter().take(FOUNDERS);
-    let endpoints: Vec<String> = endpoints.collect();
-    let load = CacheLoad::start(
-        &endpoints,
-        "drill",
-        options.clients,
-        policy.into(),
-        rng.random(),
-    )
-    .await?;
+    let has_redis = cluster.options().front_ends;
+    let load = start_load(&cluster, options.clients, policy, &mut rng).await?;
     load.serving().await?;
     let mut silences = Vec::new();
     for cycle in 1..=options.cycles {
@@ -152,13 +150,23 @@ pub async fn cache(
         silences.push((fault, silence.as_secs_f64()));
         cluster.wait_all_ready().await?;
         load.serving().await?;
+        if has_redis {
+            redis_serving(&load).await?;
+        }
         say(format_args!(
             "cycle {cycle}/{}: {fault:?}; {:.2} s without an answer",
             options.cycles,
             silence.as_secs_f64()
         ));
     }
-    let mut figures = Figures::new("drill-cache");
+    let mut figures = Figures::new(if has_redis {
+        "drill-cache-redis"
+    } else {
+        "drill-cache"
+    });
+    if has_redis {
+        figures.note("redis_writes", load.ledger().redis_writes() as f64, "count");
+    }
     figures.note("near_hits", load.near_hits() as f64, "count");
     let summary = load.finish(rng).await?;
     figures.set("seed", options.seed);
@@ -175,6 +183,39 @@ pub async fn cache(
         verdict,
         kept,
     })
+}
+
+async fn start_load(
+    cluster: &Cluster,
+    clients: usize,
+    policy: CachePolicy,
+    rng: &mut StdRng,
+) -> anyhow::Result<CacheLoad> {
+    let endpoints: Vec<String> = cluster.endpoints().into_iter().take(FOUNDERS).collect();
+    let (namespace, redis_clients) = match cluster.options().front_ends {
+        true => (redis::NAMESPACE, (clients / 2).clamp(1, MAX_REDIS_CLIENTS)),
+        false => ("drill", 0),
+    };
+    let native = clients.saturating_sub(redis_clients);
+    let mut load =
+        CacheLoad::start(&endpoints, namespace, native, policy.into(), rng.random()).await?;
+    let ports = (0..FOUNDERS).map(|at| Ok(cluster.addresses(at)?.redis));
+    load.add_redis_clients(
+        &ports.collect::<anyhow::Result<Vec<_>>>()?,
+        redis_clients,
+        rng,
+    );
+    Ok(load)
+}
+
+/// Waits until a write through the Redis port is answered after now.
+async fn redis_serving(load: &CacheLoad) -> anyhow::Result<()> {
+    let before = load.ledger().redis_writes();
+    let again = until("Redis clients write", REDIS_LIMIT, || async {
+        let has_grown = load.ledger().redis_writes() > before;
+        has_grown.then_some(()).ok_or_else(|| "none has".to_owned())
+    });
+    Ok(again.await?)
 }
 
 /// What the histories show, in figures and words.

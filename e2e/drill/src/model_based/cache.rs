@@ -6,6 +6,7 @@
 mod calls;
 mod compare;
 mod reference;
+mod transact;
 
 pub(super) use self::{
     calls::call,

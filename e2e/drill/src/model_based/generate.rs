@@ -70,6 +70,7 @@ enum Feature {
     CacheLimit,
     Eviction,
     TtlIfNew,
+    Transactions,
 }
 
 struct Draw {
@@ -253,10 +254,14 @@ impl Draw {
             2..7 => CacheCall::Update(self.namespace_settings()),
             7..10 => CacheCall::Delete,
             10..15 => CacheCall::Fill,
-            _ => {
+            percent => {
                 let count = self.rng.random_range(1..=3);
                 let one = |_| (self.rng.random_range(0..HOT_KEYS), self.operation());
-                CacheCall::Execute((0..count).map(one).collect())
+                let operations = (0..count).map(one).collect();
+                match percent < 60 && self.has(Feature::Transactions) {
+                    true => CacheCall::Transact(operations),
+                    false => CacheCall::Execute(operations),
+                }
             }
         }
     }
@@ -265,10 +270,13 @@ impl Draw {
         let max_bytes = self
             .chance_of(Feature::CacheLimit, 0.6)
             .then_some(MAX_BYTES);
+        let one_shard = self.has(Feature::Transactions);
         NamespaceSettings {
+            one_shard,
             write_policy: match self.percent() {
                 0..50 => WritePolicy::Back,
                 50..75 => WritePolicy::Through,
+                _ if one_shard => WritePolicy::Back,
                 _ => WritePolicy::BackLocal,
             },
             default_ttl: self.sometimes_span(0.25),

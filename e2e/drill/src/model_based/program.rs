@@ -142,6 +142,8 @@ pub enum CacheCall {
     Delete,
     /// Operations, each on the key with that number, one request after another.
     Execute(Vec<(u16, Operation)>),
+    /// The same as one transaction, with their conditions as its own.
+    Transact(Vec<(u16, Operation)>),
     /// Writes more than a namespace with a limit takes, to other keys than the hot ones.
     Fill,
 }
@@ -152,6 +154,7 @@ pub struct NamespaceSettings {
     pub default_ttl: Option<Span>,
     pub max_bytes: Option<u64>,
     pub evicts: bool,
+    pub one_shard: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

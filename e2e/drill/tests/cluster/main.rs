@@ -28,3 +28,4 @@ mod sessions;
 mod shapes;
 mod snapshots;
 mod traces;
+mod transactions;

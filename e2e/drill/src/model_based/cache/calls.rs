@@ -6,7 +6,10 @@ use std::time::{Duration, Instant};
 
 use lockstep_proto::cache::v1 as pb;
 
-use super::reference::{Namespace, Namespaces, Reply, bytes, key, name};
+use super::{
+    reference::{Namespace, Namespaces, Reply, bytes, key, name},
+    transact::transact,
+};
 use crate::model_based::{
     deadline::Call,
     finding::{Stop, agree, answer, expect, refusal},
@@ -62,7 +65,12 @@ pub(in crate::model_based) async fn call(
                 node.cache().delete_namespace(request).await,
             )?;
         }
-        CacheCall::Execute(operations) => {
+        CacheCall::Execute(operations) | CacheCall::Transact(operations) => {
+            // Where keys may have been evicted, each operation is followed by itself.
+            let namespace = model.all.get_mut(&at).filter(|it| !it.may_evict());
+            if let (CacheCall::Transact(_), Some(namespace)) = (call, namespace) {
+                return transact(namespace, node, at, operations).await;
+            }
             for (key, operation) in operations {
                 operate(model, node, at, *key, *operation).await?;
             }
@@ -136,6 +144,7 @@ pub(super) fn encode(settings: NamespaceSettings) -> pb::NamespaceSettings {
         },
         default_ttl_ms: settings.default_ttl.map_or(0, Span::millis),
         max_value_bytes: 1_000,
+        one_shard: settings.one_shard,
         max_bytes: settings.max_bytes.unwrap_or_default(),
         eviction: if settings.evicts {
             pb::Eviction::Lru
@@ -199,8 +208,8 @@ fn follow(
     Ok(())
 }
 
-async fn execute(node: &Node, at: usize, number: u16, operation: Operation) -> Result<Reply, Stop> {
-    use pb::{operation::Operation as Wire, operation_result::Result as Told};
+pub(super) fn encode_operation(number: u16, operation: Operation) -> pb::Operation {
+    use pb::operation::Operation as Wire;
     let operation = match operation {
         Operation::Get => Wire::Get(pb::Get::default()),
         Operation::Put(value, ttl, when) => Wire::Put(pb::Put {
@@ -219,28 +228,39 @@ async fn execute(node: &Node, at: usize, number: u16, operation: Operation) -> R
             lifetime: lifetime(ttl),
         }),
     };
-    let operation = pb::Operation {
+    pb::Operation {
         key: key(number).into(),
         identity: None,
         operation: Some(operation),
-    };
+    }
+}
+
+async fn execute(node: &Node, at: usize, number: u16, operation: Operation) -> Result<Reply, Stop> {
     let request = pb::ExecuteRequest {
         namespace: name(at),
-        operations: vec![operation],
+        operations: vec![encode_operation(number, operation)],
     };
-    let reason = match answer(node.cache().execute(request).await)? {
-        Err(reason) => reason,
-        Ok(answer) => match answer.results.into_iter().next().and_then(|it| it.result) {
-            Some(Told::Get(got)) => return Ok(Reply::Value(got.value.map(Vec::from))),
-            Some(Told::Put(put)) => return Ok(Reply::Changed(put.written)),
-            Some(Told::Delete(delete)) => return Ok(Reply::Changed(delete.deleted)),
-            Some(Told::Touch(touch)) => return Ok(Reply::Changed(touch.touched)),
-            Some(Told::Increment(sum)) => return Ok(Reply::Number(sum.value)),
-            Some(Told::Failure(failure)) => refusal(failure.code, &failure.reason)?,
-            None => "no result".to_owned(),
-        },
-    };
-    Ok(Reply::Refused(reason.replace("_GONE", "_NOT_FOUND")))
+    match answer(node.cache().execute(request).await)? {
+        Err(reason) => Ok(refused(&reason)),
+        Ok(answer) => decode(answer.results.into_iter().next().and_then(|it| it.result)),
+    }
+}
+
+pub(super) fn decode(result: Option<pb::operation_result::Result>) -> Result<Reply, Stop> {
+    use pb::operation_result::Result as Told;
+    Ok(match result {
+        Some(Told::Get(got)) => Reply::Value(got.value.map(Vec::from)),
+        Some(Told::Put(put)) => Reply::Changed(put.written),
+        Some(Told::Delete(delete)) => Reply::Changed(delete.deleted),
+        Some(Told::Touch(touch)) => Reply::Changed(touch.touched),
+        Some(Told::Increment(sum)) => Reply::Number(sum.value),
+        Some(Told::Failure(failure)) => refused(&refusal(failure.code, &failure.reason)?),
+        None => refused("no result"),
+    })
+}
+
+fn refused(reason: &str) -> Reply {
+    Reply::Refused(reason.replace("_GONE", "_NOT_FOUND"))
 }
 
 fn lifetime(ttl: Ttl) -> Option<pb::Lifetime> {
@@ -256,7 +276,7 @@ fn lifetime(ttl: Ttl) -> Option<pb::Lifetime> {
     })
 }
 
-fn condition(condition: Condition) -> Option<pb::Condition> {
+pub(super) fn condition(condition: Condition) -> Option<pb::Condition> {
     use pb::condition::Condition as Wire;
     let condition = match condition {
         Condition::Always => return None,

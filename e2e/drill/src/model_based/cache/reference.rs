@@ -125,21 +125,25 @@ impl Namespace {
         Some(limit * 11 / 10)
     }
 
-    pub(super) fn apply(&mut self, key: u16, operation: Operation, call: Call) -> Reply {
+    pub(super) fn holds(&self, key: u16, condition: Condition) -> bool {
         let present = self.entries.get(&key).map(|entry| entry.value);
-        let holds = |condition| match condition {
+        match condition {
             Condition::Always => true,
             Condition::Absent => present.is_none(),
             Condition::Present => present.is_some(),
             Condition::Value(value) => present == Some(value),
-        };
+        }
+    }
+
+    pub(super) fn apply(&mut self, key: u16, operation: Operation, call: Call) -> Reply {
+        let present = self.entries.get(&key).map(|entry| entry.value);
         match (operation, present) {
             (Operation::Get, _) => Reply::Value(present.map(bytes)),
-            (Operation::Put(value, ttl, condition), _) if holds(condition) => {
+            (Operation::Put(value, ttl, condition), _) if self.holds(key, condition) => {
                 self.write(key, value, ttl, call);
                 Reply::Changed(true)
             }
-            (Operation::Delete(condition), Some(_)) if holds(condition) => {
+            (Operation::Delete(condition), Some(_)) if self.holds(key, condition) => {
                 self.entries.remove(&key);
                 Reply::Changed(true)
             }
