@@ -56,7 +56,7 @@ NAME =
 # How long `make fuzz` goes on.
 SECONDS = 600
 # Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT.
-E2E_DRILLS := model:3 queue:5 queue:3:power-loss cache:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2 rotate:2 overload:5
+E2E_DRILLS := model:3 queue:5 queue:3:power-loss cache:3 cache-redis:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2 rotate:2 overload:5
 
 # Where benchmarks unpack the systems that they compare with.
 PEERS := $(CARGO_TARGET_DIR)/peers
@@ -69,7 +69,7 @@ N =
 BINARIES := $(or $(BINARIES),source)
 export BINARIES
 
-.PHONY: chromium fault-tools help setup rocksdb nextest node-modules build run test test-console test-python e2e e2e-compose e2e-kube operator install test-operator check-model test-check gen-crds bench-locks bench-queue bench-cache bench-state drill drill-name fuzz gen fmt fmt-check lint deny \
+.PHONY: chromium fault-tools help setup rocksdb nextest node-modules build run test test-console test-python e2e e2e-compose e2e-kube operator install test-operator check-model test-check gen-crds bench-locks bench-queue bench-cache bench-redis bench-state drill drill-name fuzz gen fmt fmt-check lint deny \
 	images compose-up compose-down compose-scale ci clean
 
 help: ## List the targets
@@ -85,7 +85,7 @@ nextest: setup
 	@.ci/setup.sh nextest
 
 build: rocksdb ## Build all programs but the operator and the model check
-	$(ONLY) --examples $(foreach name,lockstep-node lockstepctl lockstep-demo lockstep-drill bench-locks bench-queue bench-cache bench-state,--bin $(name))
+	$(ONLY) --examples $(foreach name,lockstep-node lockstepctl lockstep-demo lockstep-drill bench-locks bench-queue bench-cache bench-redis bench-state,--bin $(name))
 
 # Only what it needs, because the first build takes long.
 run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: then exit)
@@ -247,6 +247,10 @@ bench-queue: build ## Measure queues beside JetStream's and RabbitMQ's, about 9 
 # Debian's Redis is fetched where there is none; where that fails, Lockstep is measured alone.
 bench-cache: build ## Measure the cache beside Redis, about 6 minutes; figures: e2e/bench/results/ (ARGS)
 	@$(WITH_REDIS) '$(BIN)/bench-cache' $(ARGS)
+
+# WAITAOF needs Redis 7.2 or later, which Debian 12 lacks.
+bench-redis: build ## Measure the Redis port beside Redis 8, about 6 minutes; figures: e2e/bench/results/ (ARGS)
+	@LOCKSTEP_REDIS="$$(e2e/bench/redis8 '$(PEERS)')" '$(BIN)/bench-redis' $(ARGS)
 
 bench-state: build ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")
 	@'$(BIN)/bench-state' $(ARGS)

@@ -23,6 +23,7 @@ pub mod picture;
 pub mod program;
 pub mod quantity;
 pub mod queues;
+pub mod redis_port;
 pub mod report;
 pub mod scenario;
 pub mod servers;
