@@ -114,9 +114,10 @@ def test_no_copy_is_read_after_a_fork_or_a_close(cluster: Cluster, name: str) ->
         near = client.cache(name).with_near_cache(1 << 20)
         until("a hit", lambda: is_hit(near, "absent"))
         assert near.get_many(["absent"]) == [None]
+        inner = near.inner
         if (child := os.fork()) == 0:
             try:
-                near.inner.near_copy("absent")
+                inner.near_copy("absent")
             except RuntimeError:
                 os._exit(0)
             os._exit(1)
