@@ -118,6 +118,7 @@ def test_nodes_are_shown_and_changes_reach_them(cluster: Cluster) -> None:
         status = admin.status()
         assert sorted(node.client_address for node in status.nodes) == sorted(cluster.endpoints)
         assert {node.lifecycle for node in status.nodes} == {"active"}
+        assert max(node.memory_bytes for node in status.nodes) > 0
         assert {len(shard.voters) for shard in status.shards} == {3}
         assert admin.finalize_upgrade() == status.cluster_version
         node = status.nodes[0].id

@@ -17,7 +17,7 @@ def test_a_queue_is_changed_listed_peeked_and_purged(cluster: Cluster, name: str
         after = queue.update(visibility=5, max_deliveries=3)
         assert after.settings == before.settings | {"visibility": 5, "max_deliveries": 3}
         assert (after.settings["overflow"], after.settings["id_window"]) == ("drop-oldest", 60)
-        assert after in client.list_queues(page_size=1_000).items
+        assert client.list_queues(name).items == [after]
         with pytest.raises(RefusedError, match="OTHER_REVISION"):
             queue.update(if_revision=before.revision, max_length=7)
         with pytest.raises(InvalidArgumentError, match="no setting 'length'"):
@@ -77,6 +77,8 @@ def test_messages_are_taken_and_acknowledged_in_batches(cluster: Cluster, name: 
                 consumer.ack_many(batch)
             (last,) = consumer.receive_many(4)
             assert (last.data, last.age > 0, last.retry_delay) == (b"10", True, 1)
+            (seen,) = queue.consumers()
+            assert (seen.in_flight, seen.address.partition(":")[0], seen.polls) == (1, "127.0.0.1", False)
             last.ack()
             assert consumer.receive_many(4, timeout=0.05) == []
         assert queue.describe().totals.acknowledged == 11

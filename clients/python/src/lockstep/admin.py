@@ -41,12 +41,21 @@ class NodeStatus:
     """A node that is drained can be removed once this is 0."""
     disk_free_bytes: int
     disk_total_bytes: int
+    disk_min_free_bytes: int
+    """With less free space, it refuses requests that need more."""
+    memory_bytes: int
+    memory_limit_bytes: int
+    """0 if that is unknown."""
+    memory_watermark_bytes: int
+    """Above this it refuses writes to the cache."""
 
     @classmethod
     def from_wire(cls, of: Any) -> Self:
         """Take over a `NodeStatus`."""
         same = ("name", "client_address", "version", "zone", "not_ready", "shards_led", "shards_placed")
+        resources = ("disk_min_free_bytes", "memory_bytes", "memory_limit_bytes", "memory_watermark_bytes")
         return cls(
+            **{name: getattr(of.resources, name) for name in resources},
             id=of.node_id,
             lifecycle=constant(of, "lifecycle"),
             is_reachable=of.reachable,

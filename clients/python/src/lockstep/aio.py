@@ -19,6 +19,7 @@ from lockstep.queues.dead_letter import DeadLetter, Origin, Redriven
 from lockstep.queues.delivery import Delivery
 from lockstep.queues.info import (
     UNLIMITED,
+    ConsumerInfo,
     PartitionInfo,
     PeekedMessage,
     QueueDefinition,
@@ -42,6 +43,7 @@ __all__ = [
     "Client",
     "ClusterStatus",
     "Consumer",
+    "ConsumerInfo",
     "DeadLetter",
     "Deadlock",
     "Delivery",

@@ -326,6 +326,7 @@ class Queue(Face[aio.Queue]):
     pause = blocking(aio.Queue.pause)
     resume = blocking(aio.Queue.resume)
     delete = blocking(aio.Queue.delete)
+    consumers = blocking(aio.Queue.consumers)
     peek = blocking(aio.Queue.peek)
     purge = blocking(aio.Queue.purge)
     depth = blocking(aio.Queue.depth)

@@ -127,11 +127,15 @@ class Client:
         """The cluster's status, its nodes, and its users."""
         return Admin(self._nodes)
 
-    async def list_queues(self, *, page_size: int = 100, page_token: str = "") -> Page[QueueDefinition]:
-        """Queues, by name; at most 1,000 a page."""
-        request = QUEUES.ListQueues.request(page_size=page_size, page_token=page_token)
+    async def list_queues(
+        self, prefix: str = "", *, page_size: int = 100, page_token: str = ""
+    ) -> Page[QueueDefinition]:
+        """Queues whose names begin with a prefix, by name; at most 1,000 a page."""
+        request = QUEUES.ListQueues.request(prefix=prefix, page_size=page_size, page_token=page_token)
         found = await self._nodes.call(QUEUES.ListQueues, request)
-        return Page(list(map(QueueDefinition.from_wire, found.queues)), found.next_page_token)
+        # An older node ignores the prefix.
+        queues = [QueueDefinition.from_wire(queue) for queue in found.queues if queue.name.startswith(prefix)]
+        return Page(queues, found.next_page_token)
 
     async def list_namespaces(self, *, page_size: int = 100, page_token: str = "") -> Page[NamespaceDefinition]:
         """Namespaces of the cache, by name; at most 1,000 a page."""

@@ -16,6 +16,7 @@ from lockstep.queues.message import Message
 
 __all__ = [
     "UNLIMITED",
+    "ConsumerInfo",
     "Depth",
     "PartitionInfo",
     "PeekedMessage",
@@ -199,6 +200,30 @@ class QueueInfo:
         parts = found.partitions
         partitions = [PartitionInfo(part.partition, part.shard, Depth.of([part]), Totals.of([part])) for part in parts]
         return cls(QueueDefinition.from_wire(found.queue), Depth.of(parts), Totals.of(parts), partitions)
+
+
+@dataclass(frozen=True)
+class ConsumerInfo:
+    """Somebody who consumes a queue. If it is disconnected, only `id` and `in_flight` are known."""
+
+    id: int
+    in_flight: int
+    """Messages that are leased to it."""
+    address: str
+    """As its node sees it; empty if it is disconnected."""
+    user: str
+    node: str
+    age: float
+    """For how many seconds it has been consuming at that node."""
+    polls: bool
+    """True if it has no stream, as SQS clients."""
+    prefetch: int
+
+    @classmethod
+    def from_wire(cls, of: Any) -> Self:
+        """Take over a `ConsumerInfo`."""
+        at = of.client
+        return cls(of.consumer_id, of.in_flight, at.address, at.user, at.node, at.age_ms / 1000, at.polls, at.prefetch)
 
 
 @dataclass(frozen=True)

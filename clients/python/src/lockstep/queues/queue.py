@@ -20,7 +20,16 @@ from lockstep.queues import worker
 from lockstep.queues.consumer import MAX_CONCURRENCY, Consumer, Subscription
 from lockstep.queues.dead_letter import DeadLetter, Redriven
 from lockstep.queues.delivery import Delivery
-from lockstep.queues.info import Depth, PeekedMessage, QueueDefinition, QueueInfo, QueueSettings, apply, confirm
+from lockstep.queues.info import (
+    ConsumerInfo,
+    Depth,
+    PeekedMessage,
+    QueueDefinition,
+    QueueInfo,
+    QueueSettings,
+    apply,
+    confirm,
+)
 from lockstep.queues.producer import Producer
 from lockstep.revisions import change
 
@@ -131,6 +140,11 @@ class Queue:
     async def depth(self) -> Depth:
         """How many messages it has."""
         return Depth.of((await self._describe()).partitions)
+
+    async def consumers(self, limit: int = 100) -> list[ConsumerInfo]:
+        """Who consumes it, those with the most in flight first; at most 1,000."""
+        request = queue.ListConsumersRequest(queue=self.name, limit=integer("limit", limit, 1, _MAX_PAGE))
+        return list(map(ConsumerInfo.from_wire, (await self._nodes.call(QUEUES.ListConsumers, request)).consumers))
 
     async def peek(self, limit: int = 10, *, partition: int | None = None, after: int = 0) -> list[PeekedMessage]:
         """Look at the first messages, by partition; or at those of one `partition`, `after` a sequence."""
