@@ -3,7 +3,8 @@
 //! Invariant: a page costs the same however many queues there are.
 
 use lockstep_model::{
-    Answer, MetaAnswer, MetaQuery, Query, ShardId, meta::QueueRecord, queue::id::QueueName,
+    Answer, MetaAnswer, MetaQuery, Query, ShardId, meta::QueueRecord, page::MAX_PAGE,
+    queue::id::QueueName,
 };
 
 use super::{convert, definitions};
@@ -40,7 +41,11 @@ pub async fn page(
         records.extend(definitions::of_name(router, &first).await?);
         from = Some(first);
     }
-    let query = Query::Meta(MetaQuery::Queues { after: from, limit });
+    // One more, to know whether the next queue still has the prefix.
+    let query = Query::Meta(MetaQuery::Queues {
+        after: from,
+        limit: (limit + 1).min(MAX_PAGE),
+    });
     let Answer::Meta(MetaAnswer::Queues(page)) = router.query(ShardId::META, query).await? else {
         return Ok(Listing::default());
     };
