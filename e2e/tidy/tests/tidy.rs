@@ -112,7 +112,10 @@ fn sources() -> Vec<Source> {
         for entry in fs::read_dir(&folder).expect("a member's folder") {
             let path = entry.expect("an entry of a folder").path();
             if path.is_dir() {
-                if !path.ends_with("src/gen") && !path.ends_with("target") {
+                if !["src/gen", "target", "node_modules"]
+                    .iter()
+                    .any(|skipped| path.ends_with(skipped))
+                {
                     folders.push(path);
                 }
             } else if path.extension().is_some_and(|extension| extension == "rs") {

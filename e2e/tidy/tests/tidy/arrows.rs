@@ -80,6 +80,7 @@ const NODE: Crate = Crate {
         // The operations.
         &[
             "service/cache/coherence",
+            "service/connected",
             "service/operation",
             "service/propagate",
         ],
