@@ -18,7 +18,7 @@ export function useLabels() {
 
 export const mode = (one) => {
   const words = constant(one.mode, 'LOCK_MODE_');
-  if (words === 'semaphore') return `${one.permits} of ${one.size}`;
+  if (words === 'semaphore') return `${one.permits}\u00a0of\u00a0${one.size}`;
   return one.upgrade ? 'upgrade' : words;
 };
 

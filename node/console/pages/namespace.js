@@ -63,7 +63,7 @@ export function Namespace({ at }) {
     <//>
     <${Problem} seen=${seen} />
     ${namespace &&
-    html`<div class="beside">
+    html`<div class="beside halves">
       <div>
         <dl class="figures"><${Figure} name="Keys" value=${count(keys)} /><${Figure} name="Size" value=${bytes(size)} /></dl>
         ${redis?.failure && html`<p class="problem">${redis.failure.message}.</p>`}

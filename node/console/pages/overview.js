@@ -4,7 +4,7 @@ import { html } from './view.js';
 import { queueSummary } from './calls.js';
 import { Command, Figure, inAWord, Nothing, Sign, Table, Usage, numbers } from './elements.js';
 import { useLive } from './live.js';
-import { bytes, clock, count, several, span } from './words.js';
+import { bytes, clock, count, several, span, staleness } from './words.js';
 
 const STATES = {
   lost: ['down', 'lost'],
@@ -95,7 +95,7 @@ function Figures({ status, findings }) {
       <${Figure} name="Cluster version" value=${status.clusterVersion} note=${status.availableClusterVersion > 0 && `${status.availableClusterVersion} available`} />
       <${Figure} name="Messages ready" value=${all ? count(all.ready) : '–'} note=${all && all.ready + all.delayed + all.inFlight > 0 && `oldest ${span(all.oldestAgeMs)}`} />
       <${Figure} name="Dead messages" value=${all ? count(all.dead) : '–'} level=${all?.dead > 0 && 'warning'} />
-      <${Figure} name="Queue size" value=${all ? bytes(all.bytes) : '–'} />
+      <${Figure} name="Queue size" value=${all ? bytes(all.bytes) : '–'} note=${all && staleness(seen.data.ageMs)} />
     </dl>
   `;
 }

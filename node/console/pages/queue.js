@@ -74,6 +74,7 @@ function Body({ seen, at }) {
   const sum = (read) => partitions.reduce((all, one) => all + Number(read(one) ?? 0), 0);
   const [ready, inFlight] = [sum((one) => one.ready), sum((one) => one.inFlight)];
   const totals = { published: sum((one) => one.totals?.published), acknowledged: sum((one) => one.totals?.acknowledged) };
+  const labels = Object.entries(queue.settings.labels?.pairs ?? {}).sort();
   // The charts stay mounted on the other tabs, or they would lose their history.
   return html`
     <dl class="figures">
@@ -96,7 +97,10 @@ function Body({ seen, at }) {
           <div><${Consumers} name=${queue.name} /><${Partitions} partitions=${partitions} /></div>
           <div>
             <h2>Settings</h2>
-            <${Settings} all=${QUEUE_SETTINGS} of=${queue.settings}>${queue.manager && html`<dt>Managed by</dt><dd>${queue.manager}</dd>`}<//>
+            <${Settings} all=${QUEUE_SETTINGS} of=${queue.settings}>
+              ${labels.length > 0 && html`<dt>Labels</dt><dd>${labels.map((pair) => html`<div>${pair.join('=')}</div>`)}</dd>`}
+              ${queue.manager && html`<dt>Managed by</dt><dd>${queue.manager}</dd>`}
+            <//>
           </div>
         </div>`
       : isSignedIn()

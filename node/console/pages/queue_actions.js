@@ -12,13 +12,20 @@ const OVERFLOW = choice([
   ['OVERFLOW_DROP_OLDEST', 'drop the oldest', 'drop-oldest'],
 ]);
 
-/** Queues of SQS clients have the largest number. */
-const DELIVERIES = { ...NUMBER, show: (value) => (value === 2 ** 32 - 1 ? 'no limit' : NUMBER.show(value)) };
+/** Stands for no limit, as in the queues of SQS clients. */
+const UNLIMITED = String(2 ** 32 - 1);
+const orUnlimited = (write) => (value) => (String(value) === UNLIMITED ? 'unlimited' : write(value));
+const DELIVERIES = {
+  show: orUnlimited(NUMBER.show),
+  edit: orUnlimited(NUMBER.edit),
+  option: orUnlimited(String),
+  read: (text, label) => (text.trim() === 'unlimited' ? UNLIMITED : NUMBER.read(text, label)),
+};
 
 export const QUEUE_SETTINGS = [
   { name: 'partitions', label: 'Partitions', type: NUMBER, flag: 'partitions', hint: 'default', fixed: true },
   { name: 'visibilityMs', label: 'Visibility timeout', type: DURATION, flag: 'visibility', hint: 'default; e.g. 30s or 5m' },
-  { name: 'maxDeliveries', label: 'Max deliveries', type: DELIVERIES, flag: 'max-deliveries', hint: 'default' },
+  { name: 'maxDeliveries', label: 'Max deliveries', type: DELIVERIES, flag: 'max-deliveries', hint: 'default; a number or unlimited' },
   { name: 'deadLetterQueue', label: 'Dead-letter queue', type: NAME, flag: 'dead-letter-queue', hint: 'none', link: (queue) => to('queues', { queue }) },
   { name: 'maxLength', label: 'Max length per partition', type: NUMBER, flag: 'max-length', hint: 'no limit' },
   { name: 'maxBytes', label: 'Max bytes per partition', type: BYTES, flag: 'max-bytes', hint: 'no limit' },

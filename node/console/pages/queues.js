@@ -12,13 +12,11 @@ import { useLive } from './live.js';
 import { Queue } from './queue.js';
 import { create } from './queue_actions.js';
 import { replace, to } from './route.js';
-import { bytes, count, several, span } from './words.js';
+import { bytes, count, several, span, staleness } from './words.js';
 
 const PAGE_SIZE = 50;
 /** How long messages may wait before it is odd that nobody takes them. */
 const FORGOTTEN_MS = 60_000;
-/** A summary that is older says so. */
-const STALE_MS = 5_000;
 /** What the table can be sorted by. */
 const COLUMNS = [
   ['ready', 'Ready'],
@@ -83,7 +81,7 @@ function Totals({ seen }) {
       <${Figure} name="In flight" value=${shown('inFlight')} />
       <${Figure} name="Dead" value=${shown('dead')} level=${all?.dead > 0 && 'warning'} />
       <${Figure} name="Oldest" value=${all?.oldestAgeMs > 0 ? span(all.oldestAgeMs) : '–'} />
-      <${Figure} name="Size" value=${shown('bytes', bytes)} note=${ageMs > STALE_MS && `totals as of ${span(ageMs)} ago`} />
+      <${Figure} name="Size" value=${shown('bytes', bytes)} note=${staleness(ageMs)} />
     </dl>
     ${found > 0 && html`<${Charts} key=${seen.data.prefix} seen=${seen} />`}
   `;

@@ -3,7 +3,7 @@
 import { html } from './view.js';
 import { Act, Actions } from './act.js';
 import { topics } from './calls.js';
-import { Details, Nothing, Pager, Problem, Table, numbers } from './elements.js';
+import { Details, Nothing, Pager, Problem, Refresh, Table, numbers } from './elements.js';
 import { quoted } from './health.js';
 import { ONCE, useLive } from './live.js';
 import { parseHeaders, publishing } from './publish.js';
@@ -83,7 +83,7 @@ function Topic({ name, at }) {
         )}
       <//>
       ${topic.manager && html`<dl class="facts"><dt>Managed by</dt><dd>${topic.manager}</dd></dl>`}
-      <${Actions}>${[publish, subscribe, remove].map((act) => html`<${Act} act=${act(name)} />`)}<//>`}
+      <${Actions}><${Refresh} />${[publish, subscribe, remove].map((act) => html`<${Act} act=${act(name)} />`)}<//>`}
   <//>`;
 }
 

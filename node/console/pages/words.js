@@ -27,6 +27,9 @@ export function span(milliseconds) {
   return `${count(Math.floor(hours / 24))} d${hours % 24 && hours < 240 ? ` ${hours % 24} h` : ''}`;
 }
 
+/** A note for totals that are too old to pass as current. */
+export const staleness = (ageMs) => ageMs > 5_000 && `totals as of ${span(ageMs)} ago`;
+
 export function bytes(value) {
   let size = Number(value);
   let unit = 0;
