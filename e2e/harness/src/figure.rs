@@ -205,7 +205,7 @@ impl Figures {
     /// # Errors
     /// If the directory or the file cannot be written.
     pub fn save_under(&self, root: &Path) -> io::Result<PathBuf> {
-        let dir = root.join("bench").join("results");
+        let dir = root.join("e2e/bench/results");
         fs::create_dir_all(&dir)?;
         let path = dir.join(format!("{}.json", self.name));
         let mut json = serde_json::to_vec_pretty(self)?;

@@ -290,7 +290,7 @@ fn add_herd(figures: &mut Figures, parts: &[Part]) {
 fn save_picture(book: &Book, note: &str) -> anyhow::Result<PathBuf> {
     let peers = <[&str; 2]>::from(COMPARISON);
     let picture = picture::draw(&picture::locks::panels(book, &peers), &peers, note);
-    let dir = workspace_root().join("bench").join("results");
+    let dir = workspace_root().join("e2e/bench/results");
     let path = dir.join("locks.svg");
     let written = fs::create_dir_all(&dir).and_then(|()| fs::write(&path, picture));
     written.with_context(|| format!("writing {}", Path::new(&path).display()))?;

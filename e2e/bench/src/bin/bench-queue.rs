@@ -251,7 +251,7 @@ async fn publish(cli: &Cli, book: &Book, services: &[Service]) -> anyhow::Result
     }
     figures.publish()?;
     let names: Vec<&str> = services.iter().map(|service| service.name).collect();
-    let dir = workspace_root().join("bench").join("results");
+    let dir = workspace_root().join("e2e/bench/results");
     let path = dir.join("queues.svg");
     let picture = picture::draw(&quantity::panels(book, services), &names, &note);
     let written = fs::create_dir_all(&dir).and_then(|()| fs::write(&path, picture));
