@@ -213,8 +213,10 @@ mod tests {
             name: "lockstep_1_pair_p50",
             goal: Goal::at_most(1.5),
         }]);
-        assert_eq!(lines[0], "figure lockstep_1_pairs 500 pairs/s");
-        let p50 = &lines[1];
+        let first = lines.iter().position(|line| line.contains("lockstep"));
+        let first = first.unwrap();
+        assert_eq!(lines[first], "figure lockstep_1_pairs 500 pairs/s");
+        let p50 = &lines[first + 1];
         assert!(
             p50.starts_with("figure lockstep_1_pair_p50 2") && p50.ends_with("goal <= 1.5 short"),
             "{p50}"

@@ -129,7 +129,8 @@ fn command(
          cluster_formation.peer_discovery_backend = classic_config\n",
         own.client
     );
-    for other in 0..NODES {
+    // Not the later ones: RabbitMQ 4 would wait for them, and they are started only when it answers.
+    for other in 0..=at {
         let name = node(other);
         let number = other + 1;
         writeln!(
