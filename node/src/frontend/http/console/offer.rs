@@ -14,6 +14,7 @@ pub(super) const CLUSTER: &str = "lockstep.cluster.v1.ClusterService";
 const SESSION: &str = "lockstep.session.v1.SessionService";
 const LOCK: &str = "lockstep.lock.v1.LockService";
 pub(super) const QUEUE: &str = "lockstep.queue.v1.QueueService";
+const TOPIC: &str = "lockstep.queue.v1.TopicService";
 pub(super) const CACHE: &str = "lockstep.cache.v1.CacheService";
 
 /// Methods by service.
@@ -29,6 +30,7 @@ const FOR_ALL: Methods = &[
     ),
     (SESSION, &["ListSessions"]),
     (QUEUE, &["GetQueue", "ListConsumers", "ListQueues"]),
+    (TOPIC, &["GetTopic", "ListTopics"]),
     (
         CACHE,
         &["GetActivity", "GetNamespace", "Inspect", "ListNamespaces"],
@@ -52,6 +54,16 @@ const FOR_KNOWN: Methods = &[
             "Redrive",
             "RedriveDeadLetter",
             "UpdateQueue",
+        ],
+    ),
+    (
+        TOPIC,
+        &[
+            "CreateTopic",
+            "DeleteTopic",
+            "Publish",
+            "Subscribe",
+            "Unsubscribe",
         ],
     ),
     (
