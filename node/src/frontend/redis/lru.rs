@@ -76,3 +76,22 @@ impl<K: Copy + Eq + Hash, V: Clone> Lru<K, V> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_least_recently_used_make_room() {
+        let mut lru = Lru::new(6);
+        for key in [1, 2, 3, 3] {
+            lru.insert(key, key, 2);
+        }
+        lru.get(1);
+        lru.insert(4, 4, 3);
+        assert_eq!(
+            [1, 2, 3, 4].map(|key| lru.get(key)),
+            [Some(1), None, None, Some(4)]
+        );
+    }
+}

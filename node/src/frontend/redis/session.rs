@@ -143,10 +143,12 @@ impl Session {
         else {
             return Ok(None);
         };
-        // Were `MULTI` refused, the commands that a client has sent after it would run one by one.
+        // If these were refused, the rest of a pipeline would run outside its transaction, or on another database.
         if matches!(
             call.command.action,
-            Action::Session(SessionCommand::Multi | SessionCommand::Discard)
+            Action::Session(
+                SessionCommand::Multi | SessionCommand::Discard | SessionCommand::Select
+            )
         ) {
             return Ok(None);
         }

@@ -234,3 +234,19 @@ pub(super) fn hscan(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
         Reply::Array(found.collect()),
     ]))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::service::cache::program::{self, View};
+
+    #[test]
+    fn the_stored_format_is_pinned() {
+        let mut view = View::detached(vec![(b"h".to_vec(), program::Entry::default())], 0);
+        let args = ["h", "b", "1", "a", "", "b", "22"].map(Bytes::from);
+        hset(&mut Store::of_view(&mut view), &args, "hset").unwrap();
+        let value = view.get(b"h").unwrap().value.unwrap();
+        let pinned = b"\x00\x01b\x00\x0222\x00\x01a\x00\x00";
+        assert_eq!((value.kind(), value.as_bytes()), (Kind::Hash, &pinned[..]));
+    }
+}

@@ -155,10 +155,11 @@ impl Conversion {
         }
         let mut items = Vec::new();
         loop {
-            match table.raw_get(items.len() + 1)? {
-                Value::Nil => return Ok(Reply::Array(items)),
-                item => items.push(self.reply(&item, depth)?),
+            let item: Value = table.raw_get(items.len() + 1)?;
+            if item.is_nil() {
+                return Ok(Reply::Array(items));
             }
+            items.push(self.reply(&item, depth)?);
         }
     }
 }

@@ -111,7 +111,7 @@ impl Session {
         let (user, token) = match args {
             [_] if !self.services.authorizer.authenticates() => {
                 return Err(Error::new(
-                    "AUTH <password> called without any password configured for the default user. This node has no auth_dir.",
+                    "AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
                 ));
             }
             [token] => (&b"default"[..], token),
