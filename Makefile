@@ -170,6 +170,13 @@ loadtest-ui: build locust ## Start three nodes, and Locust's web interface at ht
 test-loadtest: build locust ## Test the load test
 	@$(SUITES) loadtest $(ARGS)
 
+.PHONY: test-redis
+test-redis: build ## Test the Redis port with Django's, redis-py's and Redis's own suites (ARGS="own django redis-py tcl")
+	@.ci/setup.sh python node tcl
+	@e2e/redis/prepare '$(CARGO_TARGET_DIR)/redis-clients'
+	@$(WITH_REDIS) LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' \
+		'$(CARGO_TARGET_DIR)/redis-clients/venv/bin/python' e2e/redis/run.py '$(CARGO_TARGET_DIR)/redis-clients' $(ARGS)
+
 .PHONY: test-interfaces record-interfaces
 test-interfaces: build operator python-client ## Compare the interfaces with those of every release
 	@$(SUITES) interfaces $(ARGS)

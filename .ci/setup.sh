@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 PATH=$PATH:$HOME/.cargo/bin
 
 # Tests that need one of these are skipped where it cannot be installed.
-readonly OPTIONAL=' chromium faults go '
+readonly OPTIONAL=' chromium faults go tcl '
 
 # True if one of the patterns names a file.
 exists() {
@@ -67,6 +67,7 @@ missing() {
         # The Go client is written for the version in Debian 12, 1.19.
         go) has go || echo golang-go ;;
         shellcheck) has shellcheck || echo shellcheck ;;
+        tcl) has tclsh || echo tcl ;;
         nextest) ;;
         *)
             echo "setup: unknown need: $1" >&2

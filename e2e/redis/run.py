@@ -1,0 +1,191 @@
+"""Runs the tests of the Redis port: run.py DIRECTORY [SUITE...], where `prepare` has filled the directory.
+
+Invariant: a test of an outside suite may fail only if expected-failures.txt gives a reason. Tests that need a command
+which Lockstep refuses by name count as skipped, so each suite also has a least number of passes.
+"""
+
+import json
+import os
+import random
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from xml.etree import ElementTree
+
+from cluster import Cluster
+
+HERE = Path(__file__).resolve().parent
+WORK = Path(sys.argv[1]).resolve()
+# Seconds for one program, on a slow machine.
+LIMIT = 900
+TCL_UNITS = "type/string type/incr type/hash expire keyspace scan multi scripting protocol"
+TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save -slow -large-memory"
+
+# By the name of a test: "passed", "skipped", or "failed: " and why.
+Outcomes = dict[str, str]
+
+
+@contextmanager
+def node(scratch: Path) -> Iterator[str]:
+    """The Redis address of a cluster of its own, because suites flush it."""
+    cluster = Cluster(scratch, 1, {"SHARDS": "1"}, front_ends=True)
+    try:
+        yield cluster.redis_addresses[0]
+    finally:
+        cluster.stop()
+
+
+def output(command: list[str | Path], directory: Path, **variables: str) -> str:
+    """What a program prints, whether or not it succeeds."""
+    options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "errors": "replace"}
+    return subprocess.run(
+        command, cwd=directory, env=os.environ | variables, check=False, timeout=LIMIT, **options
+    ).stdout
+
+
+def own(scratch: Path) -> Outcomes:
+    """The tests in this folder."""
+    report = scratch / "report.xml"
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--timeout=300", f"--junitxml={report}"]
+    output([*command, f"--basetemp={scratch / 'tests'}"], HERE, REDIS_CLIENTS=str(WORK))
+    outcomes = {}
+    for case in ElementTree.parse(report).iter("testcase"):
+        problems = [part.text for part in case if part.tag in {"failure", "error"}]
+        outcome = "passed" if case.find("skipped") is None else "skipped"
+        outcomes[case.attrib["name"]] = f"failed: {problems[0]}" if problems else outcome
+    return outcomes
+
+
+def django(scratch: Path) -> Outcomes:
+    """Django's tests of its Redis cache."""
+    with node(scratch) as address:
+        caches = {
+            "default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": f"redis://{address}"}
+        }
+        (scratch / "on_lockstep.py").write_text(f"from test_sqlite import *\nCACHES = {caches}\n")
+        command = [sys.executable, "runtests.py", "--settings=on_lockstep", "--parallel=1", "--verbosity=2"]
+        text = output([*command, "cache.tests.RedisCacheTests"], WORK / "django-source/tests", PYTHONPATH=str(scratch))
+    results = re.findall(r"^(test_\w+) \(cache\.tests.*?\.\.\. (\w+)", text, re.MULTILINE | re.DOTALL)
+    words = {"ok": "passed", "skipped": "skipped"}
+    return {name: words.get(word, f"failed: {text[-2000:]}") for name, word in results}
+
+
+def redis_py(scratch: Path) -> Outcomes:
+    """redis-py's tests of commands, pipelines, locks, scripts and encodings."""
+    files = [f"tests/test_{name}.py" for name in ["commands", "pipeline", "lock", "scripting", "encoding"]]
+    report = scratch / "outcomes.json"
+    with node(scratch) as address:
+        urls = [f"--{option}=redis://{address}/0" for option in ["redis-url", "redis-mod-url", "redis-ssl-url"]]
+        command = [
+            sys.executable,
+            "-m",
+            "pytest",
+            "-p",
+            "guest",
+            "--tb=native",
+            "--timeout=60",
+            "-m",
+            "not onlycluster",
+            *urls,
+            *files,
+        ]
+        text = output(command, WORK / "redis-source", PYTHONPATH=str(HERE), OUTCOMES=str(report))
+    return json.loads(report.read_text()) if report.exists() else {"all": f"failed: {text}"}
+
+
+def tcl(scratch: Path) -> Outcomes:
+    """Redis's own tests."""
+    source = WORK / "apt/redis-7.0.15/tests"
+    if not source.exists() or not shutil.which("tclsh"):
+        print("tcl: skipped: it needs tclsh and Debian's source packages")
+        return {"all": "skipped"}
+    units = shutil.copytree(source, scratch / "tests") / "unit"
+    # These lines only choose and measure how Redis stores a hash, and would end the whole file.
+    hashes, scripting = units / "type/hash.tcl", units / "scripting.tcl"
+    hashes.write_text(re.sub(r"(?m)^.*(config.[gs]et hash-max-|\[memory_usage).*$", "", hashes.read_text()))
+    # The file runs twice: first with functions, then with scripts.
+    scripting.write_text(scripting.read_text().replace("foreach is_eval {0 1}", "foreach is_eval {1}"))
+    outcomes = {}
+    with node(scratch) as address:
+        host, port = address.split(":")
+        command = ["tclsh", "tests/test_helper.tcl", "--host", host, "--port", port, "--clients", "1", "--durable"]
+        command += [
+            "--singledb",
+            "--ignore-encoding",
+            "--ignore-digest",
+            "--tags",
+            TCL_TAGS,
+            "--timeout",
+            "120",
+        ]
+        for unit in TCL_UNITS.split():
+            own_port = str(random.randrange(20_000, 22_000))
+            text = output([*command, "--baseport", own_port, "--single", f"unit/{unit}"], scratch, TERM="dumb")
+            print(f"tcl: {unit}: {text.count('[ok]: ')} ok", flush=True)
+            outcomes |= tcl_outcomes(unit, text)
+    return outcomes
+
+
+def tcl_outcomes(unit: str, text: str) -> Outcomes:
+    """What the runner has printed."""
+    outcomes = {} if "The End" in text else {unit: f"failed: {text[-2000:]}"}
+    for word, body in re.findall(r"(?ms)^\[(ok|err|skip|ignore)\]: (.*?)(?=^\[|^ *The End)", text):
+        name = re.sub(r" \(\d+ ms\)$| in tests/unit/.*", "", body.partition("\n")[0])
+        # The runner cuts off the first ten characters of an error.
+        is_refused = re.search(r"n (sub)?command '|Unknown Redis command called from script: Lockstep", body)
+        if word == "err" and not (is_refused and " in tests/unit/" in body):
+            outcomes[name] = f"failed: {body[:400]}"
+        elif not outcomes.get(name, "").startswith("failed"):
+            outcomes[name] = "passed" if word == "ok" else "skipped"
+    return outcomes
+
+
+def expected(suite: str) -> dict[str, str]:
+    """The reason for each test that may fail."""
+    reasons, reason = {}, ""
+    for line in (HERE / "expected-failures.txt").read_text().splitlines():
+        if line.startswith("# "):
+            reason = line.removeprefix("# ")
+        elif line.startswith(f"{suite}: "):
+            reasons[line.removeprefix(f"{suite}: ")] = reason
+    return reasons
+
+
+# With the least number of passes. The longest go first.
+SUITES: dict[str, tuple[Callable[[Path], Outcomes], int]] = {
+    "tcl": (tcl, 315),
+    "own": (own, 26),
+    "redis-py": (redis_py, 275),
+    "django": (django, 59),
+}
+
+
+def judge(suite: str) -> tuple[int, int, int]:
+    """Run a suite, and count the tests that passed, failed unexpectedly, and neither."""
+    (run, least), reasons = SUITES[suite], expected(suite)
+    with tempfile.TemporaryDirectory() as scratch:
+        outcomes = run(Path(scratch))
+    failures = {name: outcome for name, outcome in outcomes.items() if outcome.startswith("failed")}
+    passed = sum(outcome == "passed" for outcome in outcomes.values())
+    differ = sum(name in reasons and not reasons[name].startswith("needs") for name in failures)
+    surprises = {name: outcome for name, outcome in failures.items() if name not in reasons}
+    if passed < least and outcomes != {"all": "skipped"}:
+        surprises["the number of passes"] = f"failed: it is below {least}"
+    for name, outcome in surprises.items():
+        print(f"--- {suite}: {name}\n{outcome}")
+    share = 100 * passed / max(passed + differ + len(surprises), 1)
+    print(f"{suite}: {passed} passed ({share:.1f} %), {differ} known differences, {len(surprises)} failed", flush=True)
+    return passed, len(surprises), max(len(outcomes) - passed - len(surprises), 0)
+
+
+if __name__ == "__main__":
+    with ThreadPoolExecutor(3) as pool:
+        passed, failed, skipped = map(sum, zip(*pool.map(judge, sys.argv[2:] or SUITES), strict=True))
+    print(f"{passed} passed, {failed} failed, {skipped} skipped")
+    sys.exit(failed > 0)
