@@ -4,6 +4,7 @@
 //!   it; [`mod@bench`]: in which order and how often.
 //! - [`herd`]: what it costs to release one lock that ten thousand wait for.
 //! - [`queues`] and [`cache`]: the same of message queues and of caches.
+//! - [`redis_port`]: the Redis port beside Redis, under `redis-benchmark`.
 //! - [`state`]: what it costs to keep much, with Lockstep alone.
 //! - [`load`]: how the clients of every benchmark are run and timed.
 //! - [`servers`]: the processes of other systems.

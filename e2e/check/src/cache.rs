@@ -183,40 +183,42 @@ impl Model for Coherence {
                 clients.all(|(at, client)| it.deed(at, client.done).is_none())
             }),
         ];
-        properties.extend(self.setting.shows.iter().map(|mark| match mark {
-            Mark::Repeated => {
-                Property::sometimes("an operation is repeated", |_: &Self, world: &World| {
-                    world.marks.contains(&Mark::Repeated)
-                })
-            }
-            Mark::LocalLost => {
-                Property::sometimes("an owner's writes are lost", |_: &Self, world: &World| {
-                    world.marks.contains(&Mark::LocalLost)
-                })
-            }
-            Mark::Expired => Property::sometimes("a value expires", |_: &Self, world: &World| {
-                world.marks.contains(&Mark::Expired)
-            }),
-            Mark::Transacted => {
-                Property::sometimes("a transaction is applied", |_: &Self, world: &World| {
-                    world.marks.contains(&Mark::Transacted)
-                })
-            }
-            Mark::Pipelined => Property::sometimes(
-                "a transaction sees one that is not committed",
-                |_: &Self, world: &World| world.marks.contains(&Mark::Pipelined),
-            ),
-            Mark::Dismissed => {
-                Property::sometimes("an agent is dismissed", |_: &Self, world: &World| {
-                    world.marks.contains(&Mark::Dismissed)
-                })
-            }
-        }));
+        properties.extend(self.setting.shows.iter().copied().map(event));
         // The search for a mistake would spend most of its time on the others.
         if let Some(mistake) = self.setting.mistake {
             properties.retain(|property| property.name == mistake.breaks());
         }
         properties
+    }
+}
+
+/// The property that some state has a mark.
+fn event(mark: Mark) -> Property<Coherence> {
+    match mark {
+        Mark::Repeated => Property::sometimes(
+            "an operation is repeated",
+            |_: &Coherence, world: &World| world.marks.contains(&Mark::Repeated),
+        ),
+        Mark::LocalLost => Property::sometimes(
+            "an owner's writes are lost",
+            |_: &Coherence, world: &World| world.marks.contains(&Mark::LocalLost),
+        ),
+        Mark::Expired => Property::sometimes("a value expires", |_: &Coherence, world: &World| {
+            world.marks.contains(&Mark::Expired)
+        }),
+        Mark::Transacted => Property::sometimes(
+            "a transaction is applied",
+            |_: &Coherence, world: &World| world.marks.contains(&Mark::Transacted),
+        ),
+        Mark::Pipelined => Property::sometimes(
+            "a transaction sees one that is not committed",
+            |_: &Coherence, world: &World| world.marks.contains(&Mark::Pipelined),
+        ),
+        Mark::Dismissed => {
+            Property::sometimes("an agent is dismissed", |_: &Coherence, world: &World| {
+                world.marks.contains(&Mark::Dismissed)
+            })
+        }
     }
 }
 

@@ -159,15 +159,7 @@ pub async fn cache(
             silence.as_secs_f64()
         ));
     }
-    let mut figures = Figures::new(if has_redis {
-        "drill-cache-redis"
-    } else {
-        "drill-cache"
-    });
-    if has_redis {
-        figures.note("redis_writes", load.ledger().redis_writes() as f64, "count");
-    }
-    figures.note("near_hits", load.near_hits() as f64, "count");
+    let mut figures = figures_of(&load, has_redis);
     let summary = load.finish(rng).await?;
     figures.set("seed", options.seed);
     figures.set("fault", format!("{fault:?}"));
@@ -183,6 +175,19 @@ pub async fn cache(
         verdict,
         kept,
     })
+}
+
+fn figures_of(load: &CacheLoad, has_redis: bool) -> Figures {
+    let mut figures = Figures::new(if has_redis {
+        "drill-cache-redis"
+    } else {
+        "drill-cache"
+    });
+    if has_redis {
+        figures.note("redis_writes", load.ledger().redis_writes() as f64, "count");
+    }
+    figures.note("near_hits", load.near_hits() as f64, "count");
+    figures
 }
 
 async fn start_load(

@@ -193,7 +193,7 @@ const BENCH: Crate = Crate {
         &["bench"],
         &["quantity"],
         &["picture"],
-        &["cache", "herd", "queues"],
+        &["cache", "herd", "queues", "redis_port"],
         &["state"],
     ],
 };
