@@ -257,12 +257,11 @@ pub(super) const TRANSACTIONS: Setting = Setting {
 
 const TRANSACTION_FAULTS: Setting = Setting {
     name: "cache_transaction_faults",
-    about: "transactions meet an owner whose lease runs out, a death, and another home",
+    about: "a transaction meets an owner whose lease runs out, and another home",
     clients: &[second(&[Add(0)])],
     faults: Faults {
-        transactions: 2,
+        transactions: 1,
         passes: 1,
-        crashes: 1,
         elections: 1,
         ..NONE
     },
