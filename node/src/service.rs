@@ -28,7 +28,7 @@ use self::{
         session_ends::SessionEnds,
     },
     operation::Registry,
-    queues::{entry::Queues, service::QueueServer},
+    queues::{entry::Queues, service::QueueServer, topics::entry::Topics},
 };
 use crate::{auth::Authorizer, process::config::Config};
 
@@ -45,6 +45,8 @@ pub struct Services {
     pub locks: Locks,
     /// Queues.
     pub queues: Queues,
+    /// Topics.
+    pub topics: Topics,
     /// The cache.
     pub cache: Caches,
     /// Users and roles.
@@ -77,6 +79,7 @@ impl Services {
             sessions: Sessions(Arc::clone(&locks)),
             locks: Locks(locks),
             queues: Queues(Arc::new(queues)),
+            topics: Topics::new(entry.clone()),
             cache: Caches(Arc::new(cache)),
             accounts: Accounts(Arc::new(AuthServer {
                 entry: entry.clone(),
@@ -97,6 +100,7 @@ impl Services {
         self.sessions.register(registry);
         self.locks.register(registry);
         self.queues.register(registry);
+        self.topics.register(registry);
         self.cache.register(registry);
         self.accounts.register(registry);
         self.admin.register(registry);

@@ -8,6 +8,7 @@ mod certs;
 mod lock;
 mod queue;
 mod run;
+mod topic;
 mod upgrade;
 
 use std::{path::PathBuf, time::Duration};
@@ -28,6 +29,7 @@ pub(crate) use self::{
         ConsumeOptions, MessageAt, OverflowOption, PublishOptions, QueueAction, SettingOptions,
     },
     run::{ElectRun, LockRun, RunTerms, SemaphoreRun},
+    topic::TopicAction,
     upgrade::UpgradeAction,
 };
 use crate::{exit, span};
@@ -152,6 +154,12 @@ pub(crate) enum Action {
         /// What to do with them
         #[command(subcommand)]
         action: QueueAction,
+    },
+    /// Publish to several queues at once, and look after topics
+    Topic {
+        /// What to do with them
+        #[command(subcommand)]
+        action: TopicAction,
     },
     /// Read and write keys that every node keeps in memory
     Cache {

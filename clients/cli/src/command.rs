@@ -18,6 +18,7 @@ pub(crate) mod run;
 pub(crate) mod session;
 pub(crate) mod status;
 pub(crate) mod token;
+pub(crate) mod topic;
 pub(crate) mod upgrade;
 mod usage;
 pub(crate) mod version;

@@ -139,6 +139,7 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::Barrier { .. }
         | Action::Watch { .. }
         | Action::Queue { .. }
+        | Action::Topic { .. }
         | Action::Cache { .. }
         | Action::Deadlocks
         | Action::User { .. }
@@ -220,6 +221,7 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
             command::watch::watch(&client, name, prefix, output).await?;
         }
         Action::Queue { action } => return command::queue::act(&client, action, output).await,
+        Action::Topic { action } => command::topic::act(&client, action, output).await?,
         Action::Cache { action } => return command::cache::act(&client, action, output).await,
         Action::Deadlocks => command::deadlocks::show(&client, output).await?,
         Action::Session { action } => session(&client, action, output).await?,

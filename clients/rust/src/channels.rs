@@ -11,6 +11,7 @@ use lockstep_proto::{
     cluster::v1::cluster_service_client::ClusterServiceClient,
     lock::v1::lock_service_client::LockServiceClient,
     queue::v1::queue_service_client::QueueServiceClient,
+    queue::v1::topic_service_client::TopicServiceClient,
     session::v1::session_service_client::SessionServiceClient,
 };
 use parking_lot::Mutex;
@@ -62,6 +63,11 @@ impl Channels {
     /// The queue service of a node.
     pub(crate) fn queues(&self, address: &Address) -> QueueServiceClient<Way> {
         QueueServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    /// The topic service of a node.
+    pub(crate) fn topics(&self, address: &Address) -> TopicServiceClient<Way> {
+        TopicServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     /// The cache service of a node.

@@ -122,7 +122,7 @@ pub use self::{
         Confirmation, Consumer, ConsumerClient, ConsumerInfo, ConsumerList, Delivery, Depth,
         ExtraSettings, Message, Origin, PartitionInfo, PeekedDetails, PeekedMessage, PeekedState,
         Producer, PublishError, Published, Queue, QueueInfo, QueueSettings, QueueTotals, Queues,
-        Received, Redriven, SettleError,
+        Received, Redriven, SettleError, Subscription, Topic, Topics,
     },
     security::SecurityError,
     session::{Session, SessionOptions, SessionState},
@@ -148,3 +148,6 @@ struct DocumentedCache;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/use/queues.md")]
 struct DocumentedQueues;
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/use/topics.md")]
+struct DocumentedTopics;

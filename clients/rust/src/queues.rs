@@ -15,6 +15,7 @@ mod producer;
 mod settings;
 #[cfg(unix)]
 pub(crate) mod shutdown;
+mod topics;
 
 use std::time::Duration;
 
@@ -35,6 +36,7 @@ pub use self::{
     message::{Message, Origin},
     producer::{Confirmation, Producer, Published},
     settings::QueueSettings,
+    topics::{Subscription, Topic, Topics},
 };
 use crate::{
     channels::Way,

@@ -56,7 +56,7 @@ def run(source: Path) -> Observed:
         _locks(shell)
         provoke(source, used.endpoints[0])
         shell.run("deadlocks")
-        for command, steps in [("queue", _queues), ("cache", _cache), ("user", _security)]:
+        for command, steps in [("queue", _queues), ("topic", _topics), ("cache", _cache), ("user", _security)]:
             if command in commands.subcommands("lockstepctl"):
                 steps(shell)
         scrape = "".join(_scrape(address) for address in used.http_addresses)
@@ -147,6 +147,18 @@ def _cache(shell: "_Shell") -> None:
     shell.run("cache ns ls")
     shell.run("cache ns describe", "pages")
     shell.run("cache ns rm", "brief")
+
+
+def _topics(shell: "_Shell") -> None:
+    shell.run("queue create", "billing")
+    shell.run("topic create", "events")
+    shell.run("topic subscribe", "events billing --filter a=b")
+    shell.run("topic publish", "events --header a=b", stdin=b"text\n")
+    shell.run("topic describe", "events")
+    shell.run("topic ls")
+    shell.run("topic unsubscribe", "events billing")
+    shell.run("topic rm", "events")
+    shell.run("queue rm", "billing")
 
 
 def _security(shell: "_Shell") -> None:

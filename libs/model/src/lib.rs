@@ -12,6 +12,7 @@ pub mod meta;
 pub mod queue;
 pub mod session;
 pub mod shard;
+pub mod topic;
 mod types;
 
 // Modules that other crates name directly.

@@ -42,6 +42,7 @@ use crate::{
         backup::{Progress, RestoreCommand, ShardSummary},
         reply::{Refusal, Reply},
     },
+    topic::{TopicChange, Topics},
     types::{
         cluster_version::ClusterVersion,
         id::{ClusterId, NodeId, ShardId},
@@ -72,6 +73,7 @@ struct Founded {
     queues: QueueTable,
     namespaces: NamespaceTable,
     accounts: Accounts,
+    topics: Topics,
     version: ClusterVersion,
     restore: Option<Progress>,
 }
@@ -107,6 +109,13 @@ impl Meta {
                         .filter(|accounts| accounts.revision != *known)
                         .cloned(),
                 )
+            }
+            MetaQuery::Topic { name } => {
+                MetaAnswer::Topic(shown.and_then(|it| it.topics.get(name)).cloned())
+            }
+            MetaQuery::Topics { after, limit } => {
+                let page = shown.map(|it| it.topics.page(after.as_ref(), *limit));
+                MetaAnswer::Topics(page.unwrap_or_default())
             }
             MetaQuery::Queue { name } => {
                 MetaAnswer::Queue(queues.and_then(|queues| queues.by_name(name)).cloned())
@@ -158,7 +167,17 @@ impl Meta {
     pub(crate) fn admit(&mut self, command: MetaCommand) -> Reply {
         match self.founded.as_mut().map(|it| it.note_use(&command)) {
             Some(Err(refusal)) => Reply::Refused(refusal.into()),
-            Some(Ok(())) | None => self.apply_one(command),
+            Some(Ok(())) | None => {
+                let may_delete = matches!(
+                    command,
+                    MetaCommand::DeleteQueue { .. } | MetaCommand::ConcludeQueue { .. }
+                );
+                let reply = self.apply_one(command);
+                if may_delete && let Some(Founded { topics, queues, .. }) = &mut self.founded {
+                    topics.retain_queues(|name| queues.by_name(name).is_some());
+                }
+                reply
+            }
         }
     }
 
@@ -193,6 +212,7 @@ impl Meta {
                 as_of,
             } => self.change(|founded| founded.set_replicas(shard, voters, learners, as_of)),
             MetaCommand::Accounts(change) => self.change(|founded| founded.change_accounts(change)),
+            MetaCommand::Topics(change) => self.change(|founded| founded.change_topics(change)),
             MetaCommand::DefineQueue {
                 name,
                 manager,
@@ -313,6 +333,7 @@ impl Founded {
             queues: QueueTable::default(),
             namespaces: NamespaceTable::default(),
             accounts: Accounts::default(),
+            topics: Topics::default(),
             version,
             restore: None,
         };
@@ -323,6 +344,13 @@ impl Founded {
     fn change_accounts(&mut self, change: AccountChange) -> Result<Reply, Refusal> {
         let revision = self.accounts.apply(change).map_err(MetaRefusal::Accounts)?;
         Ok(Reply::Meta(MetaReply::Changed { revision }))
+    }
+
+    fn change_topics(&mut self, change: TopicChange) -> Result<Reply, Refusal> {
+        let exists = |name: &_| self.queues.by_name(name).is_some();
+        let applied = self.topics.apply(change, exists);
+        applied.map_err(MetaRefusal::Topics)?;
+        Ok(Reply::Done)
     }
 
     /// Checks each part, and that the parts agree.

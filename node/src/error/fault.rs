@@ -9,7 +9,7 @@ use std::{collections::HashMap, time::Duration};
 use lockstep_model::{
     LockRefusal, MetaRefusal, NodeId, QueueRefusal, Refusal, SessionId, SessionRefusal,
     accounts::AccountRefusal, cache::id::NamespaceName, queue::id::QueueName, session::EndReason,
-    text,
+    text, topic::TopicRefusal,
 };
 use lockstep_proto::lock::v1 as pb;
 use tonic::{Code, Status};
@@ -331,6 +331,7 @@ impl From<MetaRefusal> for Fault {
         let too_many = |reason: Reason| Self::new(Code::ResourceExhausted, reason, &words);
         match refusal {
             MetaRefusal::Accounts(refusal) => refusal.into(),
+            MetaRefusal::Topics(refusal) => refusal.into(),
             MetaRefusal::NoSuchNode { node } => {
                 Self::new(Code::NotFound, Reason::NodeNotFound, words).with("node", node)
             }
@@ -408,6 +409,27 @@ impl From<AccountRefusal> for Fault {
             }
             AccountRefusal::TooManyTokens { .. } | AccountRefusal::Full => {
                 Self::new(Code::ResourceExhausted, Reason::AccountsFull, words)
+            }
+        }
+    }
+}
+
+impl From<TopicRefusal> for Fault {
+    fn from(refusal: TopicRefusal) -> Self {
+        let words = refusal.to_string();
+        match refusal {
+            TopicRefusal::NoSuchTopic { topic } => {
+                Self::new(Code::NotFound, Reason::TopicNotFound, words).with("topic", topic)
+            }
+            TopicRefusal::NoSuchQueue { queue } => Self::no_queue(&queue),
+            TopicRefusal::Managed { topic, by } => Self::failed(Reason::TopicManaged, words)
+                .with("topic", topic)
+                .with("manager", by),
+            TopicRefusal::TooManyTopics => {
+                Self::new(Code::ResourceExhausted, Reason::TooManyTopics, words)
+            }
+            TopicRefusal::TooManySubscriptions => {
+                Self::new(Code::ResourceExhausted, Reason::TooManySubscriptions, words)
             }
         }
     }

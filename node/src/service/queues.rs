@@ -4,7 +4,8 @@
 //! `convert` turns wire types into the model's and back. `publish` stores messages,
 //! `consumer` gathers a client's deliveries from all partitions, and `partition` serves them where a partition is led.
 //! `definitions` knows queues by name, `telling` tells shards of them, and `deletion` has them go; `chores` does what is
-//! due, `absent` detaches consumers that have died, and `moves` brings dead letters to their queues.
+//! due, `absent` detaches consumers that have died, and `moves` brings dead letters to their queues. `topics` knows which
+//! queues get a copy of a message.
 //!
 //! Invariant: nothing here decides about messages but the model, and nothing changes them but the log.
 
@@ -33,3 +34,4 @@ pub mod receive;
 pub mod service;
 pub mod settle;
 pub mod stream;
+pub mod topics;

@@ -6,7 +6,7 @@ mod consume;
 mod consumers;
 mod dead_letters;
 mod exec;
-mod publish;
+pub(super) mod publish;
 mod show;
 
 use lockstep_client::{Client, Overflow, Queue, QueueSettings, Queues};

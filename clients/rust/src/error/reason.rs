@@ -168,6 +168,14 @@ reasons! {
     ProducerForgotten = "PRODUCER_FORGOTTEN" => Final,
     /// The lease of a delivery is over.
     LeaseLost = "LEASE_LOST" => Final,
+    /// There is no topic of this name.
+    TopicNotFound = "TOPIC_NOT_FOUND" => Final,
+    /// Something else manages the topic.
+    TopicManaged = "TOPIC_MANAGED" => Final,
+    /// The cluster has as many topics as it can have.
+    TooManyTopics = "TOO_MANY_TOPICS" => Final,
+    /// The topic, or the cluster, has as many subscriptions as it can have.
+    TooManySubscriptions = "TOO_MANY_SUBSCRIPTIONS" => Final,
     /// There is no namespace of this name.
     NamespaceNotFound = "NAMESPACE_NOT_FOUND" => Final,
     /// The namespace was deleted.

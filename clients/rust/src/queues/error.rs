@@ -15,7 +15,7 @@ pub enum PublishError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The cluster refused it. It is not stored.
+    /// The cluster refused it. It is not stored; but if one subscription of a topic refused it, the others may have it.
     #[error(transparent)]
     Refused(#[from] ServerError),
     /// No node took it in time. It is not stored.

@@ -34,7 +34,8 @@ const MESSAGE_OVERHEAD: usize = 256;
 /// cluster remembers what a producer has sent.
 const PUBLISH_LIMIT: Duration = Duration::from_secs(60);
 
-/// Sends messages to one queue; created by [`super::Queues::producer`]. Clones share it.
+/// Sends messages to one queue or topic; created by [`super::Queues::producer`] or [`super::Topics::producer`]. Clones
+/// share it.
 ///
 /// Messages without a key that one producer sends are kept in order, in one partition; several
 /// producers spread over the partitions.
@@ -54,7 +55,7 @@ impl fmt::Debug for Producer {
 /// What became of a message that is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Published {
-    /// It is stored.
+    /// It is stored. For a topic, in every subscription that it matches, and both numbers are 0.
     Stored {
         /// In which partition.
         partition: u32,
@@ -87,6 +88,8 @@ impl Future for Confirmation {
 struct Shared {
     client: Client,
     queue: String,
+    /// `queue` names a topic.
+    is_topic: bool,
     outbox: Mutex<Outbox>,
     /// Wakes the task: there is something to send, or nothing more will come.
     wake: Notify,
@@ -119,9 +122,18 @@ impl Shared {
 
 impl Producer {
     pub(super) fn start(client: Client, queue: String) -> Self {
+        Self::spawn(client, queue, false)
+    }
+
+    pub(super) fn start_for_topic(client: Client, topic: String) -> Self {
+        Self::spawn(client, topic, true)
+    }
+
+    fn spawn(client: Client, queue: String, is_topic: bool) -> Self {
         let shared = Arc::new(Shared {
             client,
             queue,
+            is_topic,
             outbox: Mutex::new(Outbox::new(rand::random())),
             wake: Notify::new(),
             room: Arc::new(Semaphore::new(ROOM_BYTES)),

@@ -24,7 +24,7 @@ const MODEL: Crate = Crate {
         &["collections"],
         // Queues and the cache need nothing of sessions.
         &["session", "queue", "cache"],
-        &["session/kernel"],
+        &["session/kernel", "topic"],
         // Locks, and the meta shard: what is spoken of, what is answered, what is asked, and the state.
         &["locks/mode", "meta/accounts", "meta/record"],
         &["locks/deadlock", "meta/reply"],

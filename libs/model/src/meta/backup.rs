@@ -15,6 +15,7 @@ use crate::{
         export::{Cursor, Item},
         id::{PartitionId, QueueId},
     },
+    topic::Topic,
     types::{
         body::{Body, BodyRef},
         id::{FencingToken, Millis, ShardTime, Timestamp},
@@ -54,6 +55,8 @@ pub enum Piece {
     LastQueue(QueueId),
     /// Users and roles.
     Accounts(Accounts),
+    /// Topics, after the queues that subscribe to them.
+    Topics(Vec<Topic>),
 }
 
 /// One moment by two clocks. It gives each deadline of a piece its Unix time.
@@ -81,9 +84,11 @@ impl Piece {
         let (items, values): (&[Item], &[SavedValue]) = match self {
             Self::Messages { items, .. } => (items, &[]),
             Self::Values { values, .. } => (&[], values),
-            Self::Queues(_) | Self::Namespaces(_) | Self::LastQueue(_) | Self::Accounts(_) => {
-                (&[], &[])
-            }
+            Self::Queues(_)
+            | Self::Namespaces(_)
+            | Self::LastQueue(_)
+            | Self::Accounts(_)
+            | Self::Topics(_) => (&[], &[]),
         };
         let messages = items.iter().filter_map(Item::body);
         messages.chain(values.iter().filter_map(|value| value.body))
@@ -286,6 +291,7 @@ tagged!(Piece, "piece of a backup", {
     4 => Values { taken, values },
     5 => LastQueue(queue),
     6 => Accounts(accounts),
+    100 => Topics(topics),
 });
 
 tagged!(RestoreCommand, "restore command", {

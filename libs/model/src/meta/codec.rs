@@ -14,6 +14,7 @@ const FOUNDED: u8 = 1;
 const FOUNDED_AT_VERSION: u8 = 2;
 /// The tag of what the shard remembers of a restore.
 const RESTORE_SECTION: u8 = 8;
+const TOPICS_SECTION: u8 = 30;
 
 impl Encode for Meta {
     fn encode_into(&self, out: &mut Vec<u8>) {
@@ -64,6 +65,7 @@ impl Encode for Founded {
             self.accounts.encode_into(out);
         }
         sections::encode(RESTORE_SECTION, &self.restore, out);
+        sections::encode(TOPICS_SECTION, &self.topics, out);
     }
 }
 
@@ -84,6 +86,7 @@ impl Founded {
             accounts: decode_accounts(version, input)?,
             version,
             restore: sections::decode(RESTORE_SECTION, input)?,
+            topics: sections::decode(TOPICS_SECTION, input)?,
         };
         founded.check()?;
         Ok(founded)

@@ -15,6 +15,7 @@ use crate::{
         Definition,
         id::{QueueId, QueueName},
     },
+    topic::TopicChange,
     types::{
         cluster_version::ClusterVersion,
         id::{ClusterId, NodeId, Serial, SessionId, ShardId},
@@ -92,6 +93,8 @@ pub enum MetaCommand {
     },
     /// Changes users or roles. A nearly full disk must not prevent a revocation, so it never counts as growth.
     Accounts(AccountChange),
+    /// Changes topics or their subscriptions.
+    Topics(TopicChange),
     /// Makes a queue, or changes one.
     DefineQueue {
         /// Its name.
@@ -180,6 +183,7 @@ impl MetaCommand {
             | Self::QueueTold { .. }
             | Self::DeleteNamespace { .. }
             | Self::NamespaceTold { .. } => false,
+            Self::Topics(change) => change.grows(),
             Self::DefineQueue { .. } | Self::DefineNamespace { .. } => true,
         }
     }
@@ -189,6 +193,7 @@ impl MetaCommand {
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Found { version, .. } => *version,
+            Self::Topics(_) => ClusterVersion::V3,
             Self::DefineNamespace { definition, .. } => definition.min_cluster_version(),
             Self::DefineQueue { definition, .. } => definition.min_cluster_version(),
             // Only sent once every node has shown that it reads the new version.
@@ -227,6 +232,7 @@ impl MetaCommand {
             | Self::QueueTold { .. }
             | Self::DefineNamespace { .. }
             | Self::DeleteNamespace { .. }
+            | Self::Topics(_)
             | Self::NamespaceTold { .. } => true,
         }
     }
@@ -250,6 +256,7 @@ impl MetaCommand {
             | Self::QueueTold { .. }
             | Self::DefineNamespace { .. }
             | Self::DeleteNamespace { .. }
+            | Self::Topics(_)
             | Self::NamespaceTold { .. } => None,
         }
     }
@@ -265,6 +272,7 @@ impl MetaCommand {
             | Self::SetLifecycle { .. }
             | Self::RemoveNode { .. }
             | Self::SetReplicas { .. }
+            | Self::Topics(_)
             | Self::Accounts(_) => WEIGHT,
             Self::DefineQueue { .. }
             | Self::DeleteQueue { .. }

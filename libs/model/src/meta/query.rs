@@ -12,9 +12,11 @@ use crate::{
     codec::{Decode, DecodeError, Encode, Reader, put},
     meta::accounts::Accounts,
     queue::id::{QueueId, QueueName},
+    topic::Topic,
     types::{
         cluster_version::ClusterVersion,
         id::{ClusterId, NodeId},
+        name::Name,
         page::{Page, decode_limit},
     },
 };
@@ -28,6 +30,18 @@ pub enum MetaQuery {
     Accounts {
         /// The revision that the asker has.
         known: u64,
+    },
+    /// One topic. Nodes of cluster version 2 cannot read this, or the next.
+    Topic {
+        /// Its name.
+        name: Name,
+    },
+    /// A page of topics, by name.
+    Topics {
+        /// Only those after this name.
+        after: Option<Name>,
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
+        limit: u32,
     },
     /// One queue.
     Queue {
@@ -82,6 +96,10 @@ pub enum MetaAnswer {
     Cluster(Option<ClusterView>),
     /// Users and roles; none if they are as known.
     Accounts(Option<Accounts>),
+    /// One topic, if there is such a one.
+    Topic(Option<Topic>),
+    /// A page of topics.
+    Topics(Page<Topic>),
     /// One queue, if there is such a one.
     Queue(Option<QueueRecord>),
     /// A page of queues.
@@ -144,6 +162,8 @@ impl Encode for MetaQuery {
             Self::UntoldNamespaces { limit } => put(out, 8, &[limit]),
             Self::LeavingQueue { name } => put(out, 9, &[name]),
             Self::Accounts { known } => put(out, 10, &[known]),
+            Self::Topic { name } => put(out, 100, &[name]),
+            Self::Topics { after, limit } => put(out, 101, &[after, limit]),
         }
     }
 }
@@ -181,6 +201,13 @@ impl Decode for MetaQuery {
             10 => Self::Accounts {
                 known: Decode::decode_from(input)?,
             },
+            100 => Self::Topic {
+                name: Decode::decode_from(input)?,
+            },
+            101 => Self::Topics {
+                after: Decode::decode_from(input)?,
+                limit: decode_limit(input)?,
+            },
             tag => {
                 return Err(DecodeError::UnknownTag {
                     what: "meta query",
@@ -206,6 +233,8 @@ impl Encode for MetaAnswer {
             Self::UntoldNamespaces(all) => put(out, 7, &[all]),
             Self::LeavingQueue(queue) => put(out, 8, &[queue]),
             Self::Accounts(accounts) => put(out, 9, &[accounts]),
+            Self::Topic(topic) => put(out, 100, &[topic]),
+            Self::Topics(page) => put(out, 101, &[page]),
         }
     }
 }
@@ -222,6 +251,8 @@ impl Decode for MetaAnswer {
             7 => Self::UntoldNamespaces(Decode::decode_from(input)?),
             8 => Self::LeavingQueue(Decode::decode_from(input)?),
             9 => Self::Accounts(Decode::decode_from(input)?),
+            100 => Self::Topic(Decode::decode_from(input)?),
+            101 => Self::Topics(Decode::decode_from(input)?),
             10 => {
                 let version = Decode::decode_from(input)?;
                 let Tables(view) = Decode::decode_from(input)?;

@@ -70,6 +70,7 @@ impl Meta {
             queues: old.queues.successor(),
             namespaces: old.namespaces.successor(),
             accounts: old.accounts.clone(),
+            topics: old.topics.clone(),
             version: old.version.max(version),
             restore: old.restore,
         };

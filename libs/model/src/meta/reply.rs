@@ -7,6 +7,7 @@ use crate::{
     codec::{Decode, DecodeError, Encode, Reader, tagged},
     meta::accounts::AccountRefusal,
     queue::id::{QueueId, QueueName},
+    topic::TopicRefusal,
     types::id::{NodeId, ShardId},
 };
 
@@ -75,6 +76,9 @@ pub enum MetaRefusal {
     /// Users or roles were not changed.
     #[error(transparent)]
     Accounts(AccountRefusal),
+    /// Topics were not changed.
+    #[error(transparent)]
+    Topics(TopicRefusal),
     /// The registry is full.
     #[error("the cluster has {limit} nodes, the maximum: remove lost ones first")]
     TooManyNodes {
@@ -220,7 +224,7 @@ pub enum MetaRefusal {
     },
     /// A backup cannot be restored into a cluster that was used.
     #[error(
-        "the cluster has or had queues or namespaces, or has users or roles: restore into a new cluster"
+        "the cluster has or had queues or namespaces, or has topics, users or roles: restore into a new cluster"
     )]
     NotEmpty,
     /// The tables are being filled from a backup.
@@ -272,4 +276,5 @@ tagged!(MetaRefusal, "meta refusal", {
     24 => NodeNotPrepared { node },
     40 => NotEmpty,
     41 => RestoreUnfinished,
+    100 => Topics(refusal),
 });

@@ -10,6 +10,7 @@ use crate::{
         backup::{Phase, Piece, Progress, RestoreCommand, ShardSummary},
         reply::{Refusal, Reply},
     },
+    topic::TopicChange,
     types::cluster_version::ClusterVersion,
 };
 
@@ -30,6 +31,7 @@ impl Founded {
             && self.namespaces.revision() == 0
             && self.accounts.users.is_empty()
             && self.accounts.roles.is_empty()
+            && self.topics.is_empty()
     }
 
     pub(super) fn is_importing(&self) -> bool {
@@ -47,6 +49,7 @@ impl Founded {
             MetaCommand::DefineQueue { .. }
                 | MetaCommand::DefineNamespace { .. }
                 | MetaCommand::Accounts(_)
+                | MetaCommand::Topics(_)
         );
         let deletes = matches!(
             command,
@@ -107,6 +110,9 @@ impl Founded {
                 .into_iter()
                 .all(|record| self.namespaces.import(record)),
             Piece::LastQueue(queue) => self.queues.reserve(queue),
+            Piece::Topics(topics) => topics
+                .into_iter()
+                .all(|topic| self.change_topics(TopicChange::Put(topic)).is_ok()),
             Piece::Accounts(accounts) => {
                 self.accounts = Accounts {
                     revision: self.accounts.revision.saturating_add(1),

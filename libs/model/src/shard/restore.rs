@@ -167,7 +167,11 @@ impl Shard {
                 let what = format!("piece {step} of the backup does not follow those before it");
                 return Err(Refusal::Malformed { what });
             }
-            Piece::Queues(_) | Piece::Namespaces(_) | Piece::LastQueue(_) | Piece::Accounts(_) => {
+            Piece::Queues(_)
+            | Piece::Namespaces(_)
+            | Piece::LastQueue(_)
+            | Piece::Accounts(_)
+            | Piece::Topics(_) => {
                 return Err(Refusal::WrongShard);
             }
         }

@@ -21,6 +21,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V3, 6, 18..=18),
     (ClusterVersion::V3, 6, 90..=90),
     (ClusterVersion::V3, META, 16..=17),
+    (ClusterVersion::V3, META, 100..=100),
     (ClusterVersion::V3, 5, 18..=22),
     (ClusterVersion::V3, 7, 1..=2),
     (ClusterVersion::V3, 5, 25..=26),

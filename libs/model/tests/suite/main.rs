@@ -40,4 +40,6 @@ mod sessions;
 #[cfg(test)]
 mod succession;
 #[cfg(test)]
+mod topics;
+#[cfg(test)]
 mod world;

@@ -3,6 +3,8 @@
 //! Invariants: a message that may be sent again goes where it went first, so that it is known there; the answer for
 //! a message comes when a majority has it on disk.
 
+mod fan_out;
+
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::atomic::{AtomicU32, Ordering},

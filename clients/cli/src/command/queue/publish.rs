@@ -10,7 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lockstep_client::{Client, Confirmation, Message, PublishError, Published};
+use lockstep_client::{Client, Confirmation, Message, Producer, PublishError, Published};
+use serde::Serialize;
 use tokio::sync::mpsc;
 
 use self::input::{Input, read};
@@ -55,11 +56,27 @@ impl Tally {
 /// Sends all messages of the input.
 pub(super) async fn publish(
     client: &Client,
-    mut options: PublishOptions,
+    options: PublishOptions,
     output: &Output,
 ) -> Result<(), Failure> {
     // So that a wrong name is noticed before any input is read.
     client.queues().get(&options.queue).await?;
+    let producer = client.queues().producer(&options.queue);
+    let row = |queue, stored, duplicates| QueuePublished {
+        queue,
+        stored,
+        duplicates,
+    };
+    send_input(producer, options, row, output).await
+}
+
+/// Sends the input through a producer. `row` makes the JSON of the name, the stored messages and the duplicates.
+pub(in crate::command) async fn send_input<R: Serialize>(
+    producer: Producer,
+    mut options: PublishOptions,
+    row: impl FnOnce(String, u64, u64) -> R,
+    output: &Output,
+) -> Result<(), Failure> {
     let files = std::mem::take(&mut options.files);
     if files.is_empty() && io::stdin().is_terminal() {
         output.progress("each line is a message; end with Ctrl-D");
@@ -68,7 +85,6 @@ pub(super) async fn publish(
     let (sender, mut input) = mpsc::channel(READ_AHEAD);
     // Reading blocks, for as long as nobody types.
     std::thread::spawn(move || read(files, null, &sender));
-    let producer = client.queues().producer(&options.queue);
     let mut waiting = VecDeque::new();
     let mut tally = Tally::default();
     let mut progress = Progress::new();
@@ -109,7 +125,7 @@ pub(super) async fn publish(
     }
     producer.close().await;
     drop(progress);
-    report(&options.queue, tally, read_error, output)
+    report(&options.queue, tally, read_error, row, output)
 }
 
 fn message(options: &PublishOptions, number: u64, data: Vec<u8>) -> Message {
@@ -126,10 +142,11 @@ fn message(options: &PublishOptions, number: u64, data: Vec<u8>) -> Message {
     }
 }
 
-fn report(
+fn report<R: Serialize>(
     queue: &str,
     tally: Tally,
     read_error: Option<String>,
+    row: impl FnOnce(String, u64, u64) -> R,
     output: &Output,
 ) -> Result<(), Failure> {
     let Tally {
@@ -144,11 +161,7 @@ fn report(
         ));
     }
     match output.format() {
-        Format::Json => output.json(&QueuePublished {
-            queue: queue.to_owned(),
-            stored,
-            duplicates,
-        })?,
+        Format::Json => output.json(&row(queue.to_owned(), stored, duplicates))?,
         Format::Table => {
             let before = match duplicates {
                 0 => String::new(),

@@ -2,6 +2,8 @@
 //!
 //! Invariant: it ends once the producer is closed and every message is answered or given up.
 
+mod topic;
+
 use std::{sync::Arc, time::Duration};
 
 use lockstep_proto::queue::v1::{
@@ -31,6 +33,8 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(2);
 struct Sender {
     shared: Arc<Shared>,
     link: Option<Link>,
+    /// For a topic, which needs no stream: the node that answered last.
+    node: Option<Address>,
     last_request: u64,
     /// The node that failed last: others are asked first.
     failed: Option<Address>,
@@ -57,6 +61,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let sender = Sender {
         shared,
         link: None,
+        node: None,
         last_request: 0,
         failed: None,
     };
@@ -67,7 +72,11 @@ impl Sender {
     async fn run(mut self) {
         let mut failures = 0;
         while let Some(request) = self.next().await {
-            let fate = self.carry(request).await;
+            let fate = if self.shared.is_topic {
+                self.carry_to_topic(request).await
+            } else {
+                self.carry(request).await
+            };
             let Some(least) = self.conclude(fate) else {
                 failures = 0;
                 continue;
@@ -77,7 +86,11 @@ impl Sender {
             let left = expires.map_or(Duration::ZERO, LeaseTime::left);
             sleep(backoff::pause(failures).max(least).min(left)).await;
         }
-        self.leave().await;
+        if self.shared.is_topic {
+            self.leave_topic().await;
+        } else {
+            self.leave().await;
+        }
         self.shared.ended.send_replace(true);
     }
 

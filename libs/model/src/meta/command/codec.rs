@@ -31,6 +31,7 @@ mod tag {
     pub(super) const ACCOUNTS: u8 = 15;
     pub(super) const FOUND_AT_VERSION: u8 = 16;
     pub(super) const RAISE_VERSION: u8 = 17;
+    pub(super) const TOPICS: u8 = 100;
 }
 
 impl Encode for MetaCommand {
@@ -47,6 +48,7 @@ impl Encode for MetaCommand {
                 put(out, tag::RAISE_VERSION, &[version, prepared]);
             }
             Self::Accounts(change) => put(out, tag::ACCOUNTS, &[change]),
+            Self::Topics(change) => put(out, tag::TOPICS, &[change]),
             Self::DescribeNode { node } => put(out, tag::DESCRIBE_NODE, &[node]),
             Self::JoinNode { node, nonce } => {
                 out.push(tag::JOIN_NODE);
@@ -155,6 +157,7 @@ impl Decode for MetaCommand {
                 as_of: Decode::decode_from(input)?,
             },
             tag::ACCOUNTS => Self::Accounts(Decode::decode_from(input)?),
+            tag::TOPICS => Self::Topics(Decode::decode_from(input)?),
             tag => decode_defined(tag, input)?,
         })
     }

@@ -4,7 +4,10 @@
 //! backup, even if it is dead-lettered meanwhile. Whatever forbids the backup at its beginning is found before its first
 //! part is sent.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
@@ -32,13 +35,15 @@ use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
     process::clock,
-    service::{accounts::following, cache::scan, context::NodeContext},
+    service::{accounts::following, cache::scan, context::NodeContext, queues::topics},
 };
 
 /// Queues in one piece: a restore tells their shards of all these at once.
 const QUEUES_PER_PIECE: usize = 64;
 /// Namespaces in one piece: each may have some certificates, and every shard is told of each.
 const NAMESPACES_PER_PIECE: usize = 8;
+/// Topics in one piece: a page has at most a megabyte, however many these are.
+const TOPICS_PER_PIECE: u32 = 256;
 /// Bodies of a page that are read at once.
 const READS_AT_ONCE: usize = 64;
 /// How often a page is read of which a body has gone meanwhile.
@@ -139,6 +144,7 @@ impl Export {
         for records in self.namespaces.chunks(NAMESPACES_PER_PIECE) {
             out.write(&Piece::Namespaces(records.to_vec()), &[]).await?;
         }
+        self.send_topics(router, &mut out).await?;
         let shards = router.directory().settings.shards;
         let (mut messages, mut keys) = (0, 0);
         // Sources first: in the other order, a message that is dead-lettered between the two readings is in neither.
@@ -180,6 +186,24 @@ impl Export {
             messages,
             keys,
         })
+    }
+
+    /// Sends the topics, without subscriptions of queues that are newer than the backup.
+    async fn send_topics(&self, router: &Router, out: &mut PieceWriter<'_>) -> Result<(), Status> {
+        let saved: HashSet<_> = self.queues.iter().map(|record| &record.name).collect();
+        let mut after = None;
+        loop {
+            let mut page = topics::page(router, after, TOPICS_PER_PIECE).await?;
+            let Some(last) = page.rows.last() else {
+                return Ok(());
+            };
+            after = Some(last.name.clone());
+            for topic in &mut page.rows {
+                topic.manager.clear();
+                topic.subscriptions.retain(|queue, _| saved.contains(queue));
+            }
+            out.write(&Piece::Topics(page.rows), &[]).await?;
+        }
     }
 
     /// Sends a page and all after it; how many bodies they have. Empty ones are sent too, to show progress.

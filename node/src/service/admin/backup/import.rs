@@ -173,7 +173,7 @@ impl Claim {
                 });
                 try_join_all(imports).await?;
             }
-            Piece::LastQueue(_) | Piece::Accounts(_) => {
+            Piece::LastQueue(_) | Piece::Accounts(_) | Piece::Topics(_) => {
                 import(ShardId::META, piece, bodies).await?;
             }
         }
@@ -217,6 +217,7 @@ fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
         Piece::Messages { .. }
         | Piece::Values { .. }
         | Piece::LastQueue(_)
+        | Piece::Topics(_)
         | Piece::Accounts(_) => true,
     }
 }

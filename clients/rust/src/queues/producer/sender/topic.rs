@@ -1,0 +1,65 @@
+//! A producer's requests to a topic: plain calls, to one node until it fails.
+//!
+//! Invariant: a call that ends without the service's own reason may have been carried out.
+
+use lockstep_proto::queue::v1::{CloseTopicProducerRequest, PublishRequest, PublishToTopicRequest};
+use tokio::time::timeout;
+
+use super::{Fate, LEAVE_LIMIT, Sender};
+use crate::{
+    address::Address,
+    error::{Disposition, ServerError},
+    placement::Key,
+};
+
+impl Sender {
+    /// Sends a request, and waits for its answer.
+    pub(super) async fn carry_to_topic(&mut self, publish: PublishRequest) -> Fate {
+        let Some(address) = self.node.take().or_else(|| self.another_node()) else {
+            return Fate::Unsent("no node is known".to_owned());
+        };
+        let request = PublishToTopicRequest {
+            topic: publish.queue,
+            messages: publish.messages,
+            producer_id: publish.producer_id,
+            answered_below: publish.answered_below,
+        };
+        let mut service = self.shared.client.channels().topics(&address);
+        let limit = self.shared.client.request_timeout();
+        let words = match timeout(limit, service.publish(request)).await {
+            Ok(Ok(published)) => {
+                (self.node, self.failed) = (Some(address), None);
+                return Fate::Answered(published.into_inner().results);
+            }
+            Ok(Err(status)) => {
+                let error = ServerError::from_status(&status);
+                if !error.reason.as_str().is_empty() || error.disposition() != Disposition::Retry {
+                    // This node may be cut off from the others.
+                    self.failed = Some(address);
+                    return Fate::Refused(error);
+                }
+                format!("{address}: {error}")
+            }
+            Err(_) => format!("{address}: no answer"),
+        };
+        self.fail(address);
+        Fate::Unanswered(words)
+    }
+
+    /// Frees the producer's place in each subscription.
+    pub(super) async fn leave_topic(&mut self) {
+        let producer = self.shared.outbox.lock().forgettable();
+        let (Some(address), Some(producer_id)) = (self.node.take(), producer) else {
+            return;
+        };
+        let topic = self.shared.queue.clone();
+        let mut service = self.shared.client.channels().topics(&address);
+        let closed = service.close_producer(CloseTopicProducerRequest { topic, producer_id });
+        let _either_way = timeout(LEAVE_LIMIT, closed).await;
+    }
+
+    fn another_node(&self) -> Option<Address> {
+        let candidates = self.shared.client.candidates(&Key::Any).into_iter();
+        candidates.min_by_key(|address| self.failed.as_ref() == Some(address))
+    }
+}

@@ -1,0 +1,219 @@
+//! Topics: one publish for several queues.
+//!
+//! Invariant: a message is confirmed once every queue has it that was subscribed when it was sent, and whose filter it
+//! matches.
+
+use std::collections::BTreeMap;
+
+use lockstep_proto::queue::v1::{self as wire, topic_service_client::TopicServiceClient};
+use tonic::Status;
+
+use super::Producer;
+use crate::{
+    channels::Way, client::Client, error::RequestError, locks::view::Page, placement::Key,
+};
+
+/// The topics of a cluster; created by [`Client::topics`]. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Topics {
+    client: Client,
+}
+
+/// A topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Topic {
+    /// Its name.
+    pub name: String,
+    /// The queues that get its messages, by name.
+    pub subscriptions: Vec<Subscription>,
+    /// What alone may change it, such as a Kubernetes object.
+    pub manager: Option<String>,
+}
+
+/// A queue that gets messages of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Subscription {
+    /// The queue's name.
+    pub queue: String,
+    /// It gets the messages that have all these headers, with exactly these values.
+    pub filter: BTreeMap<String, String>,
+}
+
+impl Subscription {
+    /// Of all messages.
+    #[must_use]
+    pub fn new(queue: impl Into<String>) -> Self {
+        Self {
+            queue: queue.into(),
+            filter: BTreeMap::new(),
+        }
+    }
+
+    /// Only of those that also have this header, with this value: at most 8 headers, of 1,024 bytes together.
+    #[must_use]
+    pub fn with_header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.filter.insert(name.into(), value.into());
+        self
+    }
+}
+
+impl From<wire::Topic> for Topic {
+    fn from(topic: wire::Topic) -> Self {
+        let subscriptions = topic.subscriptions.into_iter().map(|one| Subscription {
+            queue: one.queue,
+            filter: one.filter.into_iter().collect(),
+        });
+        Self {
+            name: topic.name,
+            subscriptions: subscriptions.collect(),
+            manager: Some(topic.manager).filter(|manager| !manager.is_empty()),
+        }
+    }
+}
+
+impl Client {
+    /// The topics of the cluster.
+    #[must_use]
+    pub fn topics(&self) -> Topics {
+        Topics {
+            client: self.clone(),
+        }
+    }
+}
+
+impl Topics {
+    /// Creates a topic: 1 to 255 bytes of UTF-8 without control characters. If it exists, it stays as it is.
+    ///
+    /// # Errors
+    /// If the name is not valid, or the cluster does not answer.
+    pub async fn create(&self, name: &str) -> Result<(), RequestError> {
+        let name = name.to_owned();
+        let request = wire::CreateTopicRequest { name };
+        let created = self.call(request, |mut service, request| async move {
+            service.create_topic(request).await
+        });
+        created.await.map(drop)
+    }
+
+    /// Deletes a topic and its subscriptions. The queues keep their messages.
+    ///
+    /// # Errors
+    /// If there is no such topic, something else manages it, or the cluster does not answer.
+    pub async fn delete(&self, name: &str) -> Result<(), RequestError> {
+        self.delete_as(name, String::new()).await
+    }
+
+    /// Deletes a topic even if something else manages it. A manager that still runs may create it again.
+    ///
+    /// # Errors
+    /// If there is no such topic, or the cluster does not answer.
+    pub async fn force_delete(&self, name: &str) -> Result<(), RequestError> {
+        let refused = self.delete(name).await;
+        match refused.as_ref().err().and_then(RequestError::manager) {
+            Some(manager) => self.delete_as(name, manager).await,
+            None => refused,
+        }
+    }
+
+    async fn delete_as(&self, name: &str, manager: String) -> Result<(), RequestError> {
+        let name = name.to_owned();
+        let request = wire::DeleteTopicRequest { name, manager };
+        let deleted = self.call(request, |mut service, request| async move {
+            service.delete_topic(request).await
+        });
+        deleted.await.map(drop)
+    }
+
+    /// A topic and its subscriptions.
+    ///
+    /// # Errors
+    /// If there is no such topic, or the cluster does not answer.
+    pub async fn get(&self, name: &str) -> Result<Topic, RequestError> {
+        let name = name.to_owned();
+        let request = wire::GetTopicRequest { name };
+        let found = self.call(request, |mut service, request| async move {
+            service.get_topic(request).await
+        });
+        Ok(found.await?.topic.unwrap_or_default().into())
+    }
+
+    /// A page of topics, by name: at most `page_size` (1 to 1,000) from `page_token`, which is empty for the first page.
+    ///
+    /// # Errors
+    /// If the page token is not valid, or the cluster does not answer.
+    pub async fn list(
+        &self,
+        page_size: u32,
+        page_token: &str,
+    ) -> Result<Page<Topic>, RequestError> {
+        let request = wire::ListTopicsRequest {
+            page_size,
+            page_token: page_token.to_owned(),
+        };
+        let listed = self.call(request, |mut service, request| async move {
+            service.list_topics(request).await
+        });
+        let listed = listed.await?;
+        Ok(Page {
+            items: listed.topics.into_iter().map(Into::into).collect(),
+            next_page_token: Some(listed.next_page_token).filter(|token| !token.is_empty()),
+        })
+    }
+
+    /// Subscribes a queue, or replaces its filter. It gets what is published from now on.
+    ///
+    /// # Errors
+    /// If the topic or the queue does not exist, something else manages the topic, or the cluster does not answer.
+    pub async fn subscribe(
+        &self,
+        topic: &str,
+        subscription: Subscription,
+    ) -> Result<(), RequestError> {
+        let request = wire::SubscribeRequest {
+            topic: topic.to_owned(),
+            queue: subscription.queue,
+            filter: subscription.filter.into_iter().collect(),
+        };
+        let subscribed = self.call(request, |mut service, request| async move {
+            service.subscribe(request).await
+        });
+        subscribed.await.map(drop)
+    }
+
+    /// Ends a subscription, if there is one. The queue keeps its messages.
+    ///
+    /// # Errors
+    /// If there is no such topic, something else manages it, or the cluster does not answer.
+    pub async fn unsubscribe(&self, topic: &str, queue: &str) -> Result<(), RequestError> {
+        let request = wire::UnsubscribeRequest {
+            topic: topic.to_owned(),
+            queue: queue.to_owned(),
+        };
+        let ended = self.call(request, |mut service, request| async move {
+            service.unsubscribe(request).await
+        });
+        ended.await.map(drop)
+    }
+
+    /// Sends messages to a topic; see [`Producer`]. Must be called within a tokio runtime.
+    pub fn producer(&self, topic: impl Into<String>) -> Producer {
+        Producer::start_for_topic(self.client.clone(), topic.into())
+    }
+
+    async fn call<R: Clone, T, F>(
+        &self,
+        request: R,
+        send: impl Fn(TopicServiceClient<Way>, R) -> F,
+    ) -> Result<T, RequestError>
+    where
+        F: Future<Output = Result<tonic::Response<T>, Status>>,
+    {
+        let channels = self.client.channels();
+        let response = self.client.call(&Key::Any, |address| {
+            send(channels.topics(&address), request.clone())
+        });
+        Ok(response.await?.into_inner())
+    }
+}

@@ -1,0 +1,176 @@
+//! Publishing to a topic: one ordinary publish for each subscription, with the same numbers and ids.
+//!
+//! Invariants: the subscriptions are read linearizably after the request has come, so none is missed that was confirmed
+//! before. A message is confirmed once all its queues have it. Nothing is remembered here: after a crash the producer
+//! sends it again, and each queue recognizes what it has.
+
+use futures::{StreamExt as _, stream};
+use lockstep_model::{
+    queue::id::{ProducerId, ProducerSequence, QueueName},
+    topic::Filter,
+};
+use lockstep_proto::queue::v1::{self as pb, publish_result::Result as Told};
+use tonic::Code;
+
+use super::{Producer, Publisher, check, failure, read};
+use crate::{
+    cluster::router::Router,
+    error::{fault::Fault, reason::Reason},
+    service::queues::{convert, definitions::Definitions, topics},
+};
+
+/// Subscriptions that one request writes to at a time: each has its own copy of up to a megabyte.
+const AT_ONCE: usize = 16;
+
+impl Publisher {
+    /// Stores messages in the queues that subscribe to a topic, and says of each what became of it.
+    ///
+    /// # Errors
+    /// If the request is malformed, or the topic cannot be read. Nothing is stored then.
+    pub async fn publish_to_topic(
+        &self,
+        router: &Router,
+        queues: &Definitions,
+        request: pb::PublishToTopicRequest,
+    ) -> Result<pb::PublishResponse, Fault> {
+        let name = convert::name("topic", &request.topic)?;
+        let all = pb::PublishRequest {
+            queue: String::new(),
+            messages: request.messages,
+            producer_id: request.producer_id,
+            answered_below: request.answered_below,
+        };
+        let mut results = screen(&all)?;
+        let topic = topics::look_up(router, name).await?;
+        let shares = topic.subscriptions.into_iter();
+        let shares = shares.map(|(queue, filter)| (queue, matching(&all, &results, &filter)));
+        let shares: Vec<_> = shares.filter(|(_, places)| !places.is_empty()).collect();
+        let all = &all;
+        let mut copies = stream::iter(shares)
+            .map(|(queue, places)| async move {
+                let told = self.copy(router, queues, all, &queue, &places).await;
+                (places, told)
+            })
+            .buffer_unordered(AT_ONCE);
+        while let Some((places, told)) = copies.next().await {
+            for (place, told) in places.into_iter().zip(told) {
+                if let Some(known) = results.get_mut(place)
+                    && known.as_ref().is_none_or(|known| rank(known) < rank(&told))
+                {
+                    *known = Some(told);
+                }
+            }
+        }
+        let results = results.into_iter().map(|told| pb::PublishResult {
+            result: Some(told.unwrap_or_else(stored)),
+        });
+        Ok(pb::PublishResponse {
+            results: results.collect(),
+        })
+    }
+
+    /// Has every queue of a topic forget a producer.
+    ///
+    /// # Errors
+    /// If there is no such topic, or a shard does not answer.
+    pub async fn close_in_topic(
+        &self,
+        router: &Router,
+        queues: &Definitions,
+        request: pb::CloseTopicProducerRequest,
+    ) -> Result<(), Fault> {
+        let producer = request.producer_id;
+        if producer == 0 {
+            return Err(Fault::invalid("producer_id", "must not be 0"));
+        }
+        let topic = topics::look_up(router, convert::name("topic", &request.topic)?).await?;
+        let closing = stream::iter(topic.subscriptions.into_keys()).map(|name| async move {
+            let queue = queues.find(router, &name).await?;
+            self.close(router, &queue, producer).await
+        });
+        let closed: Vec<Result<(), Fault>> = closing.buffer_unordered(AT_ONCE).collect().await;
+        closed.into_iter().collect()
+    }
+
+    /// Publishes the messages at these places to one queue; a result for each.
+    async fn copy(
+        &self,
+        router: &Router,
+        queues: &Definitions,
+        all: &pb::PublishRequest,
+        queue: &QueueName,
+        places: &[usize],
+    ) -> Vec<Told> {
+        let messages = places.iter().filter_map(|place| all.messages.get(*place));
+        let request = pb::PublishRequest {
+            queue: queue.as_str().to_owned(),
+            messages: messages.cloned().collect(),
+            producer_id: all.producer_id,
+            answered_below: all.answered_below,
+        };
+        match self.publish(router, queues, request).await {
+            Ok(published) => {
+                let results = published.results.into_iter();
+                results.map(|one| of_queue(one.result, queue)).collect()
+            }
+            Err(fault) => vec![of_queue(Some(Told::Failure(failure(fault))), queue); places.len()],
+        }
+    }
+}
+
+/// Checks the request as a whole, whatever the filters let pass. Gives the result of each message that no queue takes.
+fn screen(all: &pb::PublishRequest) -> Result<Vec<Option<Told>>, Fault> {
+    check(all)?;
+    let producer = (all.producer_id != 0).then_some(Producer {
+        id: ProducerId(all.producer_id),
+        answered_below: ProducerSequence(all.answered_below),
+    });
+    let messages = read(all.messages.clone(), producer)?.into_iter();
+    let refused = messages.map(|one| one.undeliverable().map(failure).map(Told::Failure));
+    Ok(refused.collect())
+}
+
+/// The places of the messages that have no result yet and pass a filter.
+fn matching(all: &pb::PublishRequest, results: &[Option<Told>], filter: &Filter) -> Vec<usize> {
+    let messages = all.messages.iter().zip(results).enumerate();
+    let passing = messages.filter(|(_, (message, result))| {
+        result.is_none() && filter.matches(|name| message.headers.get(name))
+    });
+    passing.map(|(place, _)| place).collect()
+}
+
+/// A message of a topic has no one place.
+fn stored() -> Told {
+    Told::Stored(pb::Stored::default())
+}
+
+/// What one queue's result means to the topic's publisher.
+fn of_queue(told: Option<Told>, queue: &QueueName) -> Told {
+    let mut refusal = match told {
+        Some(Told::Stored(_)) => return stored(),
+        Some(Told::Duplicate(_)) => return Told::Duplicate(pb::Duplicate::default()),
+        Some(Told::Failure(refusal)) if refusal.code != i32::from(Code::NotFound) => refusal,
+        // The next try reads the topic again, which no longer has this subscription.
+        Some(Told::Failure(_)) => failure(Fault::unavailable(
+            Reason::QueueBeingDeleted,
+            "the queue was just deleted: try again",
+        )),
+        None => failure(Fault::unavailable(Reason::QueueNotReady, "try again")),
+    };
+    refusal.message = format!("subscription {queue}: {}", refusal.message);
+    let name = queue.as_str().to_owned();
+    refusal.metadata.insert("subscription".to_owned(), name);
+    Told::Failure(refusal)
+}
+
+/// The highest of a message's results is reported. A refusal that may pass outranks a final one, so the producer goes on
+/// until every queue that can take the message has it.
+fn rank(told: &Told) -> u8 {
+    match told {
+        Told::Duplicate(_) => 0,
+        Told::Stored(_) => 1,
+        Told::Failure(refusal) if refusal.code == i32::from(Code::Unknown) => 4,
+        Told::Failure(refusal) if refusal.retry_after_ms > 0 => 3,
+        Told::Failure(_) => 2,
+    }
+}
