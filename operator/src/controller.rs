@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Instant};
 
 use futures::{
     StreamExt as _,
-    future::{join_all, join5},
+    future::{join, join_all, join5},
     stream,
 };
 use k8s_openapi::api::{
@@ -46,7 +46,7 @@ use crate::{
         },
         external::{self, External},
     },
-    crd::v1alpha1::{SyncCache, SyncCluster, SyncQueue, SyncUser},
+    crd::v1alpha1::{SyncCache, SyncCluster, SyncQueue, SyncTopic, SyncUser},
     health::Health,
     served::Served,
 };
@@ -95,6 +95,11 @@ pub async fn run(
                 .iter()
                 .filter(|_| served.queues)
                 .map(|scope| held::<SyncQueue>(&context, &health, scope.as_deref(), &until));
+            let topics = scopes
+                .iter()
+                .filter(|_| served.topics)
+                .map(|scope| held::<SyncTopic>(&context, &health, scope.as_deref(), &until));
+            let queues = join(join_all(queues), join_all(topics));
             let caches = scopes
                 .iter()
                 .filter(|_| served.caches)
@@ -115,7 +120,7 @@ pub async fn run(
                 std::future::pending::<()>().await;
             };
             tokio::select! {
-                _ = join5(join_all(controllers), join_all(queues), join_all(caches), join_all(users), join_all(backups)) => {}
+                _ = join5(join_all(controllers), queues, join_all(caches), join_all(users), join_all(backups)) => {}
                 () = another => {}
             }
         }

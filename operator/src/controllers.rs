@@ -6,4 +6,5 @@ pub mod cluster;
 pub mod external;
 pub mod queue;
 pub mod schedule;
+pub mod topic;
 pub mod user;

@@ -12,7 +12,9 @@ use kube::CustomResourceExt as _;
 use serde_json::json;
 
 pub use reference::reference;
-use v1alpha1::{SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncUser};
+use v1alpha1::{
+    SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncTopic, SyncUser,
+};
 
 /// The definitions of all kinds.
 #[must_use]
@@ -20,6 +22,7 @@ pub fn all() -> Vec<CustomResourceDefinition> {
     [
         SyncCluster::crd(),
         SyncQueue::crd(),
+        SyncTopic::crd(),
         SyncCache::crd(),
         SyncUser::crd(),
         SyncBackup::crd(),

@@ -26,6 +26,8 @@ pub struct Served {
     pub pod_monitor: bool,
     /// Whether `SyncQueue` is: an older chart of the definitions lacks it.
     pub queues: bool,
+    /// Whether `SyncTopic` is.
+    pub topics: bool,
     /// Whether `SyncCache` is.
     pub caches: bool,
     /// Whether `SyncUser` is.
@@ -102,6 +104,7 @@ pub async fn ask_served(client: &Client) -> Result<Served, kube::Error> {
         },
         pod_monitor: has("monitoring.coreos.com", "v1", "PodMonitor"),
         queues: has(LOCKSTEP, "v1alpha1", "SyncQueue"),
+        topics: has(LOCKSTEP, "v1alpha1", "SyncTopic"),
         caches: has(LOCKSTEP, "v1alpha1", "SyncCache"),
         users: has(LOCKSTEP, "v1alpha1", "SyncUser"),
         backups: has(LOCKSTEP, "v1alpha1", "SyncBackup")

@@ -57,6 +57,8 @@ pub trait External:
     const NAME_FIELD: &'static str;
     /// The resource grants access, and its Secret follows the cluster's authority.
     const IS_ACCESS: bool = false;
+    /// How often a resource that is as wanted is looked at.
+    const RECHECK: Duration = WHILE_WELL;
 
     /// The SyncCluster that has it.
     fn cluster(&self) -> &ClusterRef;
@@ -251,7 +253,7 @@ fn while_well<K: External>(object: &K) -> Duration {
     if K::IS_ACCESS && tenant::of(object).is_some() {
         tenants::RECHECK
     } else {
-        WHILE_WELL
+        K::RECHECK
     }
 }
 

@@ -23,6 +23,7 @@ mod services;
 mod status;
 mod store;
 mod tls;
+mod topic;
 mod upkeep;
 mod user;
 
@@ -49,6 +50,7 @@ pub use services::{CacheDefaults, CacheService, Protocols, QueueService, Service
 pub use status::{Condition, ConditionKind, NodeReport, ShardSummary, SyncClusterStatus};
 pub use store::{Bootstrap, Bucket, Recovery, Source, Store, StoreVolume};
 pub use tls::{IssuerRef, MAX_HOSTS, Tls, TlsMode};
+pub use topic::{Subscription, SyncTopic, SyncTopicSpec};
 pub use upkeep::{Autogrow, Rollout, Upgrade};
 pub use user::{
     AccountRef, Authentication, Permission, Proof, Service, SyncUser, SyncUserSpec, Verb,

@@ -17,6 +17,7 @@ mod releases;
 mod sizes;
 mod states;
 mod tls;
+mod topics;
 mod upkeep;
 mod users;
 mod world;

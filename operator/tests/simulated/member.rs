@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap, transport::Server};
 
 use super::{
-    caches, queues, users,
+    caches, queues, topics, users,
     world::{Shared, World},
 };
 
@@ -46,12 +46,14 @@ pub(crate) async fn serve(world: Shared, network: Ipv4Addr) -> JoinHandle<()> {
         let queues = queues::service(Arc::clone(&world), ordinal);
         let caches = caches::service(Arc::clone(&world));
         let users = users::service(Arc::clone(&world));
+        let topics = topics::service(Arc::clone(&world));
         let world = Arc::clone(&world);
         let door = ClusterServiceServer::new(Door { world, ordinal });
         let incoming = tonic::transport::server::TcpIncoming::from(listener);
         let server = Server::builder()
             .add_service(door)
             .add_service(queues)
+            .add_service(topics)
             .add_service(caches)
             .add_service(users);
         servers.push(server.serve_with_incoming(incoming));

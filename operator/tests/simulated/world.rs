@@ -119,6 +119,7 @@ pub(crate) struct World {
     pub(crate) is_growth_undone: bool,
     /// What the members keep for their clients.
     pub(crate) queues: Queues,
+    pub(crate) topics: crate::topics::Topics,
     pub(crate) namespaces: Namespaces,
     pub(crate) users: Users,
     /// A node says that its volume is nearly full while that has fewer bytes.
@@ -165,6 +166,7 @@ impl World {
             largest_volume: u64::MAX,
             is_growth_undone: false,
             queues: Queues::default(),
+            topics: BTreeMap::new(),
             namespaces: Namespaces::new(),
             users: Users::new(),
             needed_bytes: 0,

@@ -20,7 +20,9 @@ use kube::{
 };
 use lockstep_operator::{
     controllers::cluster::build::{CLUSTER_LABEL, CONTAINER, INSTANCE_LABEL, SPEC_ANNOTATION},
-    crd::v1alpha1::{SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncUser},
+    crd::v1alpha1::{
+        SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncQueue, SyncTopic, SyncUser,
+    },
 };
 use serde_json::{Value, json};
 
@@ -123,10 +125,11 @@ async fn releases(client: &Client, namespace: &str, cluster: &str) -> String {
 }
 
 /// Events come last: they are chosen by what they are about.
-fn kinds() -> [ApiResource; 14] {
+fn kinds() -> [ApiResource; 15] {
     [
         ApiResource::erase::<SyncCluster>(&()),
         ApiResource::erase::<SyncQueue>(&()),
+        ApiResource::erase::<SyncTopic>(&()),
         ApiResource::erase::<SyncCache>(&()),
         ApiResource::erase::<SyncUser>(&()),
         ApiResource::erase::<SyncBackup>(&()),

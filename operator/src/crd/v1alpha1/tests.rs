@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{
     Services, SyncBackup, SyncBackupSchedule, SyncCache, SyncCluster, SyncClusterSpec, SyncQueue,
-    SyncUser,
+    SyncTopic, SyncUser,
 };
 use crate::{
     controllers::{cluster::validate, external::External as _},
@@ -92,6 +92,11 @@ fn assert_valid(place: &str, manifest: &str) {
                     SyncQueue::crd(),
                     queue.define(&Services::default(), None).err(),
                 )
+            }
+            Some("SyncTopic") => {
+                let topic: SyncTopic = serde_saphyr::from_str(object).unwrap();
+                let defined = topic.define(&Services::default(), None);
+                (SyncTopic::crd(), defined.err())
             }
             Some("SyncCache") => {
                 let cache: SyncCache = serde_saphyr::from_str(object).unwrap();
