@@ -56,7 +56,7 @@ NAME =
 # How long `make fuzz` goes on.
 SECONDS = 600
 # Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT.
-E2E_DRILLS := model:3 queue:5 queue:3:power-loss cache:3 cache-redis:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2 rotate:2 overload:5
+E2E_DRILLS := model:3 queue:5 queue:3:power-loss topic:3 cache:3 cache-redis:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2 rotate:2 overload:5
 
 # Where benchmarks unpack the systems that they compare with.
 PEERS := $(CARGO_TARGET_DIR)/peers
@@ -216,7 +216,7 @@ test-check: rocksdb nextest python-environment ## Test the model check, which in
 
 gen-crds: operator ## Generate the CRDs and their reference page from their types
 	'$(BIN)/lockstep-operator' crd --reference >docs/reference/crds.md
-	set -e; for kind in syncclusters syncqueues synccaches syncusers syncbackups syncbackupschedules; do \
+	set -e; for kind in syncclusters syncqueues synctopics synccaches syncusers syncbackups syncbackupschedules; do \
 		'$(BIN)/lockstep-operator' crd $$kind >crds/lockstep.dev_$$kind.yaml; \
 		'$(BIN)/lockstep-operator' crd $$kind --chart >charts/lockstep-crds/templates/$$kind.yaml; \
 	done
@@ -272,7 +272,7 @@ drill: drill-name drill-programs ## Run a drill: NAME=kill ARGS="--cycles 100 --
 	@$(if $(filter upgrade,$(NAME)),$(WITH_LAST_RELEASE)) $(if $(filter evict,$(NAME)),$(WITH_REDIS)) '$(BIN)/lockstep-drill' '$(NAME)' $(ARGS)
 
 drill-name:
-	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(sort upgrade evict $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill)))))'; exit 2; }
+	@test -n '$(NAME)' || { echo 'which drill? NAME=kill; all: $(sort upgrade evict topic-rate $(foreach drill,$(E2E_DRILLS),$(firstword $(subst :, ,$(drill)))))'; exit 2; }
 
 fuzz: setup ## Feed the decoders random bytes for SECONDS=600
 	$(ONLY)

@@ -31,6 +31,8 @@ mod roll;
 mod rotate;
 mod scale;
 mod steady;
+mod topic;
+mod topic_rate;
 mod upgrade;
 
 use std::{fmt, path::PathBuf};
@@ -68,6 +70,8 @@ pub use self::{
     roll::roll,
     rotate::rotate,
     scale::scale,
+    topic::topic,
+    topic_rate::topic_rate,
     upgrade::upgrade,
 };
 use crate::checker::Verdict;

@@ -21,6 +21,9 @@ use crate::channel;
 
 pub use ledger::{Ledger, Summary};
 
+mod topic;
+pub use topic::TopicLoad;
+
 /// Lease of a delivery: short, so that what a lost consumer had comes again within the drill.
 const VISIBILITY: Duration = Duration::from_secs(5);
 /// How long it may take to empty the queue in the end: several leases, on a busy machine.

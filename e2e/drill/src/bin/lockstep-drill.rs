@@ -11,7 +11,7 @@ use lockstep_drill::drill::{
     CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, ModelOptions, MostlyDead,
     Outcome, QueueFault, Service, cache, clock, deadlock, descriptors, disk_full, driver_kill,
     evict, flood, kill, load, lose_disk, model, overload, partition, pause, queue, reclaim,
-    recover, removed_voter, restore, roll, rotate, scale, upgrade,
+    recover, removed_voter, restore, roll, rotate, scale, topic, topic_rate, upgrade,
 };
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},
@@ -73,6 +73,11 @@ enum Drill {
     Cache(AskedCache),
     /// As `cache`, and some clients use the Redis port, with transactions and scripts. Without TLS.
     CacheRedis(AskedCache),
+    /// As `queue`, while messages are published to a topic with three subscriptions.
+    Topic(AskedQueue),
+    /// Breaks nothing: compares a topic's publish rate with three separate publishes; a cycle is six seconds.
+    #[command(mut_arg("cycles", |cycles| cycles.default_value("5")))]
+    TopicRate(Asked),
     /// Runs random programs on queues and the cache, and checks each step against a reference model.
     Model(AskedModel),
     /// Floods an evicting namespace while locks are taken, and compares its hit ratio with that of the Redis that
@@ -347,6 +352,10 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
             cache(it.asked.options(), cluster, it.fault, it.policy).await
         }
         Drill::Model(asked) => model(asked.options(), cluster("model")).await,
+        Drill::Topic(AskedQueue { asked, fault }) => {
+            topic(asked.options(), cluster("topic"), *fault).await
+        }
+        Drill::TopicRate(asked) => topic_rate(asked.options(), cluster("topic-rate")).await,
         Drill::Evict(asked) => evict(asked.options(), cluster("evict")).await,
         Drill::Reclaim(asked) => asked.run(cluster("reclaim")).await,
         Drill::Load(asked) => {
@@ -384,6 +393,8 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::Rotate(_)
         | Drill::Flood(_)
         | Drill::Overload(_)
+        | Drill::Topic(_)
+        | Drill::TopicRate(_)
         | Drill::Deadlock(_)
         | Drill::Model(_)
         | Drill::Queue(_)

@@ -78,19 +78,7 @@ pub async fn queue(
 ) -> anyhow::Result<Outcome> {
     say(format_args!("queue drill, seed {}", options.seed));
     let mut rng = StdRng::seed_from_u64(options.seed);
-    let filled = (fault == QueueFault::DiskFull).then_some(SMALL_VOLUME);
-    let cluster = ClusterOptions {
-        nodes: if fault == QueueFault::Scale {
-            NODES
-        } else {
-            FOUNDERS
-        },
-        volumes: filled.or((fault == QueueFault::PowerLoss).then_some(DISK)),
-        ..cluster
-            .with_links()
-            .with_shards(options.shards)
-            .with_env("LOCKSTEP_SNAPSHOT_ENTRIES", SNAPSHOT_ENTRIES)
-    };
+    let cluster = cluster_for(fault, options.shards, cluster);
     if let Some(skipped) = Outcome::skipped(&cluster) {
         return Ok(skipped);
     }
@@ -99,11 +87,7 @@ pub async fn queue(
     let load = QueueLoad::start(&endpoints, "drill", options.clients, rng.random()).await?;
     load.serving().await?;
     for cycle in 1..=options.cycles {
-        let fault = if fault == QueueFault::Any {
-            *EACH.choose(&mut rng).context("there are faults")?
-        } else {
-            fault
-        };
+        let fault = draw(fault, &mut rng)?;
         let inflicted = inflict(&mut cluster, &load, fault, &mut rng).await;
         inflicted.map_err(|error| cluster.explain(error))?;
         say(format_args!(
@@ -127,10 +111,40 @@ pub async fn queue(
     })
 }
 
+/// The cluster that a fault needs.
+pub(super) fn cluster_for(
+    fault: QueueFault,
+    shards: u32,
+    cluster: ClusterOptions,
+) -> ClusterOptions {
+    let filled = (fault == QueueFault::DiskFull).then_some(SMALL_VOLUME);
+    ClusterOptions {
+        nodes: if fault == QueueFault::Scale {
+            NODES
+        } else {
+            FOUNDERS
+        },
+        volumes: filled.or((fault == QueueFault::PowerLoss).then_some(DISK)),
+        ..cluster
+            .with_links()
+            .with_shards(shards)
+            .with_env("LOCKSTEP_SNAPSHOT_ENTRIES", SNAPSHOT_ENTRIES)
+    }
+}
+
+/// The fault of one cycle.
+pub(super) fn draw(fault: QueueFault, rng: &mut StdRng) -> anyhow::Result<QueueFault> {
+    if fault == QueueFault::Any {
+        return EACH.choose(rng).copied().context("there are faults");
+    }
+    Ok(fault)
+}
+
 /// What the ledger shows, in figures and words.
 pub(super) fn judge(figures: &mut Figures, summary: Summary) -> Verdict {
     let none = Goal::exactly(0.0);
     figures.judge("lost", summary.lost as f64, "count", none);
+    figures.judge("out_of_order", summary.out_of_order as f64, "count", none);
     figures.judge("unexpected", summary.unexpected as f64, "count", none);
     figures.judge("violations", summary.violation_count as f64, "count", none);
     figures.note("acknowledged", summary.acknowledged as f64, "count");
@@ -171,7 +185,7 @@ async fn victim(
 }
 
 /// Does something to the cluster, and waits until the queue serves again.
-async fn inflict(
+pub(super) async fn inflict(
     cluster: &mut Cluster,
     load: &QueueLoad,
     fault: QueueFault,

@@ -8,7 +8,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use super::program::{
     CacheCall, Condition, HOT_KEYS, Limit, NAMESPACES, NamespaceSettings, NewMessage, Operation,
-    QUEUES, QueueCall, QueueSettings, Span, Step, Ttl, Value, Verdict,
+    QUEUES, QueueCall, QueueSettings, Span, Step, TOPICS, TopicCall, Ttl, Value, Verdict,
 };
 
 const MAX_BYTES: u64 = 6_000;
@@ -17,7 +17,11 @@ const MAX_BYTES: u64 = 6_000;
 #[must_use]
 pub fn generate(seed: u64, steps: usize) -> Vec<Step> {
     let mut rng = StdRng::seed_from_u64(seed);
-    let features = rng.random::<u32>() | rng.random::<u32>();
+    let mut features = rng.random::<u32>() | rng.random::<u32>();
+    // Topics restrict dead-letter queues, so fewer programs have them.
+    if rng.random_bool(0.3) {
+        features &= !(1 << Feature::Topic as u32);
+    }
     let mut draw = Draw { rng, features };
     let mut program = Vec::new();
     for queue in (0..QUEUES).rev() {
@@ -35,6 +39,9 @@ pub fn generate(seed: u64, steps: usize) -> Vec<Step> {
             namespace,
             call,
         });
+    }
+    if draw.has(Feature::Topic) {
+        program.extend(draw.first_topics());
     }
     while program.len() < QUEUES + NAMESPACES + steps {
         let step = draw.step();
@@ -71,6 +78,7 @@ enum Feature {
     Eviction,
     TtlIfNew,
     Transactions,
+    Topic,
 }
 
 struct Draw {
@@ -95,6 +103,7 @@ impl Draw {
             Step::Restore => self.has(Feature::Restore),
             Step::RestoreIntoSource => self.has(Feature::RestoreIntoSource),
             Step::Churn => self.has(Feature::Churn),
+            Step::Topic { .. } => self.has(Feature::Topic),
             Step::Queue {
                 call: QueueCall::Crash { .. },
                 ..
@@ -120,7 +129,12 @@ impl Draw {
             5..9 => Step::Restore,
             9 => Step::RestoreIntoSource,
             10 => Step::Churn,
-            11..135 => {
+            11..45 => Step::Topic {
+                node,
+                topic: self.rng.random_range(0..TOPICS),
+                call: self.topic_call(),
+            },
+            45..145 => {
                 let queue = self.rng.random_range(0..QUEUES);
                 let call = self.queue_call(queue);
                 Step::Queue { node, queue, call }
@@ -197,6 +211,45 @@ impl Draw {
         }
     }
 
+    /// Creates the topics, each with some subscriptions.
+    fn first_topics(&mut self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for topic in 0..TOPICS {
+            let calls = [TopicCall::Create, self.subscription(), self.subscription()];
+            let node = 0;
+            steps.extend(calls.map(|call| Step::Topic { node, topic, call }));
+        }
+        steps
+    }
+
+    fn topic_call(&mut self) -> TopicCall {
+        match self.percent() {
+            0..8 => TopicCall::Create,
+            8..11 => TopicCall::Delete,
+            11..35 => self.subscription(),
+            35..42 => TopicCall::Unsubscribe {
+                queue: self.rng.random_range(0..QUEUES - 1),
+            },
+            _ => {
+                let count = self.rng.random_range(1..=4);
+                let one = |_| (self.message(), self.header(0.8));
+                TopicCall::Publish((0..count).map(one).collect())
+            }
+        }
+    }
+
+    fn subscription(&mut self) -> TopicCall {
+        TopicCall::Subscribe {
+            queue: self.rng.random_range(0..QUEUES - 1),
+            filter: self.header(0.4),
+        }
+    }
+
+    fn header(&mut self, probability: f64) -> Option<u8> {
+        self.chance(probability)
+            .then(|| self.rng.random_range(0..2))
+    }
+
     fn queue_settings(&mut self, queue: usize) -> QueueSettings {
         let partitions = if self.chance(0.65) { 1 } else { 3 };
         let limit = match self.percent() {
@@ -207,7 +260,9 @@ impl Draw {
         QueueSettings {
             partitions,
             max_deliveries: self.rng.random_range(1..=3),
+            // Two copies of a topic's message must not meet in one queue: their tags are the same.
             has_dead_letter_queue: queue + 1 < QUEUES
+                && (queue == 0 || !self.has(Feature::Topic))
                 && self.chance_of(Feature::DeadLetterQueue, 0.8),
             single_active_consumer: self.chance_of(Feature::SingleActiveConsumer, 0.2),
             limit: limit.filter(|_| partitions == 1 && self.has(Feature::QueueLimit)),

@@ -9,6 +9,7 @@ use lockstep_harness::cluster::Cluster;
 use lockstep_proto::{
     cache::v1::cache_service_client::CacheServiceClient,
     queue::v1::queue_service_client::QueueServiceClient,
+    queue::v1::topic_service_client::TopicServiceClient,
 };
 use tonic::transport::Channel;
 
@@ -25,6 +26,10 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn queues(&self) -> QueueServiceClient<Channel> {
         QueueServiceClient::new(self.channel.clone())
+    }
+
+    pub(super) fn topics(&self) -> TopicServiceClient<Channel> {
+        TopicServiceClient::new(self.channel.clone())
     }
 
     pub(super) fn cache(&self) -> CacheServiceClient<Channel> {

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// How many queues a program uses. The last one is the dead-letter queue of the others.
 pub(super) const QUEUES: usize = 3;
+/// How many topics it uses.
+pub(super) const TOPICS: usize = 2;
 /// How many cache namespaces it uses.
 pub(super) const NAMESPACES: usize = 2;
 /// Keys of a namespace that most operations meet on.
@@ -25,6 +27,15 @@ pub enum Step {
         queue: usize,
         /// What is asked.
         call: QueueCall,
+    },
+    /// A call about a topic, sent to a node.
+    Topic {
+        /// Which node.
+        node: usize,
+        /// Which topic.
+        topic: usize,
+        /// What is asked.
+        call: TopicCall,
     },
     /// A call about a namespace, sent to a node.
     Cache {
@@ -92,6 +103,23 @@ pub enum QueueCall {
     },
     Purge,
     Redrive,
+}
+
+/// What is asked of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TopicCall {
+    Create,
+    Delete,
+    /// The filter is the value that a header must have.
+    Subscribe {
+        queue: usize,
+        filter: Option<u8>,
+    },
+    Unsubscribe {
+        queue: usize,
+    },
+    /// Each message with the value of its header, if it has one.
+    Publish(Vec<(NewMessage, Option<u8>)>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -83,7 +83,10 @@ impl Run {
             // Also what the step itself has set, and a lease that it took.
             let next = before.into_iter().chain(self.next_end(began)).min();
             let is_late = next.is_some_and(|next| next <= Instant::now());
-            let is_timed = matches!(step, Step::Queue { .. } | Step::Cache { .. });
+            let is_timed = matches!(
+                step,
+                Step::Queue { .. } | Step::Topic { .. } | Step::Cache { .. }
+            );
             let checked = match done {
                 Ok(()) => self.settle().await,
                 Err(stop) => Err(stop),
@@ -109,6 +112,13 @@ impl Run {
                 self.queues.push(model);
                 self.queues.extend(other?);
                 return Ok(());
+            }
+            Step::Topic { node, topic, call } => {
+                let mut model = self.queues.pop().unwrap_or_default();
+                let done =
+                    queues::topics::call(&mut model, self.nodes.get(*node)?, *topic, call).await;
+                self.queues.push(model);
+                return done;
             }
             Step::Cache {
                 node,

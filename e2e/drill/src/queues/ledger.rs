@@ -41,6 +41,7 @@ struct State {
     deliveries: u64,
     first_deliveries: u64,
     asked_again: u64,
+    out_of_order: u64,
     unexpected: u64,
     longest_stall: Duration,
 }
@@ -64,6 +65,8 @@ pub struct Summary {
     pub acknowledged: u64,
     /// Of these: never delivered.
     pub lost: u64,
+    /// Messages that came after a later one of their key, or while another one of it was out.
+    pub out_of_order: u64,
     /// Deliveries beyond the first of a message.
     pub again: u64,
     /// Of these: asked for by a nack or by giving back. The others follow a crashed consumer or a lost settlement.
@@ -151,6 +154,7 @@ impl Ledger {
             known.last = known.last.max(name.number);
         }
         if is_first && name.number < last {
+            state.out_of_order += 1;
             state.violate(format!(
                 "key {key}: {name:?} came first after number {last}"
             ));
@@ -159,6 +163,7 @@ impl Ledger {
             && other != name
             && now < until
         {
+            state.out_of_order += 1;
             state.violate(format!("key {key}: {name:?} came while {other:?} was out"));
         }
     }
@@ -191,6 +196,7 @@ impl Ledger {
         Summary {
             acknowledged,
             lost: lost.len() as u64,
+            out_of_order: state.out_of_order,
             again: again.sum(),
             asked_again: state.asked_again,
             unexpected: state.unexpected,

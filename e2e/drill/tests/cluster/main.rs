@@ -27,5 +27,6 @@ mod security;
 mod sessions;
 mod shapes;
 mod snapshots;
+mod topics;
 mod traces;
 mod transactions;

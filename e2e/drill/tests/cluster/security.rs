@@ -5,6 +5,7 @@ mod files;
 mod members;
 mod methods;
 mod tenants;
+mod topics;
 mod transport;
 mod users;
 

@@ -6,6 +6,7 @@ mod case;
 mod operations;
 mod reason;
 mod step;
+mod topics;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use crate::{
     case::{Case, Made},
     step::Step,
+    topics,
 };
 
 pub(crate) async fn carry_out(case: &Case, step: &Step) -> Result<Value> {
@@ -22,6 +23,7 @@ pub(crate) async fn carry_out(case: &Case, step: &Step) -> Result<Value> {
         return match step.operation.as_str() {
             "create_queue" | "publish" | "consumer" | "depth" => on_queue(case, step).await,
             "publish_all" | "publish_and_close" => on_producer(case, step).await,
+            other if topics::OPERATIONS.contains(&other) => topics::carry_out(case, step).await,
             "create_namespace" | "get" | "put" | "delete" | "increment" => {
                 on_cache(case, step).await
             }

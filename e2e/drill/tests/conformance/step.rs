@@ -2,7 +2,7 @@
 //!
 //! Invariant: an unknown field is an error, so no argument is ignored.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use lockstep_client::Wait;
 use serde::{Deserialize, Deserializer};
@@ -43,6 +43,7 @@ pub(crate) struct Step {
     pub(crate) max_bytes: u64,
     pub(crate) single_active: bool,
     pub(crate) values: Vec<String>,
+    pub(crate) headers: BTreeMap<String, String>,
     pub(crate) if_absent: bool,
     pub(crate) if_present: bool,
     pub(crate) if_version: Option<String>,

@@ -43,6 +43,11 @@ async fn an_upgraded_cluster_keeps_its_version_until_it_is_finalized() -> anyhow
     let status = cluster.lockstepctl(&["status"]).await?;
     assert!(status.contains("upgrade finalize"), "{status}");
 
+    for asked in ["topic create events", "topic ls"] {
+        let refused = refusal(&cluster, asked).await?;
+        assert!(refused.contains("CLUSTER_VERSION_TOO_LOW"), "{refused}");
+    }
+
     let refused = refusal(&cluster, "upgrade finalize --to 99").await?;
     assert!(
         refused.contains("supports cluster version 2 to 3"),

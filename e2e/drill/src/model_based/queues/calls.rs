@@ -221,6 +221,18 @@ pub(super) fn key(key: Option<u8>) -> String {
     key.map_or_else(String::new, |key| format!("key-{key}"))
 }
 
+pub(super) fn message(tag: u32, new: &NewMessage) -> pb::Message {
+    pb::Message {
+        data: data(tag, new.bytes).into(),
+        key: key(new.key),
+        priority: new.priority,
+        delay_ms: new.delay.map_or(0, Span::millis),
+        ttl_ms: new.ttl.map_or(0, Span::millis),
+        id: new.id.map_or_else(String::new, |id| format!("id-{id}")),
+        ..Default::default()
+    }
+}
+
 async fn publish(
     model: &mut Queues,
     node: &Node,
@@ -229,15 +241,10 @@ async fn publish(
 ) -> Result<(), Stop> {
     let tags = model.last_tag + 1..;
     model.last_tag += u32::try_from(messages.len()).unwrap_or_default();
-    let encoded = tags.clone().zip(messages).map(|(tag, new)| pb::Message {
-        data: data(tag, new.bytes).into(),
-        key: key(new.key),
-        priority: new.priority,
-        delay_ms: new.delay.map_or(0, Span::millis),
-        ttl_ms: new.ttl.map_or(0, Span::millis),
-        id: new.id.map_or_else(String::new, |id| format!("id-{id}")),
-        ..Default::default()
-    });
+    let encoded = tags
+        .clone()
+        .zip(messages)
+        .map(|(tag, new)| message(tag, new));
     let request = pb::PublishRequest {
         queue: name(at),
         messages: encoded.collect(),
@@ -273,7 +280,7 @@ fn check_missing(
     )
 }
 
-fn published(result: &pb::PublishResult) -> Result<Published, Stop> {
+pub(super) fn published(result: &pb::PublishResult) -> Result<Published, Stop> {
     use pb::publish_result::Result::{Duplicate, Failure, Stored};
     match &result.result {
         Some(Stored(_)) => Ok(Published::Stored),

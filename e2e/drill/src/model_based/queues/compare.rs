@@ -9,14 +9,15 @@ use lockstep_proto::queue::v1 as pb;
 use super::{
     calls::{data, encode, key, tag},
     reference::{Message, Queue, Queues, State, name},
+    topics,
 };
 use crate::model_based::{
     finding::{Stop, agree},
     nodes::Node,
 };
 
-/// What describing and peeking show, by the queue's name.
-pub(in crate::model_based) struct Observed(BTreeMap<String, Shown>);
+/// What describing and peeking show, by the queue's name; and the topics.
+pub(in crate::model_based) struct Observed(BTreeMap<String, Shown>, Vec<pb::Topic>);
 
 struct Shown {
     described: pb::GetQueueResponse,
@@ -82,7 +83,9 @@ pub(in crate::model_based) async fn observe(node: &Node) -> Result<Observed, Sto
             },
         );
     }
-    Ok(Observed(all))
+    let request = pb::ListTopicsRequest::default();
+    let topics = node.topics().list_topics(request).await?;
+    Ok(Observed(all, topics.into_inner().topics))
 }
 
 /// Lets the messages arrive that have moved, and then compares.
@@ -93,6 +96,7 @@ pub(in crate::model_based) fn compare(model: &mut Queues, observed: &Observed) -
         &names,
         &observed.0.keys().cloned().collect(),
     )?;
+    agree("the list of topics", &topics::listed(model), &observed.1)?;
     follow_moves(model, observed)?;
     for (queue, shown) in model.all.values().zip(observed.0.values()) {
         let settings = shown

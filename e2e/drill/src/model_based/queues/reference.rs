@@ -18,11 +18,18 @@ pub(super) fn name(queue: usize) -> String {
     format!("queue-{queue}")
 }
 
+pub(super) fn is_undeliverable(new: &NewMessage) -> bool {
+    let spans = new.delay.zip(new.ttl);
+    spans.is_some_and(|(delay, ttl)| delay.millis() >= ttl.millis())
+}
+
 /// The queues that exist.
 #[derive(Clone, Debug, Default)]
 pub(in crate::model_based) struct Queues {
     pub(super) all: BTreeMap<usize, Queue>,
     pub(super) last_tag: u32,
+    /// Of each topic: the filter of each queue that subscribes to it.
+    pub(super) topics: BTreeMap<usize, BTreeMap<usize, Option<u8>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -64,11 +71,11 @@ pub(super) enum State {
     Redriving(usize),
 }
 
-/// What becomes of a published message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What becomes of a published message. A topic reports the greatest of its subscriptions' results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Published {
-    Stored,
     Duplicate,
+    Stored,
     Full,
     /// Its TTL ends before its delay.
     Invalid,
@@ -132,12 +139,14 @@ impl Queue {
         results
     }
 
-    fn store(&mut self, tag: u32, new: &NewMessage, is_behind: bool, call: Call) -> Published {
-        if new
-            .delay
-            .zip(new.ttl)
-            .is_some_and(|(delay, ttl)| delay.millis() >= ttl.millis())
-        {
+    pub(super) fn store(
+        &mut self,
+        tag: u32,
+        new: &NewMessage,
+        is_behind: bool,
+        call: Call,
+    ) -> Published {
+        if is_undeliverable(new) {
             return Published::Invalid;
         }
         if new.id.is_some_and(|id| self.ids.contains_key(&id)) {
@@ -257,12 +266,15 @@ impl Queue {
 
 impl Queues {
     pub(in crate::model_based) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.all.is_empty() && self.topics.is_empty()
     }
 
     /// Deletes a queue. What was on its way there stays where it is.
     pub(super) fn delete(&mut self, queue: usize) {
         self.all.remove(&queue);
+        for subscriptions in self.topics.values_mut() {
+            subscriptions.remove(&queue);
+        }
         for message in self.messages().filter(|it| it.target() == Some(queue)) {
             message.state = if message.state == State::DeadLettering {
                 State::Dead
