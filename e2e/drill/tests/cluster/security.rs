@@ -4,6 +4,7 @@ mod at_rest;
 mod files;
 mod members;
 mod methods;
+mod streams;
 mod tenants;
 mod topics;
 mod transport;
