@@ -41,7 +41,7 @@ pub struct Fault {
 
 impl Fault {
     /// A failure with its stable reason, and words that say what to do.
-    pub fn new(code: Code, reason: impl Into<Reason>, message: impl Into<String>) -> Self {
+    pub fn new(code: Code, reason: Reason, message: impl Into<String>) -> Self {
         let mut message = message.into();
         // The words quote what other users wrote, and end up on terminals and in logs.
         if message.contains(text::is_control) {
@@ -49,7 +49,7 @@ impl Fault {
         }
         Self {
             code,
-            reason: reason.into(),
+            reason,
             message,
             metadata: HashMap::new(),
             field: None,
@@ -135,7 +135,7 @@ impl Fault {
 
     /// This node is not part of a cluster yet, or is stopping.
     #[must_use]
-    pub fn unavailable(reason: impl Into<Reason>, message: impl Into<String>) -> Self {
+    pub fn unavailable(reason: Reason, message: impl Into<String>) -> Self {
         Self::new(Code::Unavailable, reason, message).retriable()
     }
 
@@ -519,13 +519,13 @@ impl Fault {
 
     /// What the state of one node does not allow.
     #[must_use]
-    pub fn of_node(reason: impl Into<Reason>, words: String, node: NodeId) -> Self {
+    pub fn of_node(reason: Reason, words: String, node: NodeId) -> Self {
         Self::failed(reason, words).with("node", node)
     }
 
     /// What the state of things does not allow.
     #[must_use]
-    pub fn failed(reason: impl Into<Reason>, words: String) -> Self {
+    pub fn failed(reason: Reason, words: String) -> Self {
         Self::new(Code::FailedPrecondition, reason, words)
     }
 }

@@ -11,8 +11,6 @@ macro_rules! reasons {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Reason {
             $(#[doc = concat!("`", $text, "`.")] $name,)*
-            /// A literal that is not migrated yet.
-            Unlisted(&'static str),
         }
 
         impl Reason {
@@ -21,7 +19,6 @@ macro_rules! reasons {
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)*
-                    Self::Unlisted(text) => text,
                 }
             }
 
@@ -155,17 +152,5 @@ reasons! {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
-    }
-}
-
-impl From<&'static str> for Reason {
-    fn from(text: &'static str) -> Self {
-        Self::parse(text).unwrap_or(Self::Unlisted(text))
-    }
-}
-
-impl PartialEq<&str> for Reason {
-    fn eq(&self, text: &&str) -> bool {
-        self.as_str() == *text
     }
 }

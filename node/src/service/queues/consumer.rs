@@ -56,7 +56,7 @@ pub type Received = BTreeMap<PartitionNumber, (ConsumerEpoch, DeliveryNumber)>;
 
 /// What a consumer that comes back has of its earlier streams.
 #[derive(Clone, Debug, Default)]
-pub struct Luggage {
+pub struct ResumeState {
     /// The last that it received.
     pub received: Received,
     /// What it has not settled.
@@ -113,9 +113,9 @@ impl Consumer {
         queue: Arc<Queue>,
         id: ConsumerId,
         window: u32,
-        luggage: Luggage,
+        resumed: ResumeState,
     ) -> Self {
-        let Luggage { received, held } = luggage;
+        let ResumeState { received, held } = resumed;
         let stop = CancellationToken::new();
         let (told, events) = mpsc::channel(EVENTS_AHEAD);
         let mut credit = Credit::new(queue.partitions().count(), window);
@@ -166,7 +166,7 @@ impl Consumer {
     #[must_use]
     pub fn turn_to(&self, router: &Arc<Router>, queue: Arc<Queue>) -> Self {
         let window = self.credit.window();
-        Self::open(router, queue, self.id, window, Luggage::default())
+        Self::open(router, queue, self.id, window, ResumeState::default())
     }
 
     /// How many deliveries it takes at a time.

@@ -27,7 +27,7 @@ use tokio::{
 };
 
 use super::{
-    consumer::{Consumer, Luggage, News},
+    consumer::{Consumer, News, ResumeState},
     definitions::Queue,
     settle::{Said, settle},
 };
@@ -134,7 +134,7 @@ impl Receivers {
         }
         let id = ConsumerId(rand::random::<u64>().max(1));
         Receiver {
-            consumer: Consumer::open(router, queue, id, 0, Luggage::default()),
+            consumer: Consumer::open(router, queue, id, 0, ResumeState::default()),
             opened: Instant::now(),
             leased: 0,
             listed: None,

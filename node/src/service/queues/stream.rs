@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::{
-    consumer::{Consumer, Luggage, News},
+    consumer::{Consumer, News, ResumeState},
     convert,
     definitions::{Definitions, Queue, is_gone},
     publish::failure,
@@ -126,28 +126,28 @@ async fn open(
     {
         queue = later;
     }
-    let luggage = luggage(&open, &queue)?;
+    let resumed = resume_state(&open, &queue)?;
     let id = match open.consumer_id {
         0 => rand::random::<u64>().max(1),
         id => id,
     };
-    let consumer = Consumer::open(router, queue, ConsumerId(id), credit, luggage);
+    let consumer = Consumer::open(router, queue, ConsumerId(id), credit, resumed);
     Ok((consumer, open.consumer_id != 0))
 }
 
 /// What a consumer says it has of a queue.
-fn luggage(open: &pb::OpenConsumer, queue: &Queue) -> Result<Luggage, Fault> {
+fn resume_state(open: &pb::OpenConsumer, queue: &Queue) -> Result<ResumeState, Fault> {
     let partitions = queue.record.definition.partitions;
     let is_there = |receipt: &Receipt| {
         let partition = receipt.partition;
         partition.queue == queue.record.queue && partition.number.0 < partitions
     };
-    let mut luggage = Luggage::default();
+    let mut resumed = ResumeState::default();
     for receipt in &open.received {
         let receipt = Receipt::decode("open.received", receipt)?;
         if is_there(&receipt) {
             let last = (receipt.consumer, receipt.number);
-            let known = luggage.received.entry(receipt.partition.number);
+            let known = resumed.received.entry(receipt.partition.number);
             let known = known.or_insert(last);
             *known = last.max(*known);
         }
@@ -155,10 +155,10 @@ fn luggage(open: &pb::OpenConsumer, queue: &Queue) -> Result<Luggage, Fault> {
     for receipt in &open.held {
         let receipt = Receipt::decode("open.held", receipt)?;
         if is_there(&receipt) {
-            luggage.held.insert(receipt);
+            resumed.held.insert(receipt);
         }
     }
-    Ok(luggage)
+    Ok(resumed)
 }
 
 fn credit(field: &str, credit: u32) -> Result<u32, Fault> {
