@@ -123,7 +123,7 @@ mod tests {
             admin::entry::Admin,
             cache::entry::Caches,
             locks::entry::{Locks, Sessions},
-            queues::entry::Queues,
+            queues::{entry::Queues, topics::entry::Topics},
         },
     };
 
@@ -136,6 +136,7 @@ mod tests {
             Locks::DECLARATIONS,
             Queues::DECLARATIONS,
             Sessions::DECLARATIONS,
+            Topics::DECLARATIONS,
         ]
         .concat();
         for (offered, only_looks) in [(FOR_ALL, true), (FOR_KNOWN, false)] {
