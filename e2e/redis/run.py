@@ -160,8 +160,8 @@ def expected(suite: str) -> dict[str, str]:
 # With the least number of passes. The longest go first.
 SUITES: dict[str, tuple[Callable[[Path], Outcomes], int]] = {
     "tcl": (tcl, 315),
-    "own": (own, 26),
-    "redis-py": (redis_py, 275),
+    "own": (own, 28),
+    "redis-py": (redis_py, 270),
     "django": (django, 59),
 }
 

@@ -3,6 +3,7 @@
 import socket
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from cluster import Cluster, until
@@ -122,6 +123,26 @@ def test_namespaces_that_were_made_natively(cluster: Cluster, wires: list[Wire])
     assert [*replies[:3], replies[3][:10], replies[4]] == ["+OK", "+OK", "+OK", "-CROSSSLOT", b"2"]
     cluster.ctl("cache", "ns", "rm", "redis-5")
     assert wire.pipeline([["GET", "b"], ["MSET", "a", 1, "b", 2]]) == ["$-1", "+OK"]
+
+
+def test_a_full_namespace_refuses_only_what_would_grow_it(cluster: Cluster, wires: list[Wire]) -> None:
+    cluster.ctl("cache", "ns", "create", "redis-6", "--one-shard", "--max-bytes", "2000")
+    commands = [["SELECT", 6], ["SET", "a", "v" * 900], ["SET", "b", "v" * 5_000], ["STRLEN", "a"], ["DEL", "a"]]
+    replies = wires[0].pipeline(commands)
+    assert [*replies[:2], replies[2][:4], *replies[3:]] == ["+OK", "+OK", "-OOM", 900, 1]
+
+
+def test_a_backup_restores_a_database(cluster: Cluster, wires: list[Wire], tmp_path: Path) -> None:
+    wires[0].pipeline([["SET", "s", "v", "EX", 5_000], ["HSET", "h", "f", 1]])
+    cluster.ctl("backup", "save", str(tmp_path / "backup"))
+    other = Cluster(tmp_path, 1, {"SHARDS": "3"}, front_ends=True)
+    try:
+        other.ctl("backup", "restore", str(tmp_path / "backup"))
+        wire = Wire(other.redis_addresses[0])
+        assert wire.pipeline([["HGETALL", "h"], ["MGET", "s", "h"]]) == [[b"f", b"1"], [b"v", "$-1"]]
+        assert 4_000 < wire("TTL", "s") <= 5_000
+    finally:
+        other.stop()
 
 
 def test_values_hashes_and_ttls_survive_a_power_failure(cluster: Cluster, wires: list[Wire]) -> None:

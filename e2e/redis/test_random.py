@@ -108,6 +108,9 @@ class Programs:
 def comparable(command: list[Word], reply: Any) -> Any:
     if command[0] == "TTL" and isinstance(reply, int) and reply > 0:
         return round(reply / STEP)
+    if command[0] == "EVAL":
+        # Redis casts Lua's 2^63 to an integer, which C leaves undefined. Lockstep gives the largest one.
+        return repr(reply).replace(str(-(2**63)), str(2**63 - 1))
     return sorted(reply) if command[0] == "KEYS" else reply
 
 
