@@ -22,6 +22,7 @@ use crate::{
         grpc, http,
         peer::{MembersOnly, PeerServer, disconnect_removed},
         redis::{self, RedisInterpreter},
+        sqs,
     },
     net::{
         directory::Directory,
@@ -232,6 +233,11 @@ async fn open_listeners(
     let services = Services::new(config, entry, &security.authorizer, stop);
     let serving = grpc::serve(clients, services.clone(), stop.clone());
     tasks.spawn(listener("the listener for clients", serving));
+    if let Some(address) = config.sqs_listen {
+        let acceptor = transport::listen(address, transport::SQS, shares.front_end, tls).await?;
+        let serving = sqs::serve(acceptor, services.clone(), stop.clone());
+        tasks.spawn(listener("the listener for SQS", serving));
+    }
     let serving = http::serve(health, services.clone(), Arc::clone(storage), stop.clone());
     let serving = async { serving.await.map_err(anyhow::Error::new) };
     tasks.spawn(listener("the listener for HTTP", serving));

@@ -6,7 +6,7 @@
 pub mod console;
 pub mod gateway;
 pub mod scrape;
-mod unread;
+pub(super) mod unread;
 
 use std::sync::Arc;
 

@@ -89,6 +89,11 @@ pub const HTTP: ListenerPolicy = ListenerPolicy {
     first: FIRST_REQUEST,
     idle: Some(HTTP_IDLE),
 };
+/// Connections of SQS clients. A long poll is silent for less than the idle timeout.
+pub const SQS: ListenerPolicy = ListenerPolicy {
+    name: "sqs",
+    ..HTTP
+};
 
 /// Connections of Redis clients, which are never pinged: see [`Connection::allow_idle`].
 pub const REDIS: ListenerPolicy = ListenerPolicy {

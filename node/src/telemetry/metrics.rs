@@ -56,8 +56,11 @@ mod connections;
 mod queue_refusals;
 mod redis;
 mod snapshots;
+mod sqs;
 
-pub use self::{connections::Connections, queue_refusals::QueueRefusals, snapshots::Snapshots};
+pub use self::{
+    connections::Connections, queue_refusals::QueueRefusals, snapshots::Snapshots, sqs::Sqs,
+};
 
 /// A figure of each shard.
 pub type ShardGauge = Family<Shard, Gauge<u64, AtomicU64>>;
@@ -83,6 +86,8 @@ pub struct Metrics {
     pub snapshots: Snapshots,
     /// Refusals of queues.
     pub queues: QueueRefusals,
+    /// Of SQS clients.
+    pub sqs: Sqs,
 }
 
 /// A registry for more of them, with the prefix that all have.
@@ -149,6 +154,7 @@ impl Metrics {
         snapshots.register(&mut registry);
         Self {
             redis: redis::Redis::registered(&mut registry),
+            sqs: Sqs::register(&mut registry, latency_histogram),
             registry,
             calls,
             latency,

@@ -51,7 +51,7 @@ impl HttpBody for Tracked {
     }
 }
 
-pub(super) async fn announce_close(request: Request, next: Next) -> Response {
+pub(crate) async fn announce_close(request: Request, next: Next) -> Response {
     if request.version() > Version::HTTP_11 || request.body().is_end_stream() {
         return next.run(request).await;
     }

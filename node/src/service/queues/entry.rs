@@ -2,11 +2,14 @@
 //!
 //! Invariant: whoever sends dead letters to another queue needs the right to that queue too.
 
+use std::sync::Arc;
+
+use lockstep_model::rule::What;
 use lockstep_proto::queue::v1 as pb;
 
-use super::{readable, service::QueueServer};
+use super::{definitions::Queue, readable, service::QueueServer};
 use crate::{
-    auth::{Caller, Need, Service},
+    auth::{Caller, Need, Service, Verb},
     error::fault::Fault,
     net::transport::MAX_PUBLISH_MESSAGE_BYTES,
     service::operation::operations,
@@ -63,6 +66,26 @@ operations! {
 }
 
 impl Queues {
+    /// The queue of a name as this node remembers it, for a front end that needs its settings to prepare a call. That call
+    /// is what counts against the caller's rate, so this does only if it fails.
+    ///
+    /// # Errors
+    /// If there is no such queue, or the caller may not read it.
+    pub async fn remembered(&self, caller: &Caller, name: &str) -> Result<Arc<Queue>, Fault> {
+        let access = caller.access(Service::Queue, "GetQueue");
+        let found = async {
+            if !access.may_see(&What::Name(name.as_bytes())) {
+                access.may(Verb::Use, [name])?;
+            }
+            Ok::<_, Fault>(self.0.find(name).await?.1)
+        };
+        let found = Box::pin(found).await;
+        if found.is_err() {
+            caller.admit(&Self::GetQueue.declaration)?;
+        }
+        found
+    }
+
     /// Lists up to `limit` queues that the caller may read, whose names begin with `prefix` and sort behind `after`. The
     /// page's token is the next `after`.
     ///

@@ -96,7 +96,8 @@ async fn send(router: Arc<Router>, queue: Arc<Queue>, mut reports: watch::Receiv
     while reports.changed().await.is_ok() {
         let report = *reports.borrow_and_update();
         let is_known = router.directory().version() >= ClusterVersion::V3;
-        let Some((receipt, oldest)) = report.filter(|_| is_known) else {
+        let is_needed = !queue.record.definition.count_timeouts;
+        let Some((receipt, oldest)) = report.filter(|_| is_known && is_needed) else {
             continue;
         };
         let partition = receipt.partition;

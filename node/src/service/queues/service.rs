@@ -73,7 +73,7 @@ impl QueueServer {
         }
     }
 
-    async fn find(&self, name: &str) -> Result<(Arc<Router>, Arc<Queue>), Fault> {
+    pub(super) async fn find(&self, name: &str) -> Result<(Arc<Router>, Arc<Queue>), Fault> {
         let name = convert::name("queue", name)?;
         let router = self.entry.router()?;
         let queue = self.queues.find(&router, &name).await?;

@@ -51,7 +51,7 @@ impl HostCheck {
         }
     }
 
-    fn admit(&self, host: Option<&HeaderValue>) -> Result<(), Fault> {
+    pub(crate) fn admit(&self, host: Option<&HeaderValue>) -> Result<(), Fault> {
         // Browsers always name the host.
         let Some(host) = host else { return Ok(()) };
         let host = host.to_str().unwrap_or_default();

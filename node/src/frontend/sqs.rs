@@ -1,0 +1,264 @@
+//! The JSON protocol of Amazon SQS, on the same queues as gRPC: `POST /` with `X-Amz-Target: AmazonSQS.Action`.
+//!
+//! Invariants: every action goes through the queues' typed entry, with its rights, limits and audit. No body is read
+//! before its caller is known. What is not served is refused by name.
+
+mod attributes;
+mod batch;
+mod error;
+mod handle;
+mod headers;
+mod message;
+mod polls;
+mod queues;
+mod receive;
+mod request;
+mod send;
+mod settle;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use axum::{
+    Router as Routes,
+    body::{Body, HttpBody as _, to_bytes},
+    extract::{ConnectInfo, State},
+    http::{HeaderValue, header, request::Parts},
+    middleware::from_fn,
+    response::{IntoResponse as _, Response},
+};
+use lockstep_model::{ClusterId, ClusterVersion};
+use serde::Serialize;
+use tokio::{sync::Semaphore, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    error::{Error, Kind},
+    headers::{Credentials, JSON},
+    polls::Polls,
+    request::{Action, MAX_REQUEST_BYTES, Request},
+};
+use super::http::{gateway::host_check::HostCheck, unread};
+use crate::{
+    auth::{Caller, LARGE_ANSWER_BYTES, answer_dropped, charged},
+    error::{fault::Fault, route_error::RouteError},
+    net::transport::{Acceptor, origin::Remote},
+    service::{Services, queues::entry::Queues},
+    telemetry::metrics,
+};
+
+/// Bytes of all requests and large responses at once.
+const ROOM_BYTES: usize = 128 << 20;
+/// One caller gets so much of it.
+const SHARE_BYTES: usize = ROOM_BYTES / 4;
+/// What a request counts at least, so that there are at most 32,768.
+const MIN_REQUEST_BYTES: usize = 4 << 10;
+/// How long a body may take to arrive.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The one account that URLs and ARNs name.
+const ACCOUNT: &str = "000000000000";
+
+struct Server {
+    services: Services,
+    host_check: HostCheck,
+    room: Arc<Semaphore>,
+    polls: Polls,
+    stop: CancellationToken,
+}
+
+/// One request, as its action sees it.
+struct Call<'a> {
+    server: &'a Server,
+    queues: &'a Queues,
+    caller: &'a Caller,
+    cluster: ClusterId,
+    head: &'a Parts,
+    remote: &'a Remote,
+    region: &'a str,
+}
+
+/// The JSON of a response.
+type Reply = Result<Vec<u8>, Error>;
+
+/// Serves until cancelled. Long polls then return without messages.
+///
+/// # Errors
+/// If the listener fails.
+pub async fn serve(
+    listener: Acceptor,
+    services: Services,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    let server = Server {
+        host_check: HostCheck::new(services.entry.clone(), services.authorizer.authenticates()),
+        services,
+        room: Arc::new(Semaphore::new(ROOM_BYTES)),
+        polls: Polls::default(),
+        stop: stop.clone(),
+    };
+    let routes = Routes::new()
+        .fallback(respond)
+        .with_state(Arc::new(server))
+        .layer(from_fn(unread::announce_close));
+    let routes = routes.into_make_service_with_connect_info::<Remote>();
+    let serving = axum::serve(listener, routes).with_graceful_shutdown(stop.cancelled_owned());
+    Ok(serving.await?)
+}
+
+async fn respond(
+    State(server): State<Arc<Server>>,
+    ConnectInfo(remote): ConnectInfo<Remote>,
+    head: Parts,
+    body: Body,
+) -> Response {
+    let began = Instant::now();
+    let (name, result) = match headers::action(&head) {
+        Ok(action) => {
+            let serving = Box::pin(server.serve(action, &remote, &head, body));
+            (action.name(), serving.await)
+        }
+        Err(error) => ("unknown", Err(error)),
+    };
+    let code = result
+        .as_ref()
+        .map_or_else(|error| error.kind.name(), |_| "OK");
+    metrics::get().sqs.request(name, code, began.elapsed());
+    let id = message::uuid(rand::random());
+    let mut response = match result {
+        Ok(body) => ([(header::CONTENT_TYPE, JSON)], body).into_response(),
+        Err(error) => error.into_response(&id),
+    };
+    if let Ok(id) = HeaderValue::try_from(id) {
+        response.headers_mut().insert("x-amzn-requestid", id);
+    }
+    response
+}
+
+impl Server {
+    async fn serve(
+        &self,
+        action: Action,
+        remote: &Remote,
+        head: &Parts,
+        body: Body,
+    ) -> Result<Body, Error> {
+        self.host_check.admit(head.headers.get(header::HOST))?;
+        let Credentials { token, region } = Credentials::of(&head.headers, &remote.origin);
+        let identifying = self
+            .services
+            .authorizer
+            .identify(remote, token, action.name());
+        let caller = identifying.await?;
+        let length = body.size_hint().exact().map(usize::try_from);
+        let length = length.map_or(MAX_REQUEST_BYTES, |length| length.unwrap_or(usize::MAX));
+        if length > MAX_REQUEST_BYTES {
+            return Err(unreadable());
+        }
+        let _room = self.reserve(&caller, length)?;
+        let body = timeout(BODY_TIMEOUT, to_bytes(body, MAX_REQUEST_BYTES)).await;
+        let body = body.ok().and_then(Result::ok).ok_or_else(unreadable)?;
+        let request = Request::decode(action, &body)?;
+        drop(body);
+        let call = Call {
+            server: self,
+            queues: &self.services.queues,
+            caller: &caller,
+            cluster: self.cluster()?,
+            head,
+            remote,
+            region,
+        };
+        let reply = call.execute(request).await?;
+        if reply.len() < LARGE_ANSWER_BYTES {
+            return Ok(reply.into());
+        }
+        // It takes room until its connection has taken it.
+        let room = self.reserve(&caller, reply.len());
+        Ok(charged(reply.into(), room.map_err(|_| answer_dropped())?).into())
+    }
+
+    /// Refuses at an older version even what would work there: a message could be received, and never deleted.
+    fn cluster(&self) -> Result<ClusterId, Fault> {
+        let router = self.services.entry.router()?;
+        let (needed, present) = (ClusterVersion::V3, router.directory().version());
+        if present < needed {
+            return Err(RouteError::VersionTooLow { needed, present }.into());
+        }
+        Ok(router.directory().cluster)
+    }
+
+    /// Takes room for a request or a response, until the result is dropped.
+    fn reserve(&self, caller: &Caller, bytes: usize) -> Result<impl Send + use<>, Error> {
+        let bytes = bytes.clamp(MIN_REQUEST_BYTES, SHARE_BYTES);
+        let share = caller.hold_in_gateway(bytes, SHARE_BYTES)?;
+        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let room = Arc::clone(&self.room).try_acquire_many_owned(permits);
+        let words = "This node has too many requests under way: try again.";
+        Ok((
+            share,
+            room.map_err(|_| Kind::RequestThrottled.because(words))?,
+        ))
+    }
+}
+
+fn unreadable() -> Error {
+    Kind::RequestEntityTooLarge.because(format!(
+        "A request must have at most {MAX_REQUEST_BYTES} bytes, and arrive within {BODY_TIMEOUT:?}."
+    ))
+}
+
+impl Call<'_> {
+    async fn execute(&self, request: Request) -> Reply {
+        match request {
+            Request::SendMessage(it) => Box::pin(self.send(it)).await,
+            Request::SendMessageBatch(it) => Box::pin(self.send_batch(it)).await,
+            Request::ReceiveMessage(it) => Box::pin(self.receive(it)).await,
+            Request::DeleteMessage(it) => Box::pin(self.settle(it)).await,
+            Request::DeleteMessageBatch(it) => Box::pin(self.settle_batch(it)).await,
+            Request::ChangeMessageVisibility(it) => Box::pin(self.settle(it)).await,
+            Request::ChangeMessageVisibilityBatch(it) => Box::pin(self.settle_batch(it)).await,
+            Request::CreateQueue(it) => Box::pin(self.create_queue(it)).await,
+            Request::DeleteQueue(it) => Box::pin(self.delete_queue(it)).await,
+            Request::PurgeQueue(it) => Box::pin(self.purge_queue(it)).await,
+            Request::GetQueueUrl(it) => Box::pin(self.get_queue_url(it)).await,
+            Request::ListQueues(it) => Box::pin(self.list_queues(it)).await,
+            Request::ListDeadLetterSourceQueues(it) => Box::pin(self.list_sources(it)).await,
+            Request::GetQueueAttributes(it) => Box::pin(self.get_attributes(it)).await,
+            Request::SetQueueAttributes(it) => Box::pin(self.set_attributes(it)).await,
+            Request::ListQueueTags(it) => Box::pin(self.list_tags(it)).await,
+            Request::TagQueue(it) => Box::pin(self.tag(it)).await,
+            Request::UntagQueue(it) => Box::pin(self.untag(it)).await,
+        }
+    }
+}
+
+fn reply(response: &impl Serialize) -> Reply {
+    serde_json::to_vec(response).map_err(|error| Kind::InternalError.because(error.to_string()))
+}
+
+/// The response of an action that has nothing to say.
+fn done() -> Reply {
+    Ok(b"{}".to_vec())
+}
+
+/// The name in a queue's URL. Host and account mean nothing here, and a bare name is taken too.
+fn queue_name(url: &str) -> Result<&str, Error> {
+    let path = url.trim_end_matches('/');
+    match path.rsplit('/').next() {
+        Some(name) if !name.is_empty() => Ok(name),
+        Some(_) | None => Err(Error::missing("QueueUrl")),
+    }
+}
+
+/// SQS allows this ending for FIFO queues only, and demands it of them.
+fn is_fifo(name: &str) -> bool {
+    name.ends_with(".fifo")
+}
+
+fn arn(region: &str, name: &str) -> String {
+    format!("arn:aws:sqs:{region}:{ACCOUNT}:{name}")
+}

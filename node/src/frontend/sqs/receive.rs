@@ -1,0 +1,276 @@
+//! `ReceiveMessage`.
+//!
+//! Invariant: a message is returned only once it is hidden for as long as its caller asked.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use lockstep_model::queue::id::Sequence;
+use lockstep_proto::queue::v1 as pb;
+use serde::Serialize;
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    ACCOUNT, Call, Reply, arn,
+    attributes::{self, MAX_VISIBILITY_SECONDS, MAX_WAIT_SECONDS},
+    error::{Error, bounded},
+    handle, is_fifo, message, queue_name, reply,
+    request::{Attribute, Attributes, Receive},
+    settle::hide_for,
+};
+use crate::{
+    process::clock,
+    service::queues::{definitions::Queue, receipt::Receipt},
+};
+
+/// Most messages of one call, as in SQS.
+const MAX_MESSAGES: u32 = 10;
+/// The attribute of a native message whose data is not text, and comes in base64.
+const ENCODING: &str = "lockstep.encoding";
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Received {
+    /// Some SDKs fail on an empty list, which SQS never sends.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    messages: Vec<Message>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Message {
+    message_id: String,
+    receipt_handle: String,
+    body: String,
+    #[serde(rename = "MD5OfBody")]
+    md5: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    attributes: BTreeMap<&'static str, String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    message_attributes: Attributes,
+    #[serde(
+        rename = "MD5OfMessageAttributes",
+        skip_serializing_if = "Option::is_none"
+    )]
+    md5_of_attributes: Option<String>,
+}
+
+impl Call<'_> {
+    pub(super) async fn receive(&self, request: Receive) -> Reply {
+        let name = queue_name(&request.queue_url)?;
+        let number = |parameter, value: Option<i64>, min, max| {
+            value
+                .map(|value| bounded(parameter, value, min, max))
+                .transpose()
+        };
+        let most = number(
+            "MaxNumberOfMessages",
+            request.max_number_of_messages,
+            1,
+            MAX_MESSAGES,
+        )?;
+        let wait = number(
+            "WaitTimeSeconds",
+            request.wait_time_seconds,
+            0,
+            MAX_WAIT_SECONDS,
+        )?;
+        let hidden = number(
+            "VisibilityTimeout",
+            request.visibility_timeout,
+            0,
+            MAX_VISIBILITY_SECONDS,
+        )?;
+        let queue = self.queues.remembered(self.caller, name).await?;
+        let definition = &queue.record.definition;
+        let wait = wait.unwrap_or_else(|| attributes::wait_seconds(definition));
+        let polling = self.poll(&queue, most.unwrap_or(1), Duration::from_secs(wait.into()));
+        let polled = self
+            .server
+            .stop
+            .run_until_cancelled(Box::pin(polling))
+            .await;
+        let mut deliveries = polled.transpose()?.unwrap_or_default();
+        let hidden = hidden.or_else(|| attributes::hides_nothing(definition).then_some(0));
+        if let Some(seconds) = hidden
+            && u64::from(seconds) * 1_000 != definition.visibility.0
+            && !deliveries.is_empty()
+        {
+            deliveries = self.hide(name, deliveries, seconds).await?;
+        }
+        let messages = deliveries
+            .into_iter()
+            .map(|delivery| self.convert(&queue, &request, delivery));
+        reply(&Received {
+            messages: messages.collect(),
+        })
+    }
+
+    async fn poll(
+        &self,
+        queue: &Queue,
+        most: u32,
+        wait: Duration,
+    ) -> Result<Vec<pb::Delivery>, Error> {
+        let until = Instant::now() + wait;
+        let mut turn = None;
+        if !wait.is_zero() {
+            let Ok(given) = timeout_at(until, self.server.polls.turn(queue.record.queue)).await
+            else {
+                // Others have watched the queue all the time.
+                return Ok(Vec::new());
+            };
+            turn = Some(given);
+        }
+        let left = until.saturating_duration_since(Instant::now());
+        let request = pb::ReceiveRequest {
+            queue: queue.record.name.as_str().to_owned(),
+            max_messages: most,
+            wait_ms: u64::try_from(left.as_millis()).unwrap_or_default(),
+        };
+        let deliveries = self.queues.receive(self.caller, request).await?.deliveries;
+        if let Some(turn) = turn {
+            turn.finish(!deliveries.is_empty());
+        }
+        Ok(deliveries)
+    }
+
+    /// Changes the visibility of messages that were just received. Returns those for which that worked.
+    async fn hide(
+        &self,
+        name: &str,
+        deliveries: Vec<pb::Delivery>,
+        seconds: u32,
+    ) -> Result<Vec<pb::Delivery>, Error> {
+        let settlements = deliveries.iter().map(|delivery| pb::Settlement {
+            receipt: delivery.receipt.clone(),
+            verdict: Some(hide_for(seconds)),
+        });
+        let request = pb::SettleRequest {
+            queue: name.to_owned(),
+            settlements: settlements.collect(),
+        };
+        let results = self.queues.settle(self.caller, request).await?.results;
+        let hidden = deliveries
+            .into_iter()
+            .zip(results)
+            .filter(|(_, result)| result.failure.is_none());
+        Ok(hidden.map(|(delivery, _)| delivery).collect())
+    }
+
+    fn convert(&self, queue: &Queue, request: &Receive, mut delivery: pb::Delivery) -> Message {
+        let name = queue.record.name.as_str();
+        let content = delivery.message.take().unwrap_or_default();
+        let names = request
+            .message_attribute_names
+            .as_deref()
+            .unwrap_or_default();
+        let is_wanted = |name: &str| names.iter().any(|pattern| matches(pattern, name));
+        let mut message_attributes = message::of_headers(&content.headers, is_wanted);
+        let body = match str::from_utf8(&content.data) {
+            Ok(text) => text.to_owned(),
+            Err(_) => {
+                message_attributes
+                    .insert(ENCODING.to_owned(), Attribute::text("base64".to_owned()));
+                STANDARD.encode(&content.data)
+            }
+        };
+        let receipt = if is_fifo(name) {
+            delivery.receipt.clone()
+        } else {
+            Receipt::extended(&delivery.receipt, Sequence(delivery.sequence))
+        };
+        let names = [
+            &request.attribute_names,
+            &request.message_system_attribute_names,
+        ];
+        let names: Vec<_> = names.into_iter().flatten().flatten().collect();
+        let mut attributes = BTreeMap::new();
+        if !names.is_empty() {
+            attributes = self.system_attributes(name, &delivery, &content);
+            attributes.retain(|name, _| names.iter().any(|pattern| matches(pattern, name)));
+        }
+        Message {
+            message_id: self.message_id(queue, &delivery, &content),
+            receipt_handle: handle::encode(self.cluster, &receipt),
+            md5: message::md5(body.as_bytes()),
+            body,
+            attributes,
+            md5_of_attributes: message::md5_of_attributes(&message_attributes),
+            message_attributes,
+        }
+    }
+
+    /// The id that its sender was given. A dead letter keeps it.
+    fn message_id(&self, queue: &Queue, delivery: &pb::Delivery, content: &pb::Message) -> String {
+        let (name, partition, sequence) = match &delivery.origin {
+            Some(origin) => (origin.queue.as_str(), origin.partition, origin.sequence),
+            None => (
+                queue.record.name.as_str(),
+                delivery.partition,
+                delivery.sequence,
+            ),
+        };
+        let id = Some(&content.id).filter(|id| !id.is_empty());
+        match id.or_else(|| content.headers.get(message::SENT)) {
+            Some(salt) => message::id(name, partition, sequence, salt),
+            None => {
+                let salt = format!("{} {}", self.cluster, queue.record.queue);
+                message::id(name, partition, sequence, &salt)
+            }
+        }
+    }
+
+    fn system_attributes(
+        &self,
+        name: &str,
+        delivery: &pb::Delivery,
+        content: &pb::Message,
+    ) -> BTreeMap<&'static str, String> {
+        let header = |name: &str| content.headers.get(name).cloned();
+        let unless_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let (now, origin) = (clock::now().0, delivery.origin.as_ref());
+        let published = || now.saturating_sub(delivery.age_ms).to_string();
+        let earlier =
+            u64::from(delivery.attempts) + origin.map_or(0, |origin| u64::from(origin.attempts));
+        let number =
+            is_fifo(name).then(|| message::sequence_number(delivery.partition, delivery.sequence));
+        let all = [
+            (
+                "SenderId",
+                Some(header(message::SENDER).unwrap_or_else(|| ACCOUNT.to_owned())),
+            ),
+            (
+                "SentTimestamp",
+                Some(header(message::SENT).unwrap_or_else(published)),
+            ),
+            ("ApproximateReceiveCount", Some((earlier + 1).to_string())),
+            ("ApproximateFirstReceiveTimestamp", Some(now.to_string())),
+            ("SequenceNumber", number),
+            (
+                "MessageGroupId",
+                unless_empty(&content.key).or_else(|| header(message::GROUP)),
+            ),
+            (
+                "MessageDeduplicationId",
+                header(message::DEDUPLICATION_ID).or_else(|| unless_empty(&content.id)),
+            ),
+            ("AWSTraceHeader", header(message::TRACE)),
+            (
+                "DeadLetterQueueSourceArn",
+                origin.map(|origin| arn(self.region, &origin.queue)),
+            ),
+        ];
+        all.into_iter()
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect()
+    }
+}
+
+/// True if a name is asked for by `All`, by itself, or by a prefix with `.*`.
+fn matches(pattern: &str, name: &str) -> bool {
+    let prefix = pattern
+        .strip_suffix(".*")
+        .or_else(|| pattern.strip_suffix('*'));
+    pattern == "All" || pattern == name || prefix.is_some_and(|prefix| name.starts_with(prefix))
+}
