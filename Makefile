@@ -56,7 +56,7 @@ NAME =
 # How long `make fuzz` goes on.
 SECONDS = 600
 # Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT.
-E2E_DRILLS := model:3 queue:5 queue:3:power-loss topic:3 cache:3 cache-redis:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2 rotate:2 overload:5
+E2E_DRILLS := model:3 queue:5 queue:3:power-loss sqs:3 topic:3 cache:3 cache-redis:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2 rotate:2 overload:5
 
 # Where benchmarks unpack the systems that they compare with.
 PEERS := $(CARGO_TARGET_DIR)/peers
@@ -85,7 +85,7 @@ nextest: setup
 	@.ci/setup.sh nextest
 
 build: rocksdb ## Build all programs but the operator and the model check
-	$(ONLY) --examples $(foreach name,lockstep-node lockstepctl lockstep-demo lockstep-drill bench-locks bench-queue bench-cache bench-redis bench-state,--bin $(name))
+	$(ONLY) --examples $(foreach name,lockstep-node lockstepctl lockstep-demo lockstep-drill bench-locks bench-queue bench-cache bench-redis bench-sqs bench-state,--bin $(name))
 
 # Only what it needs, because the first build takes long.
 run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: then exit)
@@ -176,6 +176,27 @@ test-redis: build ## Test the Redis port with Django's, redis-py's and Redis's o
 	@e2e/redis/prepare '$(CARGO_TARGET_DIR)/redis-clients'
 	@$(WITH_REDIS) LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' \
 		'$(CARGO_TARGET_DIR)/redis-clients/venv/bin/python' e2e/redis/run.py '$(CARGO_TARGET_DIR)/redis-clients' $(ARGS)
+
+# An environment of its own, because the outside suites pin their packages.
+SQS_PYTHON := $(CARGO_TARGET_DIR)/sqs-python
+WITH_SQS := LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' '$(SQS_PYTHON)/bin/python'
+.PHONY: sqs-clients test-sqs e2e-sqs bench-sqs
+sqs-clients: rocksdb
+	$(ONLY) --bin lockstep-node --bin lockstepctl
+	@.ci/setup.sh python
+	@[ -x '$(SQS_PYTHON)/bin/pip' ] && [ -x '$(SQS_PYTHON)/bin/python' ] || python3 -m venv --clear '$(SQS_PYTHON)'
+	'$(SQS_PYTHON)/bin/pip' install --quiet --disable-pip-version-check --requirement e2e/sqs/requirements.txt
+
+test-sqs: sqs-clients ## Test the SQS port with moto's and kombu's suites and our own (ARGS="moto kombu own": these)
+	@$(WITH_SQS) e2e/sqs/run.py '$(SQS_PYTHON)/sources' $(ARGS)
+
+e2e-sqs: sqs-clients ## Have Celery and sqs-consumer finish 10,000 tasks each while leaders are killed (ARGS="--tasks 500")
+	@.ci/setup.sh node
+	npm --prefix e2e/sqs install --no-package-lock --ignore-scripts --no-audit --no-fund
+	@$(WITH_SQS) e2e/sqs/workers.py $(ARGS)
+
+bench-sqs: build ## Measure SQS's protocol beside gRPC, and idle long polls, about 3 minutes (ARGS="--polls 0")
+	@'$(BIN)/bench-sqs' $(ARGS)
 
 .PHONY: test-interfaces record-interfaces
 test-interfaces: build operator python-client ## Compare the interfaces with those of every release

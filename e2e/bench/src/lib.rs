@@ -7,6 +7,7 @@
 //! - [`redis_port`]: the Redis port beside Redis, under `redis-benchmark`.
 //! - [`state`]: what it costs to keep much, with Lockstep alone.
 //! - [`load`]: how the clients of every benchmark are run and timed.
+//! - [`sqs`]: what Amazon SQS's protocol costs.
 //! - [`servers`]: the processes of other systems.
 //! - [`usage`] and [`counters`]: the cost, as the system and the servers themselves count it.
 //! - [`program`]: how a benchmark ends. [`quantity`]: what is reported of a run; [`report`]: the table and the figures; [`picture`].
@@ -28,6 +29,7 @@ pub mod redis_port;
 pub mod report;
 pub mod scenario;
 pub mod servers;
+pub mod sqs;
 pub mod state;
 pub mod usage;
 pub mod workload;

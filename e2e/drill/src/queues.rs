@@ -6,8 +6,9 @@
 mod consumer;
 mod ledger;
 mod producer;
+mod sqs;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use lockstep_harness::poll::until;
@@ -40,6 +41,8 @@ type Client = QueueServiceClient<Channel>;
 struct Nodes {
     channels: Arc<Vec<Channel>>,
     queue: String,
+    /// A second queue, whose partitions count as the first one's.
+    other: Option<&'static str>,
 }
 
 impl Nodes {
@@ -48,15 +51,24 @@ impl Nodes {
         Ok(Self {
             channels: Arc::new(channels.collect::<anyhow::Result<_>>()?),
             queue: queue.to_owned(),
+            other: None,
         })
     }
 
-    /// The queue's partitions, as the first node that answers tells them.
     async fn partitions(&self) -> Result<Vec<pb::PartitionInfo>, String> {
+        let mut all = self.partitions_of(&self.queue).await?;
+        if let Some(other) = self.other {
+            all.extend(self.partitions_of(other).await?);
+        }
+        Ok(all)
+    }
+
+    /// A queue's partitions, as the first node that answers tells them.
+    async fn partitions_of(&self, queue: &str) -> Result<Vec<pb::PartitionInfo>, String> {
         let mut failure = String::new();
         for channel in self.channels.iter() {
             let request = pb::GetQueueRequest {
-                name: self.queue.clone(),
+                name: queue.to_owned(),
             };
             match Client::new(channel.clone()).get_queue(request).await {
                 Ok(found) => return Ok(found.into_inner().partitions),
@@ -109,15 +121,7 @@ impl QueueLoad {
         if nodes.partitions().await.is_err() {
             nodes.any(&mut rng)?.create_queue(request).await?;
         }
-        let mut load = Self {
-            ledger: Arc::default(),
-            nodes,
-            publishing: CancellationToken::new(),
-            consuming: CancellationToken::new(),
-            producers: JoinSet::new(),
-            consumers: JoinSet::new(),
-            rng,
-        };
+        let mut load = Self::without_clients(nodes, rng);
         for _ in 0..clients.div_ceil(2).max(1) {
             let producer = producer::Producer::new(&load.nodes, &load.ledger, &mut load.rng);
             load.producers.spawn(producer.run(load.publishing.clone()));
@@ -126,6 +130,45 @@ impl QueueLoad {
             load.consumers.spawn(consumer.run(load.consuming.clone()));
         }
         Ok(load)
+    }
+
+    /// As [`Self::start`], through these ports for Amazon SQS, with a standard queue and a FIFO queue.
+    ///
+    /// # Errors
+    /// If the queues cannot be made.
+    pub async fn through_sqs(
+        endpoints: &[String],
+        ports: &[SocketAddr],
+        clients: usize,
+        seed: u64,
+    ) -> anyhow::Result<Self> {
+        let nodes = Nodes {
+            other: Some(sqs::FIFO),
+            ..Nodes::new(endpoints, sqs::STANDARD)?
+        };
+        sqs::create(*ports.first().context("a cluster has nodes")?).await?;
+        let mut load = Self::without_clients(nodes, StdRng::seed_from_u64(seed));
+        for queue in [sqs::STANDARD, sqs::FIFO].repeat(clients.div_ceil(4).max(1)) {
+            let producer = sqs::Client::new(ports, queue, &load.ledger, &mut load.rng);
+            load.producers
+                .spawn(producer.produce(load.publishing.clone()));
+            let consumer = sqs::Client::new(ports, queue, &load.ledger, &mut load.rng);
+            load.consumers
+                .spawn(consumer.consume(load.publishing.clone(), load.consuming.clone()));
+        }
+        Ok(load)
+    }
+
+    fn without_clients(nodes: Nodes, rng: StdRng) -> Self {
+        Self {
+            ledger: Arc::default(),
+            nodes,
+            publishing: CancellationToken::new(),
+            consuming: CancellationToken::new(),
+            producers: JoinSet::new(),
+            consumers: JoinSet::new(),
+            rng,
+        }
     }
 
     /// What has happened so far.

@@ -4,6 +4,7 @@
 //! - [`poll`]: waits for a condition; [`console`]: talks to the person in front of the terminal.
 //! - [`credentials`]: how clients get into a protected cluster.
 //! - [`redis`]: a real Redis, for namespaces that have one behind them.
+//! - [`sqs`]: a client for Amazon SQS's protocol.
 //! - [`figure`]: how every drill and benchmark reports.
 //!
 //! Invariant: nothing here is linked into a node or a client: what is tested is what is shipped.
@@ -15,3 +16,4 @@ pub mod figure;
 pub mod link;
 pub mod poll;
 pub mod redis;
+pub mod sqs;

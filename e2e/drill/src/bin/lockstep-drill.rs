@@ -69,6 +69,8 @@ enum Drill {
     Overload(Asked),
     /// Breaks the cluster in one way or another while messages are published and consumed.
     Queue(AskedQueue),
+    /// The same through Amazon SQS's protocol, on a standard queue and a FIFO queue.
+    Sqs(AskedQueue),
     /// Breaks the cluster in one way or another while keys of the cache are read and written.
     Cache(AskedCache),
     /// As `cache`, and some clients use the Redis port, with transactions and scripts. Without TLS.
@@ -342,6 +344,9 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         Drill::Queue(AskedQueue { asked, fault }) => {
             queue(asked.options(), cluster("queue"), *fault).await
         }
+        Drill::Sqs(AskedQueue { asked, fault }) => {
+            queue(asked.options(), cluster("sqs").with_front_ends(), *fault).await
+        }
         Drill::Cache(AskedCache {
             asked,
             fault,
@@ -398,6 +403,7 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::Deadlock(_)
         | Drill::Model(_)
         | Drill::Queue(_)
+        | Drill::Sqs(_)
         | Drill::Cache(_)
         | Drill::CacheRedis(_)
         | Drill::Evict(_)

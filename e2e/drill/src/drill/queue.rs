@@ -1,4 +1,6 @@
 //! Faults under producers and consumers: what is acknowledged is delivered, and keys keep their order.
+//!
+//! On a cluster with the ports for other protocols, the clients speak Amazon SQS's.
 
 use std::time::Duration;
 
@@ -84,7 +86,15 @@ pub async fn queue(
     }
     let mut cluster = Cluster::start(cluster).await?;
     let endpoints: Vec<_> = cluster.endpoints().into_iter().take(FOUNDERS).collect();
-    let load = QueueLoad::start(&endpoints, "drill", options.clients, rng.random()).await?;
+    let (load, name) = if cluster.options().front_ends {
+        let ports = (0..FOUNDERS).map(|node| anyhow::Ok(cluster.addresses(node)?.sqs));
+        let ports = ports.collect::<anyhow::Result<Vec<_>>>()?;
+        let load = QueueLoad::through_sqs(&endpoints, &ports, options.clients, rng.random());
+        (load.await?, "drill-sqs")
+    } else {
+        let load = QueueLoad::start(&endpoints, "drill", options.clients, rng.random());
+        (load.await?, "drill-queue")
+    };
     load.serving().await?;
     for cycle in 1..=options.cycles {
         let fault = draw(fault, &mut rng)?;
@@ -96,7 +106,7 @@ pub async fn queue(
             load.ledger().acknowledged()
         ));
     }
-    let mut figures = Figures::new("drill-queue");
+    let mut figures = Figures::new(name);
     figures.set("seed", options.seed);
     figures.set("fault", format!("{fault:?}"));
     let verdict = judge(&mut figures, load.finish().await?);

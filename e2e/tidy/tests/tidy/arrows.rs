@@ -166,7 +166,7 @@ const HARNESS: Crate = Crate {
     layers: &[
         &["console", "credentials", "figure", "link", "poll"],
         &["cluster"],
-        &["redis"],
+        &["redis", "sqs"],
     ],
 };
 
@@ -194,7 +194,7 @@ const BENCH: Crate = Crate {
         &["quantity"],
         &["picture"],
         &["cache", "herd", "queues", "redis_port"],
-        &["state"],
+        &["sqs", "state"],
     ],
 };
 

@@ -1,0 +1,23 @@
+"""The Celery application of workers.py: a task notes its number in the file that DONE_FILE names."""
+
+import os
+from pathlib import Path
+
+from celery import Celery
+
+app = Celery(broker=os.environ["AWS_ENDPOINT_URL"].replace("http://", "sqs://dummy:dummy@"))
+app.conf.update(
+    task_default_queue="tasks",
+    task_acks_late=True,
+    task_ignore_result=True,
+    worker_prefetch_multiplier=16,
+    broker_connection_max_retries=None,
+    broker_transport_options={"is_secure": False, "visibility_timeout": 10, "wait_time_seconds": 2},
+)
+
+
+@app.task(name="note")
+def note(number: int) -> None:
+    """Do the work."""
+    with Path(os.environ["DONE_FILE"]).open("a") as done:
+        done.write(f"{number}\n")

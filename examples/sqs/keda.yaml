@@ -1,0 +1,41 @@
+# Scales the Deployment `worker` by the length of the queue `orders`, with KEDA's scaler for Amazon SQS.
+#
+# The SyncCluster `demo` in the namespace `default` needs `spec.protocols.sqs: true`, and KEDA has to trust its CA.
+apiVersion: lockstep.dev/v1alpha1
+kind: SyncUser
+metadata:
+  name: keda
+spec:
+  clusterRef:
+    name: demo
+  permissions:
+    - {service: queue, prefix: orders, verbs: [read]}
+---
+apiVersion: keda.sh/v1alpha1
+kind: TriggerAuthentication
+metadata:
+  name: lockstep
+spec:
+  secretTargetRef:
+    - { parameter: awsAccessKeyID, name: keda, key: AWS_ACCESS_KEY_ID }
+    - { parameter: awsSecretAccessKey, name: keda, key: AWS_SECRET_ACCESS_KEY }
+    - { parameter: awsSessionToken, name: keda, key: AWS_SESSION_TOKEN }
+---
+apiVersion: keda.sh/v1alpha1
+kind: ScaledObject
+metadata:
+  name: worker
+spec:
+  scaleTargetRef:
+    name: worker
+  maxReplicaCount: 20
+  triggers:
+    - type: aws-sqs-queue
+      authenticationRef:
+        name: lockstep
+      metadata:
+        awsEndpoint: https://demo.default.svc:9324
+        awsRegion: us-east-1
+        queueURL: https://demo.default.svc:9324/000000000000/orders
+        # Messages for each pod, those in flight included.
+        queueLength: "10"
