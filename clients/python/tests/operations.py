@@ -4,11 +4,13 @@ import asyncio
 from itertools import pairwise
 from typing import Any
 
+from topic_operations import TopicOperations
+
 from lockstep import aio
 from lockstep.events import Change
 
 
-class Operations:
+class Operations(TopicOperations):
     def __init__(self, client: aio.Client, scope: str, producer: aio.Producer) -> None:
         self.client = client
         self.scope = scope

@@ -31,6 +31,7 @@ from lockstep.queues.message import Message
 from lockstep.queues.outbox import Published
 from lockstep.queues.producer import Producer
 from lockstep.queues.queue import Depth, Queue
+from lockstep.queues.topic import Topic, TopicInfo
 
 __all__ = [
     "UNLIMITED",
@@ -82,6 +83,8 @@ __all__ = [
     "SessionInfo",
     "ShardStatus",
     "Token",
+    "Topic",
+    "TopicInfo",
     "Totals",
     "Transacted",
     "Transaction",

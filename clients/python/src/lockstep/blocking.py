@@ -32,6 +32,7 @@ __all__ = [
     "Producer",
     "Queue",
     "Session",
+    "Topic",
     "Watch",
     "connect",
 ]
@@ -372,6 +373,20 @@ class CacheWatch(_Closable[aio.CacheWatch]):
         return each(self.inner)
 
 
+class Topic(Face[aio.Topic]):
+    """One topic."""
+
+    create = blocking(aio.Topic.create)
+    delete = blocking(aio.Topic.delete)
+    describe = blocking(aio.Topic.describe)
+    subscribe = blocking(aio.Topic.subscribe)
+    unsubscribe = blocking(aio.Topic.unsubscribe)
+
+    def producer(self) -> Producer:
+        """Send messages to all its subscriptions."""
+        return Producer(wait_for(self.inner.producer()))
+
+
 class Cache(Face[aio.Cache]):
     """The keys of one namespace; see `lockstep.aio.Cache`."""
 
@@ -481,6 +496,7 @@ class Client(_Closable[aio.Client]):
     leader = blocking(aio.Client.leader)
     validate = blocking(aio.Client.validate)
     get_lock = blocking(aio.Client.get_lock)
+    list_topics = blocking(aio.Client.list_topics)
     list_locks = blocking(aio.Client.list_locks)
     get_session = blocking(aio.Client.get_session)
     list_sessions = blocking(aio.Client.list_sessions)
@@ -512,6 +528,10 @@ class Client(_Closable[aio.Client]):
     def queue(self, name: str) -> Queue:
         """A message queue."""
         return Queue(self.inner.queue(name))
+
+    def topic(self, name: str) -> Topic:
+        """A topic, whose messages go to all queues that subscribe to it."""
+        return Topic(self.inner.topic(name))
 
     def cache(self, namespace: str) -> Cache:
         """The keys of a namespace of the cache."""

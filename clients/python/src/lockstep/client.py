@@ -36,6 +36,7 @@ from lockstep.locks.watch import Watch
 from lockstep.opening import Opening
 from lockstep.queues.info import QueueDefinition
 from lockstep.queues.queue import Queue
+from lockstep.queues.topic import Topic, TopicInfo, list_topics
 
 __all__ = ["Client", "connect"]
 
@@ -118,6 +119,14 @@ class Client:
     def queue(self, name: str) -> Queue:
         """A message queue."""
         return Queue(self._nodes, name, self._users)
+
+    def topic(self, name: str) -> Topic:
+        """A topic, whose messages go to all queues that subscribe to it."""
+        return Topic(self._nodes, name, self._users)
+
+    async def list_topics(self, *, page_size: int = 100, page_token: str = "") -> Page[TopicInfo]:
+        """Topics and their subscriptions, by name; at most 1,000 a page."""
+        return await list_topics(self._nodes, page_size, page_token)
 
     def cache(self, namespace: str) -> Cache:
         """The keys of a namespace of the cache."""

@@ -18,6 +18,7 @@ __all__ = [
     "LOCKS",
     "QUEUES",
     "SESSIONS",
+    "TOPICS",
     "Method",
     "cache",
     "cluster",
@@ -76,3 +77,4 @@ CLUSTER = _service("lockstep.cluster.v1.ClusterService")
 LOCKS = _service("lockstep.lock.v1.LockService")
 QUEUES = _service("lockstep.queue.v1.QueueService")
 SESSIONS = _service("lockstep.session.v1.SessionService")
+TOPICS = _service("lockstep.queue.v1.TopicService")

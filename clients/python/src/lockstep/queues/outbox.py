@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from lockstep.connection import clock
-from lockstep.connection.wire import queue
+from lockstep.connection.wire import QUEUES, TOPICS
 from lockstep.errors import LockstepError, RefusedError, UnknownOutcomeError, UnreachableError, refusal
 
 __all__ = ["Outbox", "Published"]
@@ -30,7 +30,10 @@ _LIMIT = 60.0
 
 
 class Published(NamedTuple):
-    """Where a message is stored; None for both if an earlier try, or a message of the same id, was stored before."""
+    """Where a message is stored; None for both if an earlier try, or a message of the same id, was stored before.
+
+    For a topic, both are 0 instead of a place.
+    """
 
     partition: int | None
     sequence: int | None
@@ -53,9 +56,11 @@ class _Pending:
 class Outbox:
     """All of them, the oldest first."""
 
-    def __init__(self, queue_name: str) -> None:
-        """Choose a random id for the producer."""
-        self._queue = queue_name
+    def __init__(self, name: str, *, is_topic: bool = False) -> None:
+        """Choose a random id for the producer of a queue or topic."""
+        self.service = TOPICS if is_topic else QUEUES
+        """Where its requests go."""
+        self._destination = {"topic" if is_topic else "queue": name}
         self._producer = _new_id()
         self._next_number = 1
         self._pending: deque[_Pending] = deque()
@@ -85,7 +90,7 @@ class Outbox:
         """The request that frees the producer's place. None if it has none, or a stray request may still need it."""
         if self._has_stray or self._next_number == 1:
             return None
-        request = queue.CloseProducerRequest(queue=self._queue, producer_id=self._producer)
+        request = self.service.CloseProducer.request(**self._destination, producer_id=self._producer)
         self._producer, self._next_number = _new_id(), 1
         return request
 
@@ -104,8 +109,8 @@ class Outbox:
                 self._next_number += 1
             self._under_way.append(pending)
         # Numbers ascend, so the first message has the lowest that is not answered.
-        return queue.PublishRequest(
-            queue=self._queue,
+        return self.service.Publish.request(
+            **self._destination,
             messages=[pending.message for pending in self._under_way],
             producer_id=first,
             answered_below=self._under_way[0].message.number,

@@ -14,7 +14,7 @@ from typing import Any, Self
 
 from lockstep.connection import backoff
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import QUEUES
+from lockstep.connection.wire import Method
 from lockstep.errors import LockstepError
 from lockstep.queues.message import Message
 from lockstep.queues.outbox import Outbox, Published
@@ -33,12 +33,12 @@ _leaving: set[asyncio.Task[None]] = set()
 
 
 class Producer:
-    """Sends messages to one queue."""
+    """Sends messages to one queue or topic."""
 
-    def __init__(self, nodes: Nodes, queue_name: str) -> None:
+    def __init__(self, nodes: Nodes, queue_name: str, *, is_topic: bool = False) -> None:
         """Begin with nothing to send."""
         self._nodes = nodes
-        self._outbox = Outbox(queue_name)
+        self._outbox = Outbox(queue_name, is_topic=is_topic)
         self._has_room = asyncio.Event()
         self._turn = asyncio.Lock()
         self._sending: asyncio.Task[None] | None = None
@@ -80,7 +80,7 @@ class Producer:
         await self.flush()
         # A message whose caller has stopped waiting is sent nevertheless.
         if not self._outbox and (farewell := self._outbox.farewell()) is not None:
-            await _leave(self._nodes, farewell)
+            await _leave(self._nodes, self._outbox.service.CloseProducer, farewell)
 
     async def __aenter__(self) -> Self:
         """Use it for a block."""
@@ -96,11 +96,11 @@ class Producer:
         """Free its place, unless that was done. This may run in any thread."""
         if not self._outbox and (farewell := self._outbox.farewell()) is not None:
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(_leave_later, self._nodes, farewell)
+                self._loop.call_soon_threadsafe(_leave_later, self._nodes, self._outbox.service.CloseProducer, farewell)
 
     async def _send_all(self) -> None:
         """Send until nothing is left."""
-        failures = 0
+        failures, publish = 0, self._outbox.service.Publish
         while True:
             self._outbox.expire()
             self._has_room.set()
@@ -110,7 +110,7 @@ class Producer:
             request = self._outbox.request()
             try:
                 # A node that is gone is noticed by the connection; a slow one would be no faster for being asked again.
-                published = await self._nodes.ask(address, QUEUES.Publish, request, self._nodes.request_timeout)
+                published = await self._nodes.ask(address, publish, request, self._nodes.request_timeout)
                 pause = self._outbox.answered(published.results)
             except LockstepError as error:
                 pause = self._outbox.failed(error)
@@ -123,13 +123,13 @@ class Producer:
             await asyncio.sleep(max(pause, backoff.pause(failures)))
 
 
-async def _leave(nodes: Nodes, farewell: Any) -> None:
+async def _leave(nodes: Nodes, method: Method, farewell: Any) -> None:
     """Free the place of a producer. If that fails, the partitions free it once they need it."""
     with contextlib.suppress(LockstepError):
-        await nodes.ask(nodes.candidates()[0], QUEUES.CloseProducer, farewell, _LEAVE_LIMIT)
+        await nodes.ask(nodes.candidates()[0], method, farewell, _LEAVE_LIMIT)
 
 
-def _leave_later(nodes: Nodes, farewell: Any) -> None:
-    task = asyncio.create_task(_leave(nodes, farewell))
+def _leave_later(nodes: Nodes, method: Method, farewell: Any) -> None:
+    task = asyncio.create_task(_leave(nodes, method, farewell))
     _leaving.add(task)
     task.add_done_callback(_leaving.discard)
