@@ -72,11 +72,10 @@ impl Encode for MetaCommand {
                 manager,
                 definition,
                 expected,
-            } => put(
-                out,
-                tag::DEFINE_QUEUE,
-                &[name, manager, definition, expected],
-            ),
+            } => {
+                let fields: [&dyn Encode; 4] = [name, manager, definition, expected];
+                put(out, tag::DEFINE_QUEUE, &fields);
+            }
             Self::DeleteQueue { queue, manager } => {
                 put(out, tag::DELETE_QUEUE, &[queue, manager]);
             }
