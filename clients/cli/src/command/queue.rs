@@ -54,7 +54,7 @@ pub(crate) async fn act(
             show::list(client, &prefix.unwrap_or_default(), limit, output).await?;
         }
         QueueAction::Consumers { name, limit } => {
-            consumers::list(client, &name, limit, output).await?
+            consumers::list(client, &name, limit, output).await?;
         }
         QueueAction::Describe { name } => show::describe(client, &name, output).await?,
         QueueAction::Peek {

@@ -127,7 +127,10 @@ async fn across_partitions(queues: &Queues, mut raw: Raw) -> anyhow::Result<()> 
     }
     ensure!(sizes.iter().all(|size| (1..=5).contains(size)), "{sizes:?}");
     ensure!(
-        seen.iter().any(|one| one.partition != seen[0].partition),
+        !seen
+            .iter()
+            .map(|one| one.partition)
+            .is_sorted_by(|one, next| one == next),
         "{seen:?}"
     );
     let mut data: Vec<_> = seen

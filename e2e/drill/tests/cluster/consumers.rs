@@ -236,19 +236,23 @@ async fn a_closed_producer_is_forgotten(mut raw: Raw) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_is_gone_frees_its_place() -> anyhow::Result<()> {
-    with_cluster(ClusterOptions::new("gone"), LIMIT, async |cluster| {
-        let (queues, raw) = connect(cluster).await?;
-        let results = tokio::join!(
-            a_standby_follows_a_stream_that_is_cut_off(&queues, raw.clone()),
-            a_standby_follows_a_caller_that_calls_no_more(&queues, raw.clone()),
-            a_cancelled_call_does_not_keep_the_next_one_waiting(&queues, raw.clone()),
-            a_caller_may_hold_any_number(&queues, raw.clone()),
-            a_closed_producer_is_forgotten(raw.clone()),
-        );
-        let results: [anyhow::Result<()>; 5] = results.into();
-        ensure!(results.iter().all(Result::is_ok), "{results:?}");
-        Ok(())
-    })
+    Box::pin(with_cluster(
+        ClusterOptions::new("gone"),
+        LIMIT,
+        async |cluster| {
+            let (queues, raw) = connect(cluster).await?;
+            let results = tokio::join!(
+                a_standby_follows_a_stream_that_is_cut_off(&queues, raw.clone()),
+                a_standby_follows_a_caller_that_calls_no_more(&queues, raw.clone()),
+                a_cancelled_call_does_not_keep_the_next_one_waiting(&queues, raw.clone()),
+                a_caller_may_hold_any_number(&queues, raw.clone()),
+                a_closed_producer_is_forgotten(raw.clone()),
+            );
+            let results: [anyhow::Result<()>; 5] = results.into();
+            ensure!(results.iter().all(Result::is_ok), "{results:?}");
+            Ok(())
+        },
+    ))
     .await
 }
 

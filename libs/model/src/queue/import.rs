@@ -83,7 +83,7 @@ impl Queues {
             match item.saved {
                 Saved::Window { of, window } => self.import_window(id, of, window),
                 Saved::Id { id: message, until } => {
-                    self.import_id(id, message, convert(until), None)
+                    self.import_id(id, message, convert(until), None);
                 }
                 Saved::IdOf {
                     id: message,

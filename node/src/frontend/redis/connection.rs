@@ -153,7 +153,7 @@ impl Link {
                 } else {
                     DEADLOCK_TIMEOUT
                 })
-                .await
+                .await;
             };
             let written = tokio::select! {
                 biased;

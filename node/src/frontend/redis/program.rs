@@ -204,10 +204,13 @@ impl Finished {
     }
 }
 
+/// The key after which each scan continues, by its namespace and cursor.
+type Cursors = Lru<(NamespaceId, u64), Arc<[u8]>>;
+
 /// Runs the programs of Redis's clients on the node that leads their shard.
 pub struct RedisInterpreter {
     scripts: Scripts,
-    cursors: Mutex<Lru<(NamespaceId, u64), Arc<[u8]>>>,
+    cursors: Mutex<Cursors>,
 }
 
 impl Default for RedisInterpreter {

@@ -233,7 +233,7 @@ async fn deliver(
         for (number, one) in moves.into_iter().zip(all) {
             match one {
                 Published::Stored(_) | Published::Duplicate | Published::DuplicateOf(_) => {
-                    stored.push(number)
+                    stored.push(number);
                 }
                 Published::Refused(QueueRefusal::TooLarge { .. }) => too_large.push(number),
                 Published::Refused(_) => is_refusing = true,

@@ -35,10 +35,10 @@ impl<'a> Options<'a> {
         while let Some(option) = args.next() {
             match word(option).as_str() {
                 "nx" if is_set && options.must_exist != Some(true) => {
-                    options.must_exist = Some(false)
+                    options.must_exist = Some(false);
                 }
                 "xx" if is_set && options.must_exist != Some(false) => {
-                    options.must_exist = Some(true)
+                    options.must_exist = Some(true);
                 }
                 "get" if is_set => options.get = true,
                 "keepttl" if is_set && options.time.is_none() => options.no_time = true,

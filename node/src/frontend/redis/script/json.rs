@@ -139,7 +139,7 @@ fn write_table(table: &Table, depth: usize, to: &mut Vec<u8>) -> mlua::Result<()
         match (key.as_string(), number_of(&key)) {
             (Some(name), _) => write_string(name, to),
             (None, Some(number)) => {
-                to.extend(format!("\"{}\"", number::general(number, 14)).bytes())
+                to.extend(format!("\"{}\"", number::general(number, 14)).bytes());
             }
             (None, None) => return refuse("a table's key must be a number or a string"),
         }
