@@ -1834,7 +1834,7 @@ spec:
                     type: array
                   issuerRef:
                     description: >-
-                      An issuer of cert-manager, which is asked for an intermediate authority.
+                      An issuer of cert-manager, which is asked for an intermediate CA.
                       Instead of `caSecretName`.
                     nullable: true
                     properties:

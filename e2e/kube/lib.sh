@@ -61,7 +61,7 @@ await() {
     shift 2
     until left=$("$@" 2>/dev/null) && [[ -z $left ]]; do
         if ((SECONDS >= limit)); then
-            printf 'waited in vain until %s; last seen: %s\n' "$what" "${left:-nothing}" >&2
+            printf 'timed out waiting until %s; last seen: %s\n' "$what" "${left:-nothing}" >&2
             return 1
         fi
         # Each look is a process or two, which what is measured has to share its processors with.

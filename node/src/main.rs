@@ -94,7 +94,7 @@ async fn serve(flags: &Flags) -> anyhow::Result<()> {
     create_private_files();
     let config = config::load(flags)?;
     let filter = EnvFilter::try_new(&config.log)
-        .with_context(|| format!("log: {:?} is no tracing filter", config.log))?;
+        .with_context(|| format!("log: {:?} is not a valid tracing filter", config.log))?;
     let filter = filter.and(Thinned::default());
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let lines = match config.log_format {

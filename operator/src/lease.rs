@@ -83,7 +83,7 @@ impl Election {
             match self.attempt().await {
                 Ok(true) => return true,
                 Ok(false) => {}
-                Err(error) => tracing::warn!(%error, "the lease cannot be looked at"),
+                Err(error) => tracing::warn!(%error, "the lease cannot be read"),
             }
             tokio::select! {
                 () = stop.cancelled() => return false,

@@ -54,7 +54,7 @@ impl Telemetry {
     /// If the filter is none, or the endpoint cannot be one.
     pub fn start(options: &Options) -> anyhow::Result<Self> {
         let filter = EnvFilter::try_new(&options.log)
-            .with_context(|| format!("{:?} is no filter of log lines", options.log))?;
+            .with_context(|| format!("{:?} is not a valid log filter", options.log))?;
         let is =
             |name, value: &str| variable(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
         let is_off = is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none");

@@ -20,7 +20,7 @@ pub struct Token(String);
 
 /// No token can be made.
 #[derive(Debug, thiserror::Error)]
-#[error("the system gives no random numbers")]
+#[error("the system's random number generator failed")]
 pub struct NoRandomness;
 
 /// 256 random bits, in hexadecimal digits.

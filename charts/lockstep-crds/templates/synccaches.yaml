@@ -100,7 +100,7 @@ spec:
                 - message: clusterRef is fixed when the cache is created
                   rule: self == oldSelf
               defaultTtl:
-                description: "How long a value lives whose writer does not say, such as `1h`: up to a year, `8760h`. Default: for ever."
+                description: "TTL of values that are written without one, such as `1h`: up to a year, `8760h`. Default: for ever."
                 nullable: true
                 pattern: ^([0-9]{1,6}(s|m|h))+$
                 type: string
@@ -124,7 +124,7 @@ spec:
                 - LRU
                 type: string
               maxSizePerShard:
-                description: "Most bytes of keys and values in each shard, such as `256Mi`. Default: as many as there is room for."
+                description: "Maximum bytes of keys and values per shard, such as `256Mi`. Default: as many as there is room for."
                 nullable: true
                 pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$
                 type: string

@@ -70,11 +70,11 @@ pub(crate) struct Args {
     )]
     pub(crate) only_endpoints: bool,
 
-    /// Use TLS, and believe nodes whose certificates are of an authority in this file
+    /// Use TLS, and trust the CA certificates in this file
     #[arg(long, global = true, help_heading = GLOBAL, env = "LOCKSTEP_CA", value_name = "FILE", value_parser = file)]
     pub(crate) ca: Option<PathBuf>,
 
-    /// Show the certificate in this file to the nodes
+    /// Authenticate with the client certificate in this file
     #[arg(long, global = true, help_heading = GLOBAL, env = "LOCKSTEP_CERT", value_name = "FILE", value_parser = file)]
     pub(crate) cert: Option<PathBuf>,
 
@@ -82,7 +82,7 @@ pub(crate) struct Args {
     #[arg(long, global = true, help_heading = GLOBAL, env = "LOCKSTEP_KEY", value_name = "FILE", value_parser = file)]
     pub(crate) cert_key: Option<PathBuf>,
 
-    /// Show the token in this file to the nodes
+    /// Authenticate with the token in this file
     #[arg(long, global = true, help_heading = GLOBAL, env = "LOCKSTEP_TOKEN_FILE", value_name = "FILE", value_parser = file)]
     pub(crate) token_file: Option<PathBuf>,
 
@@ -149,7 +149,7 @@ pub(crate) enum Action {
         #[arg(long, conflicts_with = "name")]
         prefix: Option<String>,
     },
-    /// Send and take messages, and look after queues
+    /// Publish and consume messages, and manage queues
     Queue {
         /// What to do with them
         #[command(subcommand)]
@@ -161,7 +161,7 @@ pub(crate) enum Action {
         #[command(subcommand)]
         action: TopicAction,
     },
-    /// Read and write keys that every node keeps in memory
+    /// Read and write the cache
     Cache {
         /// What to do with them
         #[command(subcommand)]
@@ -181,33 +181,33 @@ pub(crate) enum Action {
         #[command(subcommand)]
         action: NodeAction,
     },
-    /// Make certificates for nodes and clients, with an authority of your own
+    /// Create a CA, and issue certificates for nodes and clients
     Certs {
         /// What to do with them
         #[command(subcommand)]
         action: CertsAction,
     },
-    /// Say who may do what
+    /// Manage users and their permissions
     User {
         /// What to do with them
         #[command(subcommand)]
         action: UserAction,
     },
-    /// Name rules that several users share
+    /// Manage roles: permissions that several users share
     Role {
         /// What to do with them
         #[command(subcommand)]
         action: RoleAction,
     },
-    /// Make and revoke the tokens by which users are known
+    /// Create and revoke users' tokens
     Token {
         /// What to do with them
         #[command(subcommand)]
         action: TokenAction,
     },
-    /// Show who the cluster takes you for, and what you may do
+    /// Show your identity and permissions
     Whoami,
-    /// Make keys for encryption at rest, and see which the nodes use
+    /// Generate keys for encryption at rest, and show which are in use
     Encryption {
         /// What to do
         #[command(subcommand)]
@@ -231,7 +231,7 @@ pub(crate) enum Action {
         #[command(subcommand)]
         action: BackupAction,
     },
-    /// Make a new cluster from what is left after a majority was lost
+    /// Rebuild a cluster from the surviving nodes after a majority was lost
     ///
     /// Runs `lockstep-node recover`, which can read data directories, with the same arguments: on
     /// the machine where the directories are, as the user who owns them, while their nodes are
@@ -296,7 +296,7 @@ pub(crate) enum SessionAction {
         /// Its id, as listed: 16 hexadecimal digits
         #[arg(value_parser = session_id)]
         id: SessionId,
-        /// Release its locks at once, although its client may believe in them a little longer
+        /// Release its locks at once, although its client may briefly assume that it still holds them
         #[arg(long)]
         now: bool,
     },
@@ -329,13 +329,13 @@ pub(crate) enum NodeAction {
 pub(crate) struct NodeChange {
     /// The node's id or name
     pub(crate) node: String,
-    /// Refuse unless the cluster's tables are at this revision (see `status --output json`)
+    /// Refuse unless the cluster's metadata is at this revision (see `status --output json`)
     #[arg(long, value_name = "N")]
     pub(crate) expected_revision: Option<u64>,
     /// Do not wait until replicas have moved
     #[arg(long)]
     pub(crate) no_wait: bool,
-    /// Longest wait (30s, 5m, 1h)
+    /// Timeout (30s, 5m, 1h)
     #[arg(long, value_name = "SPAN", default_value = "10m", value_parser = span::parse)]
     pub(crate) timeout: Duration,
 }

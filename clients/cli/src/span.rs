@@ -19,7 +19,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         Some(0) => Err(format!("{text:?} is too short: it takes at least 1ms")),
         Some(millis) => Ok(Duration::from_millis(millis)),
         None => Err(format!(
-            "{text:?} is not a span of time: write 500ms, 10s, 2m, 1h30m or 30d"
+            "{text:?} is not a duration: write 500ms, 10s, 2m, 1h30m or 30d"
         )),
     }
 }

@@ -176,8 +176,11 @@ fn ended(started: LeaseTime) -> CacheError {
 
 /// An answer to another question.
 pub(super) fn odd_answer(answer: &Answer) -> CacheError {
-    tracing::warn!(?answer, "a node answered another question");
-    ServerError::protocol("the node answered another question than was asked").into()
+    tracing::warn!(
+        ?answer,
+        "a node sent a reply that does not match the request"
+    );
+    ServerError::protocol("the node's reply does not match the request").into()
 }
 
 /// Bytes of an operation's key and values.

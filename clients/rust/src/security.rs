@@ -56,7 +56,7 @@ pub enum SecurityError {
     },
     /// A certificate without its key, or the other way round, or without an authority.
     #[error(
-        "a client's certificate needs its key and the cluster's authority: give all three (for lockstepctl: --cert, --cert-key and --ca)"
+        "a client's certificate needs its key and the cluster's CA certificate: give all three (for lockstepctl: --cert, --cert-key and --ca)"
     )]
     Incomplete,
     /// The certificate is another key's.
@@ -172,7 +172,7 @@ impl Security {
             Some(rustls::Error::InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
             )) => format!(
-                "the node's certificate is not of the authority in {authority}: is that this cluster's?"
+                "the node's certificate is not signed by the CA in {authority}: is that this cluster's CA?"
             ),
             Some(rustls::Error::InvalidCertificate(
                 CertificateError::Expired | CertificateError::ExpiredContext { .. },
@@ -181,7 +181,7 @@ impl Security {
                 error @ CertificateError::NotValidForNameContext { .. },
             )) => format!("{error}: issue it for the address that clients use"),
             Some(rustls::Error::InvalidMessage(_)) => {
-                "the node does not speak TLS: connect without an authority, or set tls_dir there"
+                "the node does not speak TLS: connect without a CA certificate, or set tls_dir there"
                     .to_owned()
             }
             Some(_) => format!("no TLS connection: {error}"),

@@ -33,7 +33,7 @@ scenario_authority() {
     start_load_in load-rotated rotated --sessions-survive --seconds 1800 --clients 1
     quietly k delete secret rotated-ca
     quietly k annotate synccluster rotated touched=yes
-    await 1500 'the old authority is forgotten' still_trusted
+    await 1500 'the old CA is forgotten' still_trusted
     await 180 'every node has taken all three steps' steps_behind
     figure new_authority "$(since "$start")" s
     check 'authority: no violations' end_load_in load-rotated

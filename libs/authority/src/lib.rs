@@ -49,11 +49,11 @@ impl fmt::Debug for Pair {
 pub enum AuthorityError {
     /// The authority's own certificate is none.
     #[cfg(feature = "foreign")]
-    #[error("the authority's certificate cannot be read: {0}")]
+    #[error("the CA's certificate cannot be read: {0}")]
     Certificate(#[source] rcgen::Error),
     /// The authority's key is none.
     #[error(
-        "the authority's private key cannot be used: {0}; it must be PKCS #8 in PEM (`BEGIN PRIVATE KEY`)"
+        "the CA's private key cannot be used: {0}; it must be PKCS #8 in PEM (`BEGIN PRIVATE KEY`)"
     )]
     Key(#[source] rcgen::Error),
     /// A node is asked for at an address that is none.

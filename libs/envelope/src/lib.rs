@@ -70,7 +70,7 @@ pub enum KeyFileError {
 
 /// A value cannot be sealed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("nothing can be encrypted, because the system gives no random numbers")]
+#[error("nothing can be encrypted, because the system's random number generator failed")]
 pub struct SealError;
 
 /// Why a value does not open.

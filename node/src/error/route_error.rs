@@ -37,7 +37,7 @@ pub enum RouteError {
     },
     /// The leader's memory is nearly used up, and the request needs more. Nothing was done.
     #[error(
-        "the memory of the node that leads shard {shard} is nearly used up, and it takes on nothing that needs more. Locks, sessions, queued messages and cached keys all count: release, consume or delete what there is most of, or give the nodes more memory, then try again"
+        "the memory of the node that leads shard {shard} is nearly used up, and it refuses requests that need more. Locks, sessions, queued messages and cached keys all count: release, consume or delete what there is most of, or give the nodes more memory, then try again"
     )]
     MemoryLow {
         /// The shard.

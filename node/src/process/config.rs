@@ -463,9 +463,7 @@ impl Checker {
             if listen.ip().is_unspecified() {
                 self.problem(
                     key,
-                    format!(
-                        "must be set to HOST:PORT, because {listen} is no address to be reached at"
-                    ),
+                    format!("must be set to HOST:PORT, because {listen} is not a routable address"),
                 );
             }
             return listen.to_string();

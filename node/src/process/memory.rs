@@ -168,7 +168,7 @@ impl Memory {
             (false, true) => tracing::warn!(
                 used_mib,
                 limit_mib,
-                "memory low: nothing is taken on that needs more, until there are fewer locks, sessions, messages or cached keys, or the node has more memory"
+                "memory low: requests that need more are refused, until there are fewer locks, sessions, messages or cached keys, or the node has more memory"
             ),
             (true, false) => tracing::info!(used_mib, limit_mib, "there is memory again"),
             (false, false) | (true, true) => {}

@@ -97,7 +97,7 @@ impl Space {
             wake: Condvar::new(),
         };
         if free < budget.ballast && space.ballast.give_up() {
-            tracing::warn!(dir = %dir.display(), free, "hardly any disk space left: deleting the reserve");
+            tracing::warn!(dir = %dir.display(), free, "almost no disk space left: deleting the reserve");
         }
         Ok(space)
     }

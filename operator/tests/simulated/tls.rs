@@ -214,7 +214,7 @@ async fn an_authority_is_replaced_without_losing_sight_of_a_node() {
         assert_eq!(degraded(&cluster), None, "round {rounds}");
         assert_eq!(condition(&cluster, "Available").unwrap()[0], "True");
         rounds += 1;
-        assert!(rounds < 60, "the old authority is never forgotten");
+        assert!(rounds < 60, "the old CA is never forgotten");
     }
     // A tick is a minute: each of two steps waits for the one before.
     assert!(rounds > 10, "only {rounds} minutes");

@@ -17,7 +17,7 @@ pub(crate) enum UserAction {
         /// A role that it has; repeat it for each
         #[arg(long = "role", value_name = "ROLE")]
         roles: Vec<String>,
-        /// What it may do beside its roles, such as 'lock use orders/*'; repeat it for each rule
+        /// A permission in addition to its roles, such as 'lock use orders/*'; repeat it for each rule
         #[arg(long = "allow", value_name = "RULE")]
         rules: Vec<Rule>,
     },
@@ -61,11 +61,11 @@ pub(crate) enum RoleAction {
 /// What to do with tokens.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenAction {
-    /// Make a token, and write it to standard output: nobody can show it again
+    /// Create a token and print it; it cannot be shown again
     New {
-        /// Whose it is
+        /// The user's name
         user: String,
-        /// How long it is valid (30m, 30d) [default: for ever]
+        /// How long it is valid (30m, 30d) [default: forever]
         #[arg(long, value_name = "SPAN", value_parser = span::parse)]
         ttl: Option<Duration>,
         /// Add its hash to the nodes' file `tokens` instead of the cluster; this needs no quorum
@@ -74,7 +74,7 @@ pub(crate) enum TokenAction {
     },
     /// Revoke a token
     Revoke {
-        /// Whose it is
+        /// The user's name
         user: String,
         /// Its id, as `user show` lists it
         id: String,

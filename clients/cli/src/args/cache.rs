@@ -21,7 +21,7 @@ pub(crate) enum CacheAction {
         /// The key, 1 to 1024 bytes
         key: String,
     },
-    /// Give a key a value
+    /// Set the value of a key
     #[command(after_long_help = exit::HELP)]
     Put(PutOptions),
     /// Delete a key
@@ -56,7 +56,7 @@ pub(crate) enum CacheAction {
         #[command(flatten)]
         life: TtlOptions,
     },
-    /// Change how long a key lives
+    /// Change the TTL of a key
     #[command(after_long_help = exit::HELP)]
     Touch {
         /// The key's namespace
@@ -95,7 +95,7 @@ pub(crate) enum CacheAction {
         /// Only keys with this prefix [default: all]
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
-        /// End after so many events [default: never]
+        /// Stop after this many events [default: never]
         #[arg(long, value_name = "N")]
         count: Option<u64>,
     },
@@ -109,12 +109,12 @@ pub(crate) enum CacheAction {
         /// The key
         key: String,
     },
-    /// Show what the nodes' caches do, every second, until interrupted
+    /// Show each node's cache activity, every second, until interrupted
     ///
     /// HITS: reads that needed no other node. COMMITS: under load one carries many writes. RECALLS: keys that
     /// another node wanted.
     Top,
-    /// Look after namespaces: how keys are written, how long they live, how large they may be
+    /// Manage namespaces: write policy, default TTL and size limits
     Ns {
         /// What to do with them
         #[command(subcommand)]
@@ -202,7 +202,7 @@ pub(crate) struct ConditionOptions {
 /// What to do with namespaces.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NamespaceAction {
-    /// Create a namespace; if it exists with the same settings, that is fine
+    /// Create a namespace; succeeds if it exists with the same settings
     Create {
         /// Its name, 1 to 255 bytes
         name: String,
@@ -212,7 +212,7 @@ pub(crate) enum NamespaceAction {
         #[command(flatten)]
         settings: NamespaceOptions,
     },
-    /// Change settings of a namespace; what is not named stays as it is
+    /// Change settings of a namespace; the others keep their values
     Update {
         /// Its name
         name: String,
@@ -250,13 +250,13 @@ pub(crate) struct NamespaceOptions {
     /// node that acknowledged it dies [default: 100ms]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) write_back_delay: Option<Duration>,
-    /// How long a value lives whose writer does not say (500ms, 10s, 2m, 1h), or `forever` [default: forever]
+    /// TTL of values that are written without one (500ms, 10s, 2m, 1h), or `forever` [default: forever]
     #[arg(long, value_name = "SPAN", value_parser = lifetime)]
     pub(crate) default_ttl: Option<Lifetime>,
     /// Largest value, up to 16777216 [default: 1048576]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_value_bytes: Option<u32>,
-    /// Most bytes of keys and values in each shard; 0 for no limit [default: 0]
+    /// Maximum bytes of keys and values per shard; 0 for no limit [default: 0]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_bytes: Option<u64>,
     /// What happens to a write at --max-bytes [default: none]
@@ -277,10 +277,10 @@ pub(crate) struct NamespaceOptions {
     /// Its password is in this file [default: LOCKSTEP_REDIS_PASSWORD in the environment, or none]
     #[arg(long, value_name = "FILE", value_parser = file)]
     pub(crate) redis_password_file: Option<PathBuf>,
-    /// With rediss://: the server's certificate must be in this file, or be of an authority in it
+    /// With rediss://: the server's certificate must be in this file, or be signed by a CA in it
     #[arg(long, value_name = "FILE", value_parser = file)]
     pub(crate) redis_ca: Option<PathBuf>,
-    /// With rediss://: the nodes show the server the client certificate in this file
+    /// With rediss://: the client certificate that the nodes present
     #[arg(long, value_name = "FILE", value_parser = file, requires = "redis_key")]
     pub(crate) redis_cert: Option<PathBuf>,
     /// The private key of that certificate, without a passphrase

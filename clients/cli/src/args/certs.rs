@@ -7,22 +7,22 @@ use clap::{Args, Subcommand};
 /// What to do with certificates.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertsAction {
-    /// Make the authority of a new cluster: ca.crt, which everybody gets, and ca.key, which nobody gets
+    /// Create the CA of a new cluster: ca.crt, which is public, and ca.key, which is secret
     ///
-    /// Do this once, before the cluster is founded. Who has ca.key can be any node and any client.
+    /// Do this once, before the cluster is founded. Anyone with ca.key can impersonate any node or client.
     Init(Init),
-    /// Revoke a certificate: writes ca.crl beside the authority, for every node's tls_dir
+    /// Revoke a certificate: writes ca.crl into the CA's directory, for every node's tls_dir
     Revoke {
-        /// Where the authority is
+        /// The CA's directory
         dir: PathBuf,
         /// The certificate, in PEM
         certificate: PathBuf,
     },
-    /// Make a certificate for a node or a client, or a new one in its place
+    /// Issue or renew a certificate for a node or a client
     ///
     /// Writes tls.crt, tls.key and ca.crt. Nodes and clients that use the files take new ones without a restart.
     Issue(Issue),
-    /// Show whose certificates are, and until when
+    /// Show the subject and expiry of certificates
     Show {
         /// Files with certificates in PEM
         #[arg(required = true)]
@@ -33,12 +33,12 @@ pub(crate) enum CertsAction {
 /// A certificate to make.
 #[derive(Debug, Args)]
 pub(crate) struct Issue {
-    /// Where the authority is: the directory that `certs init` wrote
+    /// The CA's directory: the directory that `certs init` wrote
     pub(crate) dir: PathBuf,
     /// For the node with this name, which must be the `name` in its configuration
     #[arg(long, value_name = "NAME", required_unless_present = "client")]
     pub(crate) node: Option<String>,
-    /// For a client, whose name stands in the rights
+    /// For the client with this user name
     #[arg(long, value_name = "NAME", conflicts_with = "node")]
     pub(crate) client: Option<String>,
     /// Where clients reach the node: host names and IP addresses, separated by commas, beside localhost
@@ -52,7 +52,7 @@ pub(crate) struct Issue {
     /// How long it is valid
     #[arg(long, value_name = "N", default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     pub(crate) days: u32,
-    /// Where to write it [default: a directory of that name beside the authority]
+    /// Where to write it [default: a directory of that name in the CA's directory]
     #[arg(long, value_name = "DIR")]
     pub(crate) to: Option<PathBuf>,
 }
@@ -65,7 +65,7 @@ pub(crate) struct Init {
     /// Names the cluster in its certificates [default: random]
     #[arg(long, value_name = "ID")]
     pub(crate) cluster: Option<String>,
-    /// How long the authority is valid
+    /// How long the CA is valid
     #[arg(long, value_name = "N", default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     pub(crate) days: u32,
     /// Also set up the nodes PREFIX1, PREFIX2, ...: writes `nodes` (their tls_dir and auth_dir), and `admin` and `monitor`

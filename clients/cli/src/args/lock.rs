@@ -90,7 +90,7 @@ pub(crate) enum BarrierAction {
         /// How many parties meet, 1 to 65536; all must name the same number
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
         parties: u32,
-        /// Longest wait (500ms, 10s, 2m, 1h) [default: no limit]
+        /// Timeout (500ms, 10s, 2m, 1h) [default: no limit]
         #[arg(long, value_name = "SPAN", value_parser = span::parse)]
         timeout: Option<Duration>,
     },

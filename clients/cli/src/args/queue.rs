@@ -12,7 +12,7 @@ use crate::{exit, span};
 /// What to do with queues.
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueueAction {
-    /// Create a queue; if it exists with the same settings, paused or not, that is fine
+    /// Create a queue; succeeds if it exists with the same settings, paused or not
     Create {
         /// Its name, 1 to 255 bytes
         name: String,
@@ -23,7 +23,7 @@ pub(crate) enum QueueAction {
         #[command(flatten)]
         settings: SettingOptions,
     },
-    /// Change settings of a queue; what is not named stays as it is
+    /// Change settings of a queue; the others keep their values
     Update {
         /// Its name
         name: String,
@@ -52,13 +52,13 @@ pub(crate) enum QueueAction {
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
         limit: u32,
     },
-    /// Send messages: each line of standard input, or files
+    /// Publish messages: each line of standard input, or files
     ///
     /// Lines are text: LF or CRLF ends them, a byte order mark is dropped, and blank lines are skipped.
     /// With --null or --file, bytes are sent as they are.
     #[command(after_long_help = exit::HELP)]
     Publish(PublishOptions),
-    /// Take messages, and write them to standard output or run a command for each
+    /// Consume messages: write them to standard output, or run a command for each
     ///
     /// A message is done once it was written, or once its command has ended with exit code 0. With any
     /// other code it is delivered again: after 1s, 2s, 4s and so on, at most a minute. The command finds
@@ -66,7 +66,7 @@ pub(crate) enum QueueAction {
     /// LOCKSTEP_PARTITION, LOCKSTEP_SEQUENCE and LOCKSTEP_ATTEMPTS (failed tries before this one) in its environment.
     #[command(after_long_help = exit::HELP)]
     Consume(ConsumeOptions),
-    /// Show messages without taking them
+    /// Show messages without consuming them
     Peek {
         /// The queue's name
         name: String,
@@ -83,12 +83,12 @@ pub(crate) enum QueueAction {
         #[arg(long)]
         dead: bool,
     },
-    /// Stop deliveries; producers can go on
+    /// Pause deliveries; producers can still publish
     Pause {
         /// The queue's name
         name: String,
     },
-    /// Let deliveries go on
+    /// Resume deliveries
     Resume {
         /// The queue's name
         name: String,
@@ -107,7 +107,7 @@ pub(crate) enum QueueAction {
         #[command(flatten)]
         one: MessageAt,
     },
-    /// Give dead messages another chance
+    /// Redeliver dead letters
     ///
     /// Those of the queue go to its tail; in a dead-letter queue, each goes back to the queue that it came
     /// from, or to the one that has its name now. If there is none, the message stays and the exit code is 1.
@@ -121,7 +121,7 @@ pub(crate) enum QueueAction {
     Rm {
         /// Its name
         name: String,
-        /// Only if it holds no message, dead ones and those with consumers among them
+        /// Only if it holds no message, including dead letters and messages in flight
         #[arg(long)]
         if_empty: bool,
         /// Even if something else manages it, such as a Kubernetes object that is gone
@@ -151,14 +151,14 @@ impl MessageAt {
 /// Settings of a queue that can be changed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SettingOptions {
-    /// How long a message is leased to a consumer that does not extend the lease, 1s to 12h [default:
+    /// Visibility timeout: how long a delivery lasts unless its consumer extends it, 1s to 12h [default:
     /// the cluster's, usually 30s]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) visibility: Option<Duration>,
-    /// How often a message is tried before it is given up, 1 to 1000 or "unlimited" [default: the cluster's, usually 16]
+    /// Delivery attempts before a message becomes a dead letter, 1 to 1000 or "unlimited" [default: the cluster's, usually 16]
     #[arg(long, value_name = "N", value_parser = deliveries)]
     pub(crate) max_deliveries: Option<u32>,
-    /// The queue for messages that are given up; "" keeps them here, as dead messages [default: ""]
+    /// The dead-letter queue; "" keeps them here, as dead messages [default: ""]
     #[arg(long, value_name = "QUEUE")]
     pub(crate) dead_letter_queue: Option<String>,
     /// Serve only the first consumer of each partition [default: false]
@@ -167,10 +167,10 @@ pub(crate) struct SettingOptions {
     /// Refuse unless every node encrypts its disk [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) require_encryption: Option<bool>,
-    /// Most messages of each partition, dead ones among them; 0 for no limit [default: 0]
+    /// Maximum messages per partition, including dead letters; 0 for no limit [default: 0]
     #[arg(long, value_name = "N")]
     pub(crate) max_length: Option<u64>,
-    /// Most bytes of each partition's messages; 0 for no limit [default: 0]
+    /// Maximum bytes of messages per partition; 0 for no limit [default: 0]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_bytes: Option<u64>,
     /// What happens to a message for which there is no room [default: reject]
@@ -182,7 +182,7 @@ pub(crate) struct SettingOptions {
     /// How long the ids of messages are remembered, at most 24h [default: 5m]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) id_window: Option<Duration>,
-    /// Most messages of a partition that one consumer has at a time, 1 to 4096 [default: 4096]
+    /// Maximum unacknowledged messages per consumer and partition, 1 to 4096 [default: 4096]
     #[arg(long, value_name = "N")]
     pub(crate) max_in_flight: Option<u32>,
     /// Drop messages that have waited for so long, 1s to a year; 0s keeps them [default: 0s]
@@ -229,10 +229,10 @@ pub(crate) struct PublishOptions {
     /// A header; repeat it for more
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = header)]
     pub(crate) headers: Vec<(String, String)>,
-    /// Deliver so much later (10s, 5m, 48h) [default: at once]
+    /// Delay delivery by this long (10s, 5m, 48h) [default: at once]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) delay: Option<Duration>,
-    /// Drop what was not delivered after so long (10s, 5m, 48h); counts from now, so it must be longer than
+    /// Drop messages that are not delivered within this time (10s, 5m, 48h); counts from now, so it must be longer than
     /// --delay [default: never]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) ttl: Option<Duration>,
@@ -250,16 +250,16 @@ pub(crate) struct PublishOptions {
 pub(crate) struct ConsumeOptions {
     /// The queue's name
     pub(crate) queue: String,
-    /// Stop after so many messages [default: no limit]
+    /// Stop after this many messages [default: no limit]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) count: Option<u64>,
-    /// Stop when no message has come for so long (500ms, 10s, 2m, 1h) [default: wait for ever]
+    /// Stop when no message has arrived for this long (500ms, 10s, 2m, 1h) [default: wait forever]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) wait: Option<Duration>,
-    /// Run this command of the shell once a message, instead of writing messages
+    /// Run this shell command for each message, instead of writing it
     #[arg(long, value_name = "COMMAND", conflicts_with = "null")]
     pub(crate) exec: Option<String>,
-    /// Most messages at a time, 1 to 4096 [default: 1 with --exec, 256 without]
+    /// Maximum messages in progress, 1 to 4096 [default: 1 with --exec, 256 without]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=4_096))]
     pub(crate) concurrency: Option<u32>,
     /// End each message with a NUL byte, not with a line break

@@ -48,7 +48,7 @@ pub(crate) struct ElectRun {
 /// What all have in common.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunTerms {
-    /// Longest wait (500ms, 10s, 2m, 1h) [default: no limit]
+    /// Timeout (500ms, 10s, 2m, 1h) [default: no limit]
     #[arg(long, value_name = "SPAN", value_parser = span::parse)]
     pub(crate) timeout: Option<Duration>,
     /// Do not wait

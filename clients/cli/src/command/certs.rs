@@ -64,7 +64,7 @@ fn init(asked: &Init, output: &Output) -> Result<(), Failure> {
         written.map_err(|error| cannot_write(&path, &error))?;
     }
     let dir = dir.display();
-    output.progress(format_args!("{dir} has the authority of {realm}"));
+    output.progress(format_args!("{dir} has the CA of {realm}"));
     Ok(())
 }
 
@@ -142,7 +142,7 @@ fn revoke(dir: &Path, certificate: &Path, output: &Output) -> Result<(), Failure
         parsed.is_believed(&String::from_utf8_lossy(&issuer.pem), SystemTime::now())
     }) {
         return Err(usage(format_args!(
-            "{} is no valid certificate of this authority",
+            "{} is not a valid certificate of this CA",
             certificate.display()
         )));
     }
@@ -227,8 +227,8 @@ fn in_days(count: u32) -> SystemTime {
 
 fn random_id() -> Result<String, Failure> {
     let bytes = ring::rand::generate::<[u8; 8]>(&SystemRandom::new());
-    let bytes =
-        bytes.map_err(|_| Failure::Other("the system gives no random numbers".to_owned()))?;
+    let bytes = bytes
+        .map_err(|_| Failure::Other("the system's random number generator failed".to_owned()))?;
     Ok(format!("{:016x}", u64::from_be_bytes(bytes.expose())))
 }
 

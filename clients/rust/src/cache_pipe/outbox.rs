@@ -292,7 +292,7 @@ impl Outbox {
                 Some(answer) => self.conclude(serial, Ok(answer)),
                 // Something that a newer server says.
                 None => {
-                    let words = "the node gave no answer that is known here";
+                    let words = "the node's reply is of an unknown kind";
                     self.again(serial, Trouble::Silence(words.to_owned()), true, now);
                 }
             }

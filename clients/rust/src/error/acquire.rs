@@ -38,7 +38,7 @@ pub enum AcquireError {
     /// The wait was part of a deadlock, and was failed to break it: release what you hold, then try
     /// again. See [`crate::LockRequest::owner`] for which deadlocks are found.
     #[error(
-        "the wait for lock {lock:?} was failed to break a deadlock: {cycle}; release what you hold, then try again"
+        "the wait for lock {lock:?} was aborted to break a deadlock: {cycle}; release what you hold, then try again"
     )]
     Deadlock {
         /// The lock that was waited for.

@@ -131,7 +131,7 @@ pub enum UpgradeError {
     /// The wait was part of a deadlock, and was failed to break it: release what you hold, this
     /// lock included, then acquire it exclusively.
     #[error(
-        "the upgrade of lock {lock:?} was failed to break a deadlock: {cycle}; release the lock, then acquire it exclusively"
+        "the upgrade of lock {lock:?} was aborted to break a deadlock: {cycle}; release the lock, then acquire it exclusively"
     )]
     Deadlock {
         /// The lock.

@@ -160,7 +160,7 @@ impl ServerError {
 /// An answer that does not belong to its operation.
 pub(crate) fn unexpected(what: &str) -> ServerError {
     ServerError::protocol(format!(
-        "the server answered an operation with {what}: client and server do not fit together"
+        "the server answered an operation with {what}: client and server are incompatible"
     ))
 }
 

@@ -213,10 +213,10 @@ async fn dead_letters_are_seen_sent_back_and_dropped() -> anyhow::Result<()> {
             let files = tempfile::tempdir()?;
             let said = cluster.script(GONE, files.path()).await?;
             for words in [
-                "1 dead messages get another chance: orders\nd\n",
-                "0 dead messages get another chance: failed\n",
+                "1 dead letters are redelivered: orders\nd\n",
+                "0 dead letters are redelivered: failed\n",
                 "1 messages were dropped from failed\n",
-                "1 dead messages get another chance: failed\nb\n",
+                "1 dead letters are redelivered: failed\nb\n",
             ] {
                 ensure!(said.contains(words), "{words:?} is not in {said}");
             }

@@ -250,7 +250,7 @@ async fn only_those_who_prove_who_they_are_get_in_and_what_they_may() -> anyhow:
             foreign.key = Some(PathBuf::from(&spy).join("tls.key"));
             for (config, words) in [
                 (plain, "speaks TLS"),
-                (stranger, "not of the authority"),
+                (stranger, "not signed by the CA"),
                 (secured.config(), "did not say who you are"),
                 (unknown, "token is not known"),
             ] {
@@ -304,9 +304,9 @@ async fn certificates_are_replaced_under_a_session() -> anyhow::Result<()> {
                 secured.says(at, TAKEN, 3).await?;
             }
             // The other nodes' connections were opened with the old one's certificates.
-            secured.says(0, "are not believed any more", 1).await?;
+            secured.says(0, "are no longer trusted", 1).await?;
             let told = refusal(old.clone()).await;
-            ensure!(told.contains("not of the authority"), "{told}");
+            ensure!(told.contains("not signed by the CA"), "{told}");
             fs::write(secured.path("ca/ca.crt"), &next)?;
             Client::connect(old).await?;
             ensure!(is_alive(&session), "the session is over");

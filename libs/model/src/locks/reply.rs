@@ -124,7 +124,7 @@ pub enum LockRefusal {
     },
     /// The wait was failed to break a deadlock.
     #[error(
-        "the wait for lock {name:?} was failed to break a deadlock: {cycle}; release what you hold, then try again"
+        "the wait for lock {name:?} was aborted to break a deadlock: {cycle}; release what you hold, then try again"
     )]
     Deadlock {
         /// The one it was waiting for.

@@ -148,7 +148,9 @@ pub enum MetaRefusal {
         name: QueueName,
     },
     /// The queue to be created exists, and is another.
-    #[error("queue {name} exists and is defined otherwise: update it, or choose another name")]
+    #[error(
+        "queue {name} already exists with different settings: update it, or choose another name"
+    )]
     QueueExists {
         /// Its name.
         name: QueueName,
@@ -186,9 +188,7 @@ pub enum MetaRefusal {
         queue: QueueId,
     },
     /// Messages that are given up would come round again.
-    #[error(
-        "the dead-letter queue leads back to this queue: messages that are given up would go round for ever"
-    )]
+    #[error("the dead-letter queue leads back to this queue: dead letters would circulate forever")]
     DeadLetterCycle,
     /// Another queue's messages go to the one that is to be deleted.
     #[error("queue {name} is the dead-letter queue of {of}: give that another one first")]
@@ -205,7 +205,9 @@ pub enum MetaRefusal {
         name: NamespaceName,
     },
     /// The namespace to be created exists, and is another.
-    #[error("namespace {name} exists and is defined otherwise: update it, or choose another name")]
+    #[error(
+        "namespace {name} already exists with different settings: update it, or choose another name"
+    )]
     NamespaceExists {
         /// Its name.
         name: NamespaceName,

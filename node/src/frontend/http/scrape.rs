@@ -182,7 +182,7 @@ impl Shards {
             ),
             (
                 "deadlocks_broken",
-                "Waits of the shard that were given up to break deadlocks, so far",
+                "Waits of the shard that were aborted to break deadlocks, so far",
                 &self.deadlocks,
             ),
         ]

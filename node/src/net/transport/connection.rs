@@ -192,7 +192,7 @@ impl ConnectionSlot {
         metrics::get().connections.timed_out(self.room.policy.name);
         Poll::Ready(io::Error::new(
             io::ErrorKind::TimedOut,
-            "nothing was asked in time",
+            "no request arrived in time",
         ))
     }
 }

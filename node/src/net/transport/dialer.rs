@@ -21,7 +21,7 @@ use crate::process::config::TlsMode;
 
 /// Why a channel could not be made.
 #[derive(Debug, thiserror::Error)]
-#[error("{address:?} is no address that can be dialled: {source}")]
+#[error("{address:?} is not a valid address: {source}")]
 pub struct DialError {
     address: String,
     source: tonic::transport::Error,

@@ -299,7 +299,7 @@ async fn review(source: &Arc<Source>, stop: CancellationToken) {
         if let Ok(closed @ 1..) = reviewing.await {
             tracing::info!(
                 closed,
-                "connections are closed whose certificates are not believed any more"
+                "closing connections whose certificates are no longer trusted"
             );
         }
     }

@@ -481,7 +481,7 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
         }),
         CallReply::NotANumber { .. } => {
             let words =
-                "the key's value is no number, or the sum exceeds 64 bits: put a number first";
+                "the key's value is not an integer, or the sum exceeds 64 bits: put a number first";
             return Err(Fault::failed(Reason::NotANumber, words.to_owned()));
         }
         CallReply::WrongType => {
@@ -489,7 +489,7 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
             return Err(Fault::failed(Reason::WrongType, words.to_owned()));
         }
         CallReply::UnknownOutcome => {
-            let words = "the operation was sent before, and what became of it is not known any more: read the key, and decide anew";
+            let words = "the operation was sent before, and its outcome is no longer known: read the key, and decide anew";
             return Err(Fault::new(Code::Aborted, Reason::OutcomeForgotten, words));
         }
         CallReply::NoRoom => return Err(namespace_full()),
@@ -524,7 +524,7 @@ impl From<CallError> for Fault {
             CallError::NamespaceGone(namespace) => CacheRefusal::NamespaceGone { namespace }.into(),
             CallError::NoHome(shard) => RouteError::NoLeader { shard }.into(),
             CallError::NoRedis => {
-                let words = "only the Redis behind the namespace knows the key, and does not answer: `cache ns describe` says why; nothing was done";
+                let words = "the key is held only in the Redis behind the namespace, which does not answer: `cache ns describe` says why; nothing was done";
                 Self::unavailable(Reason::RedisUnreachable, words)
             }
             CallError::Unknown(shard) => RouteError::UnknownOutcome { shard }.into(),

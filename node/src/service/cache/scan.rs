@@ -48,7 +48,7 @@ pub async fn scan(
     let record = definitions::current(router, &request.namespace).await?;
     let record = &record.record;
     if record.definition.redis.is_some() {
-        let words = "has a Redis behind it, which alone knows all keys: list them there, with redis-cli --scan";
+        let words = "is backed by a Redis, and only that has all keys: list them there, with redis-cli --scan";
         return Err(Fault::invalid("namespace", words));
     }
     let after = token(record.namespace, &request.page_token)?;

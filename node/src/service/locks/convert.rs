@@ -139,7 +139,7 @@ pub fn lock_specs(specs: &[pb::LockSpec]) -> Result<Vec<LockSpec>, Fault> {
             {
                 return Err(Fault::invalid(
                     format!("locks[{at}].name"),
-                    format!("{name:?} is there twice; name each lock once"),
+                    format!("{name:?} appears twice; name each lock once"),
                 ));
             }
             Ok(LockSpec { name, mode })

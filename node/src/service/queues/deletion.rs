@@ -79,7 +79,7 @@ async fn delete_empty(
         Ok(0) => Ok(()),
         Ok(messages) => {
             let words = format!(
-                "queue {name} holds {messages} messages, dead ones and those with consumers among them: empty it first"
+                "queue {name} holds {messages} messages, including dead letters and messages in flight: empty it first"
             );
             let fault = Fault::failed(Reason::QueueNotEmpty, words);
             Err(fault.with("queue", name).with("messages", messages))
@@ -95,7 +95,8 @@ async fn delete_empty(
 
 /// Somebody else has found out whether the queue is empty, and it was not.
 fn raced(name: &QueueName) -> Fault {
-    let words = format!("somebody else has just looked whether queue {name} is empty: try again");
+    let words =
+        format!("queue {name} is being checked for emptiness by another request: try again");
     Fault::unavailable(Reason::QueueBeingDeleted, words).with("queue", name)
 }
 

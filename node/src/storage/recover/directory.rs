@@ -46,7 +46,7 @@ impl Directory {
         migration::finish(path)?;
         ensure!(
             path.join("db").is_dir(),
-            "{} is no data directory of a node",
+            "{} is not a node's data directory",
             path.display()
         );
         let keys = key_file.map(Keyring::read).transpose()?;

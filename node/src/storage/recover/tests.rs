@@ -455,7 +455,10 @@ async fn what_cannot_be_recovered_is_refused_and_left_as_it_is() {
     let same = directory(1, vec![]).await;
     refused("as another is", recover(&[&one, &same]).await);
     let empty = tempfile::tempdir().unwrap();
-    refused("no data directory", recover(&[&one, &empty]).await);
+    refused(
+        "not a node's data directory",
+        recover(&[&one, &empty]).await,
+    );
     {
         let _running = Storage::open(one.path()).unwrap();
         refused("in use", recover(&[&one]).await);

@@ -44,7 +44,7 @@ impl Connections {
         );
         registry.register(
             "connections_closed",
-            "Connections that this node did not want to keep: full (turned away), crowded_out (silent, and another came), timed_out (silent for too long), handshake (no TLS came about)",
+            "Connections that this node did not want to keep: full (turned away), crowded_out (silent, and another came), timed_out (silent for too long), handshake (the TLS handshake failed)",
             self.closed.clone(),
         );
         registry.register(

@@ -133,7 +133,7 @@ async fn lockstepctl(
     };
     let listener = TcpListener::bind(("127.0.0.1", 0))
         .await
-        .context("no port of this machine can be listened at")?;
+        .context("cannot listen on any local port")?;
     let endpoint = listener.local_addr()?.to_string();
     let serving = tokio::spawn(tunnel.serve(listener));
     let variables = pass.iter().flat_map(Pass::variables);

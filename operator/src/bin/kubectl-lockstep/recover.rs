@@ -239,5 +239,5 @@ async fn until<T>(
         }
     });
     let found = tokio::time::timeout(PATIENCE, looking).await;
-    found.with_context(|| format!("waited in vain until {what}"))?
+    found.with_context(|| format!("timed out waiting until {what}"))?
 }

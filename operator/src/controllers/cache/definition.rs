@@ -139,7 +139,7 @@ pub fn define(cache: &SyncCache, defaults: &CacheDefaults) -> Result<Definition,
         (
             "spec.eviction",
             eviction == Eviction::None || has_limit && spec.backing.is_none(),
-            "LRU needs spec.maxSizePerShard, and does not go with spec.backing",
+            "LRU needs spec.maxSizePerShard, and cannot be combined with spec.backing",
         ),
         (
             "spec.oneShard",

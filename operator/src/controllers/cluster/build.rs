@@ -125,7 +125,7 @@ pub struct Objects {
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     /// What is laid over the pods' template makes no template.
-    #[error("spec.podTemplate: laid over the template it makes no pod: {0}")]
+    #[error("spec.podTemplate: merged into the template, it is not a valid pod: {0}")]
     Overlay(#[from] serde_json::Error),
     /// What is laid over the pods' template takes away what the operator needs.
     #[error(
@@ -134,7 +134,7 @@ pub enum BuildError {
     Essential(String),
     /// What is laid over the pods' template has a field that pods do not have.
     #[error(
-        "spec.podTemplate{0} is no field of a pod's template: correct its spelling or its place"
+        "spec.podTemplate{0} is not a field of a pod template: correct its spelling or its place"
     )]
     Unknown(String),
 }

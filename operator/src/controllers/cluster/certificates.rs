@@ -95,7 +95,7 @@ pub struct Renewed {
 pub enum CertificateError {
     /// The Secret that the spec names is not there.
     #[error(
-        "spec.tls.caSecretName: there is no Secret {0} with tls.crt and tls.key in the cluster's namespace: create it, or leave the name out to have the operator make an authority"
+        "spec.tls.caSecretName: there is no Secret {0} with tls.crt and tls.key in the cluster's namespace: create it, or leave the name out to have the operator create a CA"
     )]
     NoAuthority(String),
     /// The given CA ends within a month.
@@ -123,7 +123,7 @@ pub enum CertificateError {
     },
     /// What the authority's key signs is not what its certificate vouches for: nobody would believe it.
     #[error(
-        "the authority's tls.crt does not vouch for the certificate of {0} that its tls.key has signed: the two must belong together, and the authority must be allowed to name the nodes' hosts"
+        "the CA's tls.crt does not verify the certificate of {0} that its tls.key has signed: the two must belong together, and the CA must be allowed to name the nodes' hosts"
     )]
     Unbelieved(String),
     /// Nothing can be issued.

@@ -366,7 +366,7 @@ fn available(valid: &Valid, observed: &Observed) -> Verdict {
         };
     }
     if ready == 0 {
-        let message = "no pod is ready, so that clients are led to none".to_owned();
+        let message = "no pod is ready, so the Service has no endpoints".to_owned();
         return Verdict {
             kind,
             status: Truth::False,

@@ -269,7 +269,7 @@ impl Checker {
             self.problem(
                 "spec.image",
                 format!(
-                    "{image:?} is no image; name one, such as registry.example.com/lockstep-node:1.0"
+                    "{image:?} is not an image; name one, such as registry.example.com/lockstep-node:1.0"
                 ),
             );
         }
@@ -318,7 +318,7 @@ impl Checker {
             Some(_) | None => {
                 self.problem(
                     "spec.storage.size",
-                    format!("{:?} is no size; write it as 10Gi", spec.storage.size),
+                    format!("{:?} is not a size; write it as 10Gi", spec.storage.size),
                 );
                 0
             }
@@ -366,20 +366,20 @@ impl Checker {
         if let Some(host) = bad.next() {
             self.problem(
                 "spec.tls.hosts",
-                format!("{host:?} is no host: write a name or an address without a port or a star, such as locks.example.com"),
+                format!("{host:?} is not a host: write a name or an address without a port or a star, such as locks.example.com"),
             );
         }
     }
 
     fn unchanged(&mut self, spec: &SyncClusterSpec, founded: &Founded, storage_bytes: u64) {
         if let Some(was) = founded.shards.filter(|was| *was != spec.shards) {
-            self.problem("spec.shards", format!("is {}, and was {was} when the cluster was created, which is for ever: set it back to {was}", spec.shards));
+            self.problem("spec.shards", format!("is {}, and was {was} when the cluster was created; it is immutable: set it back to {was}", spec.shards));
         }
         if let Some(was) = founded
             .replication_factor
             .filter(|was| *was != spec.replication_factor)
         {
-            self.problem("spec.replicationFactor", format!("is {}, and was {was} when the cluster was created, which is for ever: set it back to {was}", spec.replication_factor));
+            self.problem("spec.replicationFactor", format!("is {}, and was {was} when the cluster was created; it is immutable: set it back to {was}", spec.replication_factor));
         }
         if founded
             .encrypts
@@ -400,7 +400,7 @@ impl Checker {
                     .clone()
                     .unwrap_or_else(|| "the default class".to_owned())
             };
-            self.problem("spec.storage.storageClassName", format!("is {}, and was {1} when the cluster was created, which is for ever: set it back to {1}", named(&spec.storage.storage_class_name), named(&storage.class)));
+            self.problem("spec.storage.storageClassName", format!("is {}, and was {1} when the cluster was created; it is immutable: set it back to {1}", named(&spec.storage.storage_class_name), named(&storage.class)));
         }
         if spec.storage.autogrow.is_none()
             && storage_bytes != 0

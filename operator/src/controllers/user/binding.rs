@@ -197,7 +197,7 @@ async fn certificate(
     let authority = given.unwrap_or_else(|| authority_secret(cluster));
     let authority = secret::read(scene.client, namespace, &authority).await?;
     let authority = authority.and_then(|files| secret::pair(&files, "tls"));
-    let authority = authority.ok_or_else(|| unusable("the cluster has no authority"))?;
+    let authority = authority.ok_or_else(|| unusable("the cluster has no CA"))?;
     let realm = certificates::realm(cluster, namespace).map_err(unusable)?;
     let subject = Subject::new(realm, Role::Client, &name(user)).map_err(unusable)?;
     certificates::renew_user(

@@ -78,7 +78,7 @@ pub struct SyncCacheSpec {
     #[serde(default = "default::write_back_delay_ms")]
     #[schemars(range(min = 1, max = 10000))]
     pub write_back_delay_ms: u32,
-    /// How long a value lives whose writer does not say, such as `1h`: up to a year, `8760h`. Default: for ever.
+    /// TTL of values that are written without one, such as `1h`: up to a year, `8760h`. Default: for ever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]{1,6}(s|m|h))+$"))]
     pub default_ttl: Option<String>,
@@ -86,7 +86,7 @@ pub struct SyncCacheSpec {
     #[serde(default = "default::max_value_size")]
     #[schemars(regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|k|M)?$"))]
     pub max_value_size: String,
-    /// Most bytes of keys and values in each shard, such as `256Mi`. Default: as many as there is room for.
+    /// Maximum bytes of keys and values per shard, such as `256Mi`. Default: as many as there is room for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|k|M|G|T)?$"))]
     pub max_size_per_shard: Option<String>,

@@ -23,7 +23,7 @@ pub struct Tls {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret_name: Option<String>,
-    /// An issuer of cert-manager, which is asked for an intermediate authority. Instead of `caSecretName`.
+    /// An issuer of cert-manager, which is asked for an intermediate CA. Instead of `caSecretName`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
     /// Take finished certificates from Secrets, and issue none. Their names are this prefix followed by each pod's

@@ -140,7 +140,7 @@ impl NamespaceOptions {
             (WritePolicy::Unspecified | WritePolicy::Back | WritePolicy::Through, None) => {}
             (WritePolicy::Unspecified | WritePolicy::Back | WritePolicy::Through, Some(_)) => {
                 return Err(Failure::Usage(
-                    "--write-back-delay only goes with --write-policy back-local".to_owned(),
+                    "--write-back-delay requires --write-policy back-local".to_owned(),
                 ));
             }
         }

@@ -78,7 +78,7 @@ pub(super) async fn redrive(
             moving,
         })?,
         Format::Table => output.write(&format!(
-            "{messages} dead messages get another chance: {shown}\n"
+            "{messages} dead letters are redelivered: {shown}\n"
         ))?,
     }
     if moving > 0 {

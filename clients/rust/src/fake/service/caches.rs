@@ -176,7 +176,7 @@ impl Node {
         mut inbound: Streaming<ExecuteStreamRequest>,
     ) -> Answered<ReceiverStream<Result<ExecuteStreamResponse, Status>>> {
         let (outbound, answers) = mpsc::channel(STREAM_QUEUE);
-        let node = self.clone();
+        let node = self;
         tokio::spawn(async move {
             while let Ok(Some(request)) = inbound.message().await {
                 let request_id = request.request_id;

@@ -256,7 +256,7 @@ impl Node {
         mut inbound: Streaming<PublishStreamRequest>,
     ) -> Answered<ReceiverStream<Result<PublishStreamResponse, Status>>> {
         let (outbound, answers) = mpsc::channel(STREAM_QUEUE);
-        let node = self.clone();
+        let node = self;
         tokio::spawn(async move {
             while let Ok(Some(request)) = inbound.message().await {
                 let request_id = request.request_id;

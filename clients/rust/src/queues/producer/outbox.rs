@@ -212,7 +212,7 @@ impl Outbox {
             Some(Answer::Failure(failure)) => judge(ServerError::from_failure(failure)),
             // Something that a newer server says.
             None => Judgement::Again {
-                error: ServerError::protocol("the node gave no result that is known here"),
+                error: ServerError::protocol("the node's result is of an unknown kind"),
                 in_doubt: true,
             },
         });

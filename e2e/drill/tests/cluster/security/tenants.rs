@@ -74,7 +74,7 @@ async fn the_command_line_names_the_cause_and_what_it_did() -> anyhow::Result<()
         refused 'not known' --token-file wrong status
         refused 'who you are' --token-file '' status
         refused 'speaks TLS' --ca '' status
-        refused 'not of the authority' --ca other/ca.crt status
+        refused 'not signed by the CA' --ca other/ca.crt status
         refused 'no role' role rm nosuch
         refused QUEUE_NOT_FOUND -o json queue rm nosuch
         jq -e '.error | .reason == "QUEUE_NOT_FOUND" and .exit_code == 1' said

@@ -55,7 +55,7 @@ pub enum Unusable {
     #[error("ca.crt has something that is no certificate in PEM, or half of one")]
     NotAllAuthorities,
     /// The revocations cannot be read.
-    #[error("ca.crl is no certificate revocation list in PEM")]
+    #[error("ca.crl is not a certificate revocation list in PEM")]
     NoRevocations,
     /// Nobody, or more than one.
     #[error(

@@ -133,7 +133,7 @@ pub(in crate::net::transport) async fn outside(
     tls: OutsideTls<'_>,
 ) -> io::Result<TlsStream<TcpStream>> {
     let roots = authorities(tls.authorities);
-    let roots = roots.ok_or_else(|| io::Error::other("the authorities are no certificates"))?;
+    let roots = roots.ok_or_else(|| io::Error::other("the CA file holds no certificates"))?;
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
     let pinned = CertificateDer::pem_slice_iter(tls.authorities.as_bytes());
     let verifier = Pinning {

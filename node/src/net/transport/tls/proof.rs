@@ -102,7 +102,7 @@ impl<S> Proven<S> {
         let Some(proof) = &self.proof else {
             return Ok(());
         };
-        let words = "the other end's certificate is not believed any more";
+        let words = "the peer's certificate is no longer trusted";
         proof.order.obey(cx, words)
     }
 }

@@ -31,7 +31,7 @@ impl RedisOptions {
         let file = |option: &str, path: &Option<PathBuf>| {
             let Some(path) = path else { return Ok(None) };
             if !has_redis {
-                return Err(Failure::Usage(format!("{option} only goes with --redis")));
+                return Err(Failure::Usage(format!("{option} requires --redis")));
             }
             match read(option, path)?.trim_matches(['\r', '\n']) {
                 "" => Err(Failure::Usage(format!(

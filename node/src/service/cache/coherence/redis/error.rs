@@ -40,7 +40,7 @@ pub enum RedisError {
     },
     /// It wants another user or password.
     #[error(
-        "the Redis at {address} refuses the user or the password: give the namespace those that it knows"
+        "the Redis at {address} refuses the user or the password: update the namespace's credentials"
     )]
     Login {
         /// The server's address.

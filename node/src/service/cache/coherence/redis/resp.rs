@@ -104,7 +104,7 @@ impl Connection {
 
     async fn answer(&mut self) -> io::Result<Reply> {
         let line = self.line().await?;
-        let odd = || io::Error::other("it speaks another protocol than Redis");
+        let odd = || io::Error::other("it does not speak the Redis protocol");
         let number = |text: &str| text.parse::<i64>().map_err(|_| odd());
         if let Some(words) = line.strip_prefix('-') {
             return Ok(Reply::Refused(words.to_owned()));
