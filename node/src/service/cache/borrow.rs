@@ -34,7 +34,7 @@ const UNREAD: Duration = Duration::from_secs(5);
 
 /// A near cache's stream, at this end.
 pub(super) struct Borrower {
-    pub(super) router: Arc<NodeContext>,
+    pub(super) context: Arc<NodeContext>,
     pub(super) access: Access,
     pub(super) answers: mpsc::Sender<Result<pb::BorrowResponse, Status>>,
 }
@@ -54,7 +54,7 @@ impl Borrower {
             Ok(namespace) => namespace.record.namespace,
             Err(fault) => return self.end(Err(fault)),
         };
-        let agent = Arc::clone(&self.router.cache.agent);
+        let agent = Arc::clone(&self.context.cache.agent);
         let Some((child, news)) = agent.children.adopt() else {
             let words =
                 "this node serves too many near caches: read without one, or at another node";
@@ -112,7 +112,7 @@ impl Borrower {
     /// The namespace of a name, if the client may have a near cache of it.
     async fn admit(&self, name: &str) -> Result<Arc<Namespace>, Fault> {
         self.access.may(Verb::Read, [name])?;
-        let namespace = definitions::find(&self.router, name).await?;
+        let namespace = definitions::find(&self.context, name).await?;
         if !namespace.record.definition.near_cache {
             let words = "the namespace refuses near caches: read without one, or `cache ns update --near-cache true`";
             return Err(Fault::failed(Reason::NearCacheOff, words.to_owned()));
@@ -139,7 +139,7 @@ impl Borrower {
         let key = |field: &str, name: &[u8]| {
             CacheKey::new(namespace, name).map_err(|bad| Fault::invalid(field, bad.to_string()))
         };
-        let agent = &self.router.cache.agent;
+        let agent = &self.context.cache.agent;
         for loan in &request.returned {
             agent.take_back(child, &key("returned", &loan.key)?, LoanNumber(loan.number));
         }

@@ -29,13 +29,13 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 ///
 /// # Errors
 /// If there is none, or it is not known here and the meta shard does not answer.
-pub async fn find(router: &Arc<NodeContext>, text: &str) -> Result<Arc<Namespace>, Fault> {
-    let namespaces = &router.cache.namespaces;
+pub async fn find(context: &Arc<NodeContext>, text: &str) -> Result<Arc<Namespace>, Fault> {
+    let namespaces = &context.cache.namespaces;
     let Some(known) = namespaces.get(text) else {
-        return Box::pin(current(router, text)).await;
+        return Box::pin(current(context, text)).await;
     };
     if known.begin_check() {
-        let checked = tokio::spawn(check(Arc::clone(router), Arc::clone(&known)));
+        let checked = tokio::spawn(check(Arc::clone(context), Arc::clone(&known)));
         // Only a request starts the check, so after a quiet time the settings may be of any age.
         if known.was_idle() && timeout(CHECK_TIMEOUT, checked).await.is_ok() {
             return Ok(namespaces.get(text).unwrap_or(known));
@@ -48,17 +48,17 @@ pub async fn find(router: &Arc<NodeContext>, text: &str) -> Result<Arc<Namespace
 ///
 /// # Errors
 /// If there is none, or the meta shard does not answer.
-pub async fn current(router: &NodeContext, text: &str) -> Result<Arc<Namespace>, Fault> {
+pub async fn current(context: &NodeContext, text: &str) -> Result<Arc<Namespace>, Fault> {
     let name = NamespaceName::new(text);
     let name = name.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
-    let record = look_up(router, &name).await?;
-    Ok(router.cache.namespaces.remember(record))
+    let record = look_up(context, &name).await?;
+    Ok(context.cache.namespaces.remember(record))
 }
 
 /// Looks at a namespace again.
-async fn check(router: Arc<NodeContext>, known: Arc<Namespace>) {
-    let namespaces = &router.cache.namespaces;
-    match look_up(&router, &known.record.name).await {
+async fn check(context: Arc<NodeContext>, known: Arc<Namespace>) {
+    let namespaces = &context.cache.namespaces;
+    match look_up(&context, &known.record.name).await {
         Ok(record) => {
             namespaces.remember(record);
         }
@@ -73,9 +73,12 @@ async fn check(router: Arc<NodeContext>, known: Arc<Namespace>) {
 ///
 /// # Errors
 /// If there is no such namespace, or it does not answer.
-pub async fn look_up(router: &NodeContext, name: &NamespaceName) -> Result<NamespaceRecord, Fault> {
+pub async fn look_up(
+    context: &NodeContext,
+    name: &NamespaceName,
+) -> Result<NamespaceRecord, Fault> {
     let query = Query::Meta(MetaQuery::Namespace { name: name.clone() });
-    let answer = router.query(ShardId::META, query).await?;
+    let answer = context.query(ShardId::META, query).await?;
     let Answer::Meta(MetaAnswer::Namespace(Some(record))) = answer else {
         return Err(Fault::no_namespace(name));
     };

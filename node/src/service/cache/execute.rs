@@ -35,7 +35,7 @@ pub const MAX_OPERATIONS: usize = 1_000;
 /// # Errors
 /// If the request is malformed, or there is no such namespace.
 pub async fn execute(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     request: pb::ExecuteRequest,
     sent: BootTime,
 ) -> Result<pb::ExecuteResponse, Fault> {
@@ -44,8 +44,8 @@ pub async fn execute(
         let words = format!("must be 1 to {MAX_OPERATIONS}, not {count}");
         return Err(Fault::invalid("operations", words));
     }
-    let namespace = definitions::find(router, &request.namespace).await?;
-    let results = carry_out(router, &namespace, request.operations, "operations", sent).await?;
+    let namespace = definitions::find(context, &request.namespace).await?;
+    let results = carry_out(context, &namespace, request.operations, "operations", sent).await?;
     let results = results.into_iter().map(|result| pb::OperationResult {
         result: Some(result.unwrap_or_else(|fault| Outcome::Failure(failure(fault)))),
     });
@@ -59,20 +59,20 @@ pub async fn execute(
 /// # Errors
 /// If it is malformed, or was not carried out, as far as is known.
 pub async fn execute_one(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     namespace: &str,
     operation: pb::Operation,
 ) -> Result<Outcome, Fault> {
     let sent = now();
-    let namespace = definitions::find(router, namespace).await?;
-    let mut results = carry_out(router, &namespace, vec![operation], "", sent).await?;
+    let namespace = definitions::find(context, namespace).await?;
+    let mut results = carry_out(context, &namespace, vec![operation], "", sent).await?;
     // There is one result for each operation.
     results.pop().unwrap_or(Err(CallError::Busy.into()))
 }
 
 /// `list` is the request's field that has the operations; empty if there is one, whose fields are the request's.
 async fn carry_out(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     namespace: &Namespace,
     operations: Vec<pb::Operation>,
     list: &str,
@@ -87,7 +87,7 @@ async fn carry_out(
         checked.push(convert::operation(&field, &namespace.record, operation)?);
     }
     if operations.iter().any(needs_version_3) {
-        let (needed, present) = (ClusterVersion::V3, router.directory().version());
+        let (needed, present) = (ClusterVersion::V3, context.directory().version());
         if present < needed {
             return Err(RouteError::VersionTooLow { needed, present }.into());
         }
@@ -98,9 +98,9 @@ async fn carry_out(
         false => &latency::WRITES,
     };
     let results = if namespace.record.definition.write_policy == WritePolicy::Through {
-        through::carry_out(router, namespace, operations, checked, sent).await
+        through::carry_out(context, namespace, operations, checked, sent).await
     } else {
-        carry_out_here(router, namespace, checked, sent).await
+        carry_out_here(context, namespace, checked, sent).await
     };
     histogram.observe(began.elapsed().as_secs_f64());
     Ok(results)

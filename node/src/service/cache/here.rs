@@ -32,19 +32,19 @@ enum Placed {
 
 /// What became of each, in their order.
 pub(super) async fn carry_out_here(
-    router: &NodeContext,
+    context: &NodeContext,
     namespace: &Namespace,
     operations: Vec<(Checked, Asked)>,
     sent: BootTime,
 ) -> Vec<Result<Outcome, Fault>> {
-    let agent = &router.cache.agent;
+    let agent = &context.cache.agent;
     let writes = operations
         .iter()
         .any(|(one, _)| !one.operation.only_reads());
     // All have their places before the first is carried out: else it would be committed alone, and the rest after it.
     let placed: Vec<_> = operations
         .into_iter()
-        .map(|(checked, asked)| (place(router, namespace, checked, sent), asked))
+        .map(|(checked, asked)| (place(context, namespace, checked, sent), asked))
         .collect();
     if writes && namespace.policy() == Policy::Durable {
         // Requests that have already arrived join the same commit.
@@ -66,7 +66,7 @@ pub(super) async fn carry_out_here(
 
 /// Brings the lines of keys here. They may be recalled at any time.
 pub(super) async fn fetch(
-    router: &NodeContext,
+    context: &NodeContext,
     namespace: &Namespace,
     keys: &[CacheKey],
 ) -> Result<(), CallError> {
@@ -77,8 +77,8 @@ pub(super) async fn fetch(
             identity: None,
             operation: Operation::Get,
         };
-        if let Placed::Enqueued(pending) = place(router, namespace, get, sent)? {
-            router.cache.agent.start([&pending]);
+        if let Placed::Enqueued(pending) = place(context, namespace, get, sent)? {
+            context.cache.agent.start([&pending]);
             misses.push(pending.wait());
         }
     }
@@ -86,7 +86,7 @@ pub(super) async fn fetch(
 }
 
 fn place(
-    router: &NodeContext,
+    context: &NodeContext,
     namespace: &Namespace,
     checked: Checked,
     sent: BootTime,
@@ -96,7 +96,7 @@ fn place(
         identity,
         operation,
     } = checked;
-    let agent = &router.cache.agent;
+    let agent = &context.cache.agent;
     let used = namespace.evicts().then(|| key.clone());
     let note_use = || used.inspect(|key| agent.note_use(key.namespace(), key.name()));
     if operation.only_reads()
@@ -106,7 +106,7 @@ fn place(
         return Ok(Placed::Hit(CallReply::Value { value, version }));
     }
     let pending = agent.enqueue(agent::Asked {
-        shard: router
+        shard: context
             .directory()
             .shard_of_cache_key(&key, namespace.record.definition.one_shard),
         key,

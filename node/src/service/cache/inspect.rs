@@ -28,20 +28,20 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// # Errors
 /// If its shard does not answer.
 pub async fn inspect(
-    router: &NodeContext,
+    context: &NodeContext,
     key: CacheKey,
     one_shard: bool,
 ) -> Result<pb::InspectResponse, Fault> {
-    let directory = router.directory();
+    let directory = context.directory();
     let shard = directory.shard_of_cache_key(&key, one_shard);
     let get = Query::Cache(CacheQuery::Get { key: key.clone() });
-    let Answer::Cache(CacheAnswer::Key(view)) = router.query(shard, get).await? else {
+    let Answer::Cache(CacheAnswer::Key(view)) = context.query(shard, get).await? else {
         return Ok(pb::InspectResponse::default());
     };
     let nodes = directory.nodes();
     let key = &key;
     let looks = nodes.iter().map(|node| async move {
-        let seen = look(router, node, key).await?;
+        let seen = look(context, node, key).await?;
         Some((node, seen))
     });
     let seen: Vec<_> = join_all(looks).await.into_iter().flatten().collect();
@@ -68,16 +68,16 @@ pub async fn inspect(
 }
 
 async fn look(
-    router: &NodeContext,
+    context: &NodeContext,
     node: &NodeRecord,
     key: &CacheKey,
 ) -> Option<wire::InspectCacheLineResponse> {
-    if node.node == router.directory().me {
-        return Some(look_here(router, key));
+    if node.node == context.directory().me {
+        return Some(look_here(context, key));
     }
-    let peer = router.peers().get(node.node, &node.peer_address).ok()?;
+    let peer = context.peers().get(node.node, &node.peer_address).ok()?;
     let request = wire::InspectCacheLineRequest {
-        to: Some(router.peers().addressee(node.node, ShardId::META)),
+        to: Some(context.peers().addressee(node.node, ShardId::META)),
         namespace_id: key.namespace().0,
         key: bytes::Bytes::copy_from_slice(key.name()),
     };
@@ -90,10 +90,10 @@ async fn look(
 
 /// What this node has of a key.
 #[must_use]
-pub fn look_here(router: &NodeContext, key: &CacheKey) -> wire::InspectCacheLineResponse {
-    let (state, version) = router.cache.agent.inspect(key);
+pub fn look_here(context: &NodeContext, key: &CacheKey) -> wire::InspectCacheLineResponse {
+    let (state, version) = context.cache.agent.inspect(key);
     // Only the home of the key's shard knows of it.
-    let homes = router.cache.homes.all().into_iter();
+    let homes = context.cache.homes.all().into_iter();
     let holders = homes.flat_map(|home| home.holders(key)).map(|holder| {
         let state = match holder.mode {
             Mode::Shared => pb::LineState::Shared,
@@ -109,16 +109,16 @@ pub fn look_here(router: &NodeContext, key: &CacheKey) -> wire::InspectCacheLine
         state: convert::state(state).into(),
         version: version.map(convert::version),
         holders: holders.collect(),
-        redis_failure: super::redis::failure_here(router, key.namespace()),
+        redis_failure: super::redis::failure_here(context, key.namespace()),
     }
 }
 
 /// What this node has, and what it has done since it was started.
 #[must_use]
-pub fn activity(router: &NodeContext, counters_only: bool) -> pb::GetActivityResponse {
-    let directory = router.directory();
+pub fn activity(context: &NodeContext, counters_only: bool) -> pb::GetActivityResponse {
+    let directory = context.directory();
     let node = directory.node(directory.me);
-    let agent = &router.cache.agent;
+    let agent = &context.cache.agent;
     let holding = if counters_only {
         agent.holding_without_lines()
     } else {

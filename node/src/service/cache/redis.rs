@@ -116,7 +116,7 @@ fn text(name: &str, text: String) -> Result<Text, Fault> {
 
 /// Whether a Redis can be read and written now, and why not: as this node finds it, and as the shards' leaders do.
 pub(super) async fn status(
-    router: &NodeContext,
+    context: &NodeContext,
     namespace: NamespaceId,
     redis: &Redis,
 ) -> pb::RedisStatus {
@@ -125,12 +125,12 @@ pub(super) async fn status(
         session.check_reading().await?;
         session.check_writing().await
     };
-    let directory = router.directory();
+    let directory = context.directory();
     let leaders = directory
         .data_shards()
         .filter_map(|shard| directory.leader(shard));
     let leaders = leaders.collect::<BTreeSet<_>>().into_iter();
-    let asked = leaders.map(|leader| failure_at(router, leader, namespace));
+    let asked = leaders.map(|leader| failure_at(context, leader, namespace));
     let (own, others) = tokio::join!(own, join_all(asked));
     let own = own.err().map(|error| failure(error.into()));
     pb::RedisStatus {
@@ -140,17 +140,17 @@ pub(super) async fn status(
 }
 
 async fn failure_at(
-    router: &NodeContext,
+    context: &NodeContext,
     node: NodeId,
     namespace: NamespaceId,
 ) -> Option<pb::Failure> {
-    let record = router.directory().node(node)?;
-    let mut found = if node == router.directory().me {
-        failure_here(router, namespace)?
+    let record = context.directory().node(node)?;
+    let mut found = if node == context.directory().me {
+        failure_here(context, namespace)?
     } else {
-        let peer = router.peers().get(node, &record.peer_address).ok()?;
+        let peer = context.peers().get(node, &record.peer_address).ok()?;
         let request = wire::InspectCacheLineRequest {
-            to: Some(router.peers().addressee(node, ShardId::META)),
+            to: Some(context.peers().addressee(node, ShardId::META)),
             namespace_id: namespace.0,
             // Any key of the namespace will do.
             key: bytes::Bytes::from_static(b"-"),
@@ -163,8 +163,8 @@ async fn failure_at(
 }
 
 /// Why a shard that is led here cannot use the Redis behind a namespace.
-pub(super) fn failure_here(router: &NodeContext, namespace: NamespaceId) -> Option<pb::Failure> {
-    let homes = router.cache.homes.all();
+pub(super) fn failure_here(context: &NodeContext, namespace: NamespaceId) -> Option<pb::Failure> {
+    let homes = context.cache.homes.all();
     let found = homes.iter().find_map(|home| home.redis_failure(namespace));
     found.map(failure)
 }

@@ -49,21 +49,21 @@ impl Leases {
     /// `patience` until they can give them.
     pub(super) async fn renew(
         &self,
-        router: &NodeContext,
+        context: &NodeContext,
         shards: &[ShardId],
         renewals: &[Renewal],
         patience: Duration,
     ) -> Option<Vec<Renewed>> {
-        let agent = router.cache.agent.id;
+        let agent = context.cache.agent.id;
         // A name may stand for another namespace by now, while lines of the one that was deleted are still here.
-        let mut known = router.cache.agent.namespaces();
-        known.extend(router.cache.namespaces.ids());
+        let mut known = context.cache.agent.namespaces();
+        known.extend(context.cache.namespaces.ids());
         let known: Vec<_> = known.into_iter().collect();
         let asked = async {
             match self {
                 Self::Here => {
                     let answers = shards.iter().zip(renewals).map(|(shard, renewal)| {
-                        renew_here(router, agent, *shard, *renewal, patience, &known)
+                        renew_here(context, agent, *shard, *renewal, patience, &known)
                     });
                     Some(join_all(answers).await)
                 }
@@ -79,7 +79,7 @@ impl Leases {
                         leases: leases.collect(),
                         patience_ms: u64::try_from(patience.as_millis()).unwrap_or_default(),
                         namespaces: known.iter().map(|namespace| namespace.0).collect(),
-                        ..to(router, *node)
+                        ..to(context, *node)
                     };
                     let answer = client.clone().renew_cache_leases(request).await.ok()?;
                     Some(answer.into_inner().answers.into_iter().map(heard).collect())
@@ -92,15 +92,15 @@ impl Leases {
     /// Hands the homes the agent's reports. Their answers; none if they do not answer.
     pub(super) async fn report(
         &self,
-        router: &NodeContext,
+        context: &NodeContext,
         reports: Vec<pb::CacheReport>,
     ) -> Option<Vec<pb::CacheCredit>> {
         match self {
-            Self::Here => Some(reporting::serve(router, router.cache.agent.id, &reports)),
+            Self::Here => Some(reporting::serve(context, context.cache.agent.id, &reports)),
             Self::There { node, client } => {
                 let request = pb::RenewCacheLeasesRequest {
                     reports,
-                    ..to(router, *node)
+                    ..to(context, *node)
                 };
                 let mut client = client.clone();
                 let answer = timeout(ANSWER_TIMEOUT, client.renew_cache_leases(request)).await;
@@ -111,10 +111,10 @@ impl Leases {
 }
 
 /// An empty request of this node's agent to the homes on a node.
-fn to(router: &NodeContext, node: NodeId) -> pb::RenewCacheLeasesRequest {
-    let agent = router.cache.agent.id;
+fn to(context: &NodeContext, node: NodeId) -> pb::RenewCacheLeasesRequest {
+    let agent = context.cache.agent.id;
     pb::RenewCacheLeasesRequest {
-        to: Some(router.peers().addressee(node, ShardId::META)),
+        to: Some(context.peers().addressee(node, ShardId::META)),
         agent: Some(pb::CacheAgent {
             node_id: agent.node.0,
             incarnation: agent.incarnation,
@@ -124,15 +124,15 @@ fn to(router: &NodeContext, node: NodeId) -> pb::RenewCacheLeasesRequest {
 }
 
 /// Tells all homes that this node's agent uses nothing any more: it has stopped, and no later home waits for it.
-pub async fn leave(router: &NodeContext) {
+pub async fn leave(context: &NodeContext) {
     let mut homes: BTreeMap<NodeId, Vec<pb::CacheLease>> = BTreeMap::new();
-    for lease in router
+    for lease in context
         .cache
         .agent
         .leases()
         .filter(|lease| lease.is_wanted())
     {
-        let Some(leader) = router.directory().leader(lease.shard) else {
+        let Some(leader) = context.directory().leader(lease.shard) else {
             continue;
         };
         homes.entry(leader).or_default().push(pb::CacheLease {
@@ -141,12 +141,12 @@ pub async fn leave(router: &NodeContext) {
         });
     }
     let told = homes.into_iter().map(|(node, leases)| async move {
-        let address = router.directory().node(node)?.peer_address;
-        let mut client = router.peers().apart(node, &address).ok()?;
+        let address = context.directory().node(node)?.peer_address;
+        let mut client = context.peers().apart(node, &address).ok()?;
         let request = pb::RenewCacheLeasesRequest {
             leases,
             leaves: true,
-            ..to(router, node)
+            ..to(context, node)
         };
         client.renew_cache_leases(request).await.ok()
     });
@@ -156,14 +156,14 @@ pub async fn leave(router: &NodeContext) {
 
 /// Asks the home of a shard on this node.
 async fn renew_here(
-    router: &NodeContext,
+    context: &NodeContext,
     agent: AgentId,
     shard: ShardId,
     renewal: Renewal,
     patience: Duration,
     known: &[NamespaceId],
 ) -> Renewed {
-    match router.cache.homes.get(shard) {
+    match context.cache.homes.get(shard) {
         Some(home) => home.renew(agent, renewal, patience, known).await,
         None => Renewed::default(),
     }
@@ -174,13 +174,13 @@ async fn renew_here(
 /// # Errors
 /// If it does not say who it is.
 pub async fn serve(
-    router: &NodeContext,
+    context: &NodeContext,
     request: pb::RenewCacheLeasesRequest,
 ) -> Result<pb::RenewCacheLeasesResponse, Status> {
     let agent = agent_of(request.agent)?;
     if request.leaves {
         let shards = request.leases.iter().map(|lease| ShardId(lease.shard));
-        let homes = shards.filter_map(|shard| router.cache.homes.get(shard));
+        let homes = shards.filter_map(|shard| context.cache.homes.get(shard));
         homes.for_each(|home| home.dismiss(agent));
         return Ok(pb::RenewCacheLeasesResponse::default());
     }
@@ -194,12 +194,12 @@ pub async fn serve(
             sent: BootTime(lease.sent),
         };
         let shard = ShardId(lease.shard);
-        renew_here(router, agent, shard, renewal, patience, &known)
+        renew_here(context, agent, shard, renewal, patience, &known)
     });
     let answers = join_all(answers).await.into_iter().map(told);
     Ok(pb::RenewCacheLeasesResponse {
         answers: answers.collect(),
-        credits: reporting::serve(router, agent, &request.reports),
+        credits: reporting::serve(context, agent, &request.reports),
     })
 }
 

@@ -24,18 +24,18 @@ const RETRY: Duration = Duration::from_millis(2);
 
 /// Reports to the homes on a node, for as long as it is polled. `send` gives their answer; none if there is none.
 pub(super) async fn keep_reporting<F>(
-    router: &NodeContext,
+    context: &NodeContext,
     node: NodeId,
     send: impl Fn(Vec<pb::CacheReport>) -> F,
 ) -> Infallible
 where
     F: Future<Output = Option<Vec<pb::CacheCredit>>>,
 {
-    let agent = &router.cache.agent;
+    let agent = &context.cache.agent;
     let mut next = Instant::now();
     loop {
         let due = agent.reports_due.notified();
-        let is_there = |lease: &&Lease| router.directory().leader(lease.shard) == Some(node);
+        let is_there = |lease: &&Lease| context.directory().leader(lease.shard) == Some(node);
         let leases = agent.leases().filter(|lease| lease.is_wanted());
         let leases: Vec<_> = leases.filter(is_there).collect();
         if Instant::now() < next && !leases.iter().any(|lease| lease.reports.is_urgent()) {
@@ -110,13 +110,13 @@ fn to_wire(shard: ShardId, used: &[CacheKey], credit: &[(NamespaceId, Report)]) 
 
 /// Has the homes on this node answer an agent's reports: one answer for each quota, in order.
 pub(super) fn serve(
-    router: &NodeContext,
+    context: &NodeContext,
     agent: AgentId,
     reports: &[pb::CacheReport],
 ) -> Vec<pb::CacheCredit> {
     let mut answers = Vec::new();
     for report in reports {
-        let home = router.cache.homes.get(ShardId(report.shard));
+        let home = context.cache.homes.get(ShardId(report.shard));
         // First, so that what was just read is no victim of these writes.
         if let Some(home) = &home {
             let used = report.used.iter();

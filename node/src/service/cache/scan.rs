@@ -40,12 +40,12 @@ const MAX_TRIES: usize = 10;
 /// # Errors
 /// If the request is malformed, or a shard does not answer.
 pub async fn scan(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     request: pb::ScanRequest,
 ) -> Result<pb::ScanResponse, Fault> {
     let limit = convert::page_size(request.page_size)?;
     check_prefix(&request.prefix)?;
-    let record = definitions::current(router, &request.namespace).await?;
+    let record = definitions::current(context, &request.namespace).await?;
     let record = &record.record;
     if record.definition.redis.is_some() {
         let words = "is backed by a Redis, and only that has all keys: list them there, with redis-cli --scan";
@@ -54,11 +54,11 @@ pub async fn scan(
     let after = token(record.namespace, &request.page_token)?;
     match record.definition.write_policy {
         _ if after.is_some() => {}
-        WritePolicy::BackLocal(delay) => write_back(router, record.namespace, delay).await?,
+        WritePolicy::BackLocal(delay) => write_back(context, record.namespace, delay).await?,
         // It may have been `back-local` until a moment ago, and still be for other nodes.
         WritePolicy::Back | WritePolicy::Through => {
             let _silent_node =
-                timeout(BRIEF_WAIT, write_back(router, record.namespace, Millis(0))).await;
+                timeout(BRIEF_WAIT, write_back(context, record.namespace, Millis(0))).await;
         }
     }
     let query = Query::Cache(CacheQuery::Scan {
@@ -67,10 +67,10 @@ pub async fn scan(
         after,
         limit,
     });
-    let page = read(router, record, query, limit).await?;
+    let page = read(context, record, query, limit).await?;
     let mut values = Vec::with_capacity(page.rows.len());
     for row in &page.rows {
-        values.push(entry(router, row, request.keys_only).boxed());
+        values.push(entry(context, row, request.keys_only).boxed());
     }
     let mut values = stream::iter(values).buffered(reads_at_once(&page.rows));
     let (mut entries, mut bytes, mut last) = (Vec::new(), 0, None);
@@ -107,8 +107,8 @@ pub(super) fn check_prefix(prefix: &[u8]) -> Result<(), Fault> {
 pub(super) type Row = ((CacheKey, KeyView), (ShardId, ShardTime));
 
 /// The shards that may have keys of a namespace.
-pub(super) fn shards(router: &NodeContext, record: &NamespaceRecord) -> Vec<ShardId> {
-    let directory = router.directory();
+pub(super) fn shards(context: &NodeContext, record: &NamespaceRecord) -> Vec<ShardId> {
+    let directory = context.directory();
     match record.definition.one_shard {
         true => vec![directory.shard_of_namespace(record.namespace)],
         false => directory.data_shards().collect(),
@@ -116,15 +116,15 @@ pub(super) fn shards(router: &NodeContext, record: &NamespaceRecord) -> Vec<Shar
 }
 
 pub(super) async fn read(
-    router: &NodeContext,
+    context: &NodeContext,
     record: &NamespaceRecord,
     query: Query,
     limit: u32,
 ) -> Result<Merged, Fault> {
-    let shards = shards(router, record).into_iter();
+    let shards = shards(context, record).into_iter();
     let asked = shards.map(|shard| {
         let query = query.clone();
-        async move { (shard, router.query(shard, query).await) }
+        async move { (shard, context.query(shard, query).await) }
     });
     let mut all: Vec<Row> = Vec::new();
     // Beyond the end of a shard's page, some of its keys are missing.
@@ -158,7 +158,7 @@ pub(super) struct Merged {
 
 /// A key as clients see it; none if it has no value any more.
 pub(super) async fn entry(
-    router: &NodeContext,
+    context: &NodeContext,
     row: &Row,
     keys_only: bool,
 ) -> Result<Option<pb::KeyValue>, Fault> {
@@ -172,7 +172,7 @@ pub(super) async fn entry(
         let is_hash = view.kind == Kind::Hash;
         let value = match keys_only || is_hash {
             true => Some(bytes::Bytes::new()),
-            false => router.read_body(*shard, &body).await?,
+            false => context.read_body(*shard, &body).await?,
         };
         if let Some(value) = value {
             return Ok(Some(pb::KeyValue {
@@ -186,7 +186,7 @@ pub(super) async fn entry(
         }
         // It was replaced meanwhile.
         let get = Query::Cache(CacheQuery::Get { key: key.clone() });
-        if let Answer::Cache(CacheAnswer::Key(present)) = router.query(*shard, get).await? {
+        if let Answer::Cache(CacheAnswer::Key(present)) = context.query(*shard, get).await? {
             view = present;
         }
     }
@@ -197,25 +197,25 @@ pub(super) async fn entry(
 /// Has all agents commit what they have acknowledged. One that does not answer does so by itself within the `delay`, or
 /// has lost it.
 pub(crate) async fn write_back(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     namespace: NamespaceId,
     delay: Millis,
 ) -> Result<(), Fault> {
     let committed = Instant::now() + (Duration::from_millis(delay.0) + COMMIT_TIME).min(MAX_WAIT);
-    let directory = router.directory();
+    let directory = context.directory();
     let nodes = directory.nodes().into_iter();
     let others = nodes.filter(|node| node.node != directory.me);
     let told = others.map(|node| async move {
         let request = wire::WriteCacheBackRequest {
-            to: Some(router.peers().addressee(node.node, ShardId::META)),
+            to: Some(context.peers().addressee(node.node, ShardId::META)),
             namespace_id: namespace.0,
         };
-        let Ok(peer) = router.peers().get(node.node, &node.peer_address) else {
+        let Ok(peer) = context.peers().get(node.node, &node.peer_address) else {
             return false;
         };
         peer.client().write_cache_back(request).await.is_ok()
     });
-    router.cache.agent.write_back(Some(namespace)).await?;
+    context.cache.agent.write_back(Some(namespace)).await?;
     if join_all(told).await.contains(&false) {
         sleep_until(committed).await;
     }

@@ -89,14 +89,14 @@ impl CacheServer {
             let words = format!("must have at most {MAX_MANAGER_BYTES} bytes");
             return Err(Fault::invalid("manager", words));
         }
-        let router = self.entry.context()?;
+        let context = self.entry.context()?;
         let redis = settings
             .as_ref()
             .and_then(|settings| settings.redis.clone());
         let eviction = settings.as_ref().map_or(0, |settings| settings.eviction);
         let mut definition = convert::definition(settings, self.write_policy)?;
         let present = match expected {
-            Some(_) => Some(definitions::look_up(&router, &name).await?.definition),
+            Some(_) => Some(definitions::look_up(&context, &name).await?.definition),
             None => None,
         };
         definition.redis = redis::settings(&name, redis, present.as_ref())?;
@@ -111,7 +111,7 @@ impl CacheServer {
             definition: definition.clone(),
             expected,
         };
-        let (namespace, revision) = changed(router.command(ShardId::META, command.into()).await?)?;
+        let (namespace, revision) = changed(context.command(ShardId::META, command.into()).await?)?;
         let record = NamespaceRecord {
             namespace,
             name,
@@ -119,9 +119,9 @@ impl CacheServer {
             manager,
             definition,
         };
-        tell(&router, namespace, Some(record.clone())).await;
+        tell(&context, namespace, Some(record.clone())).await;
         let wire = convert::namespace(&record);
-        let known = router.cache.namespaces.remember(record);
+        let known = context.cache.namespaces.remember(record);
         if present.is_some_and(|it| it.max_bytes > known.record.definition.max_bytes) {
             // By then other nodes have heard that they need credit, and what they had under the old limit has lapsed.
             sleep(Duration::from_millis(2 * RENEWAL.0)).await;
@@ -146,9 +146,9 @@ impl CacheServer {
 }
 
 /// Tells the shards of a namespace. If one does not answer, the meta shard's leader tells it again.
-async fn tell(router: &NodeContext, namespace: NamespaceId, record: Option<NamespaceRecord>) {
+async fn tell(context: &NodeContext, namespace: NamespaceId, record: Option<NamespaceRecord>) {
     let change = UntoldNamespace { namespace, record };
-    if let Err(fault) = change.tell(router).await {
+    if let Err(fault) = change.tell(context).await {
         tracing::debug!(%namespace, fault.message, "not every shard knows of a namespace yet");
     }
 }
@@ -207,17 +207,17 @@ impl CacheServer {
         request: pb::DeleteNamespaceRequest,
     ) -> Result<pb::DeleteNamespaceResponse, Fault> {
         let name = namespace_name("name", &request.name)?;
-        let router = self.entry.context()?;
-        let found = definitions::look_up(&router, &name).await;
+        let context = self.entry.context()?;
+        let found = definitions::look_up(&context, &name).await;
         let namespace = found.map_err(Fault::of_deletion)?.namespace;
         let manager = request.manager;
         let command = MetaCommand::DeleteNamespace { namespace, manager };
-        let reply = router.command(ShardId::META, command.into()).await;
+        let reply = context.command(ShardId::META, command.into()).await;
         changed(reply?)?;
-        router.cache.namespaces.forget(&name);
-        tell(&router, namespace, None).await;
+        context.cache.namespaces.forget(&name);
+        tell(&context, namespace, None).await;
         // Whoever has a lease then has heard of it. So no node shows an old key in a new namespace of the same name.
-        let lease = Timing::surely(router.cache.agent.timing.agent_lease);
+        let lease = Timing::surely(context.cache.agent.timing.agent_lease);
         sleep(Duration::from_millis(lease.0)).await;
         Ok(pb::DeleteNamespaceResponse {})
     }
@@ -228,15 +228,15 @@ impl CacheServer {
         request: pb::GetNamespaceRequest,
     ) -> Result<pb::GetNamespaceResponse, Fault> {
         let name = namespace_name("name", &request.name)?;
-        let router = self.entry.context()?;
-        let record = definitions::look_up(&router, &name).await?;
+        let context = self.entry.context()?;
+        let record = definitions::look_up(&context, &name).await?;
         let namespace = record.namespace;
         let describe = Query::Cache(CacheQuery::Describe { namespace });
-        let shards = router.directory().data_shards();
-        let views = shards.map(|shard| router.query(shard, describe.clone()));
+        let shards = context.directory().data_shards();
+        let views = shards.map(|shard| context.query(shard, describe.clone()));
         let (mut keys, mut bytes) = (0, 0);
         let mut redis = match &record.definition.redis {
-            Some(redis) => Some(redis::status(&router, namespace, redis).await),
+            Some(redis) => Some(redis::status(&context, namespace, redis).await),
             None => None,
         };
         for view in join_all(views).await {
@@ -268,9 +268,9 @@ impl CacheServer {
             "" => None,
             token => Some(namespace_name("page_token", token)?),
         };
-        let router = self.entry.context()?;
+        let context = self.entry.context()?;
         let query = Query::Meta(MetaQuery::Namespaces { after, limit });
-        let answer = router.query(ShardId::META, query).await;
+        let answer = context.query(ShardId::META, query).await;
         let Answer::Meta(MetaAnswer::Namespaces(page)) = answer? else {
             return Ok(pb::ListNamespacesResponse::default());
         };
@@ -287,9 +287,9 @@ impl CacheServer {
         _: &Call,
         request: pb::GetRequest,
     ) -> Result<pb::GetResponse, Fault> {
-        let router = self.entry.context()?;
-        let cache = &router.cache;
-        let namespace = definitions::find(&router, &request.namespace).await?;
+        let context = self.entry.context()?;
+        let cache = &context.cache;
+        let namespace = definitions::find(&context, &request.namespace).await?;
         let began = Instant::now();
         if let Some((value, version)) = cache.agent.hit(namespace.record.namespace, &request.key)
             && !convert::is_hash(value.as_ref())
@@ -382,9 +382,9 @@ impl CacheServer {
         request: pb::ExecuteRequest,
     ) -> Result<pb::ExecuteResponse, Fault> {
         let access = call.access();
-        let router = self.entry.context()?;
+        let context = self.entry.context()?;
         may_execute(access, &request)?;
-        let executed = execute(&router, request, now()).await?;
+        let executed = execute(&context, request, now()).await?;
         Ok(executed)
     }
 
@@ -403,11 +403,11 @@ impl CacheServer {
     ) -> Result<ReceiverStream<Result<pb::ExecuteStreamResponse, Status>>, Fault> {
         let opened = now();
         let access = call.access().clone();
-        let router = self.entry.context()?;
+        let context = self.entry.context()?;
         let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
         let stop = self.stop.clone();
         let requests = request;
-        let serving = execute_all(router, access, opened, requests, answers, stop);
+        let serving = execute_all(context, access, opened, requests, answers, stop);
         tokio::spawn(serving);
         Ok(ReceiverStream::new(outgoing))
     }
@@ -420,7 +420,7 @@ impl CacheServer {
         let (answers, outgoing) = mpsc::channel(MESSAGES_AHEAD);
         let borrower = Borrower {
             access: call.access().clone(),
-            router: self.entry.context()?,
+            context: self.entry.context()?,
             answers,
         };
         tokio::spawn(borrower.serve(request, self.stop.clone()));
@@ -432,8 +432,8 @@ impl CacheServer {
         _: &Call,
         request: pb::ScanRequest,
     ) -> Result<pb::ScanResponse, Fault> {
-        let router = self.entry.context()?;
-        scan(&router, request).await
+        let context = self.entry.context()?;
+        scan(&context, request).await
     }
 
     pub(super) async fn watch(
@@ -455,10 +455,10 @@ impl CacheServer {
         _: &Call,
         request: pb::InspectRequest,
     ) -> Result<pb::InspectResponse, Fault> {
-        let router = self.entry.context()?;
-        let namespace = definitions::current(&router, &request.namespace).await?;
+        let context = self.entry.context()?;
+        let namespace = definitions::current(&context, &request.namespace).await?;
         let key = convert::key("", namespace.record.namespace, &request.key)?;
-        inspect(&router, key, namespace.record.definition.one_shard).await
+        inspect(&context, key, namespace.record.definition.one_shard).await
     }
 
     pub(super) async fn get_activity(
@@ -491,7 +491,7 @@ fn sent_at(opened: BootTime, sent_ms: Option<u64>) -> BootTime {
 /// Serves a stream to its end: requests are carried out side by side, and answered as they are done. When its client is
 /// gone, what still waits is given up, because the client sends it again to another node.
 async fn execute_all(
-    router: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     access: Access,
     opened: BootTime,
     mut requests: Streaming<pb::ExecuteStreamRequest>,
@@ -509,13 +509,13 @@ async fn execute_all(
                     open = false;
                     continue;
                 };
-                let router = &router;
+                let context = &context;
                 let sent = sent_at(opened, request.sent_ms);
                 let execute_request = request.execute.unwrap_or_default();
                 let allowed = may_execute(&access, &execute_request).and_then(|()| access.charge(&execute_request));
                 under_way.push(async move {
                     let executed = match allowed {
-                        Ok(_charge) => execute(router, execute_request, sent).await,
+                        Ok(_charge) => execute(context, execute_request, sent).await,
                         Err(fault) => Err(fault),
                     };
                     let outcome = match executed {

@@ -37,7 +37,7 @@ type Done = Result<Outcome, Fault>;
 
 /// Carries operations out: what writes, and what reads the same keys, where the home is.
 pub(super) async fn carry_out(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     namespace: &Namespace,
     operations: Vec<pb::Operation>,
     checked: Vec<(Checked, Asked)>,
@@ -48,7 +48,7 @@ pub(super) async fn carry_out(
         .iter()
         .filter(|(one, _)| !one.operation.only_reads());
     let written: HashSet<_> = writes.map(|(one, _)| one.key.clone()).collect();
-    let directory = router.directory();
+    let directory = context.directory();
     let (mut here, mut places_here) = (Vec::new(), Vec::new());
     let mut there: BTreeMap<NodeId, Vec<(usize, pb::Operation)>> = BTreeMap::new();
     for (at, (operation, checked)) in operations.into_iter().zip(checked).enumerate() {
@@ -66,7 +66,7 @@ pub(super) async fn carry_out(
     let told = there.into_iter().map(|(home, operations)| async move {
         let (places, operations): (Vec<_>, Vec<_>) = operations.into_iter().unzip();
         let count = places.len();
-        let done = match send(router, namespace, home, operations, sent).await {
+        let done = match send(context, namespace, home, operations, sent).await {
             Ok(done) if done.len() == count => done,
             Ok(_) => vec![Err(unknown()); count],
             Err(fault) => vec![Err(fault); count],
@@ -74,7 +74,7 @@ pub(super) async fn carry_out(
         places.into_iter().zip(done)
     });
     let (here, there) = join(
-        carry_out_here(router, namespace, here, sent),
+        carry_out_here(context, namespace, here, sent),
         join_all(told),
     )
     .await;
@@ -91,7 +91,7 @@ fn unknown() -> Fault {
 }
 
 async fn send(
-    router: &NodeContext,
+    context: &NodeContext,
     namespace: &Namespace,
     home: NodeId,
     operations: Vec<pb::Operation>,
@@ -102,13 +102,13 @@ async fn send(
             shard: ShardId::META,
         })
     };
-    let node = router.directory().node(home).ok_or_else(nobody)?;
-    let peer = router.peers().get(home, &node.peer_address);
+    let node = context.directory().node(home).ok_or_else(nobody)?;
+    let peer = context.peers().get(home, &node.peer_address);
     let mut client = peer.map_err(|_| nobody())?.client();
     let waited = now().since(sent);
     let request = wire::ExecuteInCacheRequest {
         waited_ms: waited.0,
-        to: Some(router.peers().addressee(home, ShardId::META)),
+        to: Some(context.peers().addressee(home, ShardId::META)),
         execute: Some(pb::ExecuteRequest {
             namespace: namespace.record.name.as_str().to_owned(),
             operations,
@@ -142,18 +142,18 @@ pub(super) fn failed(failure: pb::Failure) -> Fault {
 /// # Errors
 /// If the request is malformed: two versions disagree.
 pub async fn serve(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     request: pb::ExecuteRequest,
     waited: Millis,
 ) -> Result<pb::ExecuteResponse, Status> {
     let sent = now().before(waited);
-    let namespace = definitions::find(router, &request.namespace);
+    let namespace = definitions::find(context, &request.namespace);
     let namespace = namespace.await?;
     let mut checked = Vec::with_capacity(request.operations.len());
     for operation in &request.operations {
         checked.push(convert::operation("", &namespace.record, operation)?);
     }
-    let results = carry_out_here(router, &namespace, checked, sent).await;
+    let results = carry_out_here(context, &namespace, checked, sent).await;
     let results = results.into_iter().map(|result| pb::OperationResult {
         result: Some(result.unwrap_or_else(|fault| Outcome::Failure(failure(fault)))),
     });

@@ -18,7 +18,7 @@ const MAX_STEPS: usize = super::program::MAX_KEYS;
 /// # Errors
 /// If it is malformed, or one of its operations fails: nothing has changed then, unless the outcome is unknown.
 pub async fn transact(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     request: pb::TransactRequest,
 ) -> Result<pb::TransactResponse, Fault> {
     for (field, count) in [
@@ -30,10 +30,10 @@ pub async fn transact(
             return Err(Fault::invalid(field, words));
         }
     }
-    let namespace = definitions::find(router, &request.namespace).await?;
+    let namespace = definitions::find(context, &request.namespace).await?;
     let keys = Steps::new(&namespace.record, &request)?.keys();
     let code = (Language::Transact, request.encode_to_vec().into(), false);
-    let reply = submit(router, &namespace, code, keys).await?;
+    let reply = submit(context, &namespace, code, keys).await?;
     pb::TransactResponse::decode(reply.as_slice()).map_err(|bad| {
         let what = bad.to_string();
         RouteError::Incompatible { what }.into()

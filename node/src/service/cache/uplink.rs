@@ -55,18 +55,18 @@ const PAUSE: Duration = Duration::from_millis(100);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the agent connected with the homes that it uses, until cancelled.
-pub async fn keep(router: Arc<NodeContext>, stop: CancellationToken) {
-    let agent = &router.cache.agent;
-    let mut changes = router.directory().watch_changes();
+pub async fn keep(context: Arc<NodeContext>, stop: CancellationToken) {
+    let agent = &context.cache.agent;
+    let mut changes = context.directory().watch_changes();
     let mut connected = BTreeSet::new();
     let mut uplinks = JoinSet::new();
     loop {
         let wanted = agent.wanted.notified();
         let leaders = agent.leases().filter(|lease| lease.is_wanted());
-        let leaders = leaders.filter_map(|lease| router.directory().leader(lease.shard));
+        let leaders = leaders.filter_map(|lease| context.directory().leader(lease.shard));
         for node in leaders.collect::<BTreeSet<_>>() {
             if connected.insert(node) {
-                let uplink = Uplink::new(Arc::clone(&router), node);
+                let uplink = Uplink::new(Arc::clone(&context), node);
                 uplinks.spawn(async move {
                     uplink.run().await;
                     node
@@ -89,7 +89,7 @@ pub async fn keep(router: Arc<NodeContext>, stop: CancellationToken) {
 }
 
 struct Uplink {
-    router: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     node: NodeId,
 }
 
@@ -105,15 +105,15 @@ struct Connection {
 type Answered = (Vec<Renewal>, Vec<ShardId>, Option<Vec<Renewed>>);
 
 impl Uplink {
-    const fn new(router: Arc<NodeContext>, node: NodeId) -> Self {
-        Self { router, node }
+    const fn new(context: Arc<NodeContext>, node: NodeId) -> Self {
+        Self { context, node }
     }
 
     /// The leases from homes on this node.
     fn leases(&self) -> impl Iterator<Item = &Lease> {
-        let leases = self.router.cache.agent.leases();
+        let leases = self.context.cache.agent.leases();
         leases.filter(|lease| {
-            lease.is_wanted() && self.router.directory().leader(lease.shard) == Some(self.node)
+            lease.is_wanted() && self.context.directory().leader(lease.shard) == Some(self.node)
         })
     }
 
@@ -124,7 +124,7 @@ impl Uplink {
                 Ok(connection) => {
                     let number = connection.number;
                     self.serve(connection).await;
-                    for lease in self.router.cache.agent.leases() {
+                    for lease in self.context.cache.agent.leases() {
                         lease.lost(number);
                     }
                 }
@@ -141,19 +141,19 @@ impl Uplink {
         static OPENED: AtomicU64 = AtomicU64::new(1);
         let number = OPENED.fetch_add(1, Ordering::Relaxed);
         let (out, outgoing) = outbox();
-        if self.node == self.router.directory().me {
+        if self.node == self.context.directory().me {
             return Ok(self.connect_here(number, out, outgoing));
         }
-        let directory = self.router.directory();
+        let directory = self.context.directory();
         let unknown = || Status::unavailable("the node is not known any more");
         let address = directory.node(self.node).ok_or_else(unknown)?.peer_address;
         let apart = || {
-            let client = self.router.peers().apart(self.node, &address);
+            let client = self.context.peers().apart(self.node, &address);
             client.map_err(|error| Status::internal(error.to_string()))
         };
-        let agent = self.router.cache.agent.id;
+        let agent = self.context.cache.agent.id;
         let first = pb::ExchangeCacheLinesRequest {
-            to: Some(self.router.peers().addressee(self.node, ShardId::META)),
+            to: Some(self.context.peers().addressee(self.node, ShardId::META)),
             agent: Some(pb::CacheAgent {
                 node_id: agent.node.0,
                 incarnation: agent.incarnation,
@@ -200,10 +200,10 @@ impl Uplink {
         out: Outbox<LineToHome>,
         outgoing: Outgoing<LineToHome>,
     ) -> Connection {
-        let agent = self.router.cache.agent.id;
-        let (downlink, incoming) = self.router.cache.downlinks.open(agent);
+        let agent = self.context.cache.agent.id;
+        let (downlink, incoming) = self.context.cache.downlinks.open(agent);
         let letters = outgoing.into_stream().boxed();
-        let cache = Arc::clone(&self.router.cache);
+        let cache = Arc::clone(&self.context.cache);
         tokio::spawn(async move {
             downlink::listen(cache, agent, letters).await;
             // Ends the connection, as it does between two nodes.
@@ -228,22 +228,22 @@ impl Uplink {
         let listening = async {
             while let Some(letters) = letters.next().await {
                 for letter in letters {
-                    self.router.cache.agent.receive(letter);
+                    self.context.cache.agent.receive(letter);
                 }
             }
         };
-        let report = |reports| leases.report(&self.router, reports);
+        let report = |reports| leases.report(&self.context, reports);
         tokio::select! {
             () = listening => {}
-            never = keep_reporting(&self.router, self.node, report) => match never {},
+            never = keep_reporting(&self.context, self.node, report) => match never {},
             () = self.renew(number, &out, &leases) => {}
         }
     }
 
     /// Begins leases as soon as there are homes, and renews them.
     async fn renew(&self, connection: u64, out: &Outbox<LineToHome>, leases: &Leases) {
-        let agent = &self.router.cache.agent;
-        let mut changes = self.router.directory().watch_changes();
+        let agent = &self.context.cache.agent;
+        let mut changes = self.context.directory().watch_changes();
         let mut ticks = interval(Duration::from_millis(RENEWAL.0));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut asked: FuturesUnordered<BoxFuture<'_, Answered>> = FuturesUnordered::new();
@@ -290,7 +290,7 @@ impl Uplink {
 
     /// Takes answers in.
     fn answered(&self, renewals: &[Renewal], shards: &[ShardId], answers: Option<Vec<Renewed>>) {
-        let agent = &self.router.cache.agent;
+        let agent = &self.context.cache.agent;
         let answers = answers.unwrap_or_default();
         for ((shard, renewal), answer) in shards.iter().zip(renewals).zip(answers) {
             let Some(lease) = agent.lease(*shard) else {
@@ -298,10 +298,13 @@ impl Uplink {
             };
             // First, because who has the lease goes by what this says.
             for namespace in answer.gone {
-                self.router.cache.namespaces.drop_gone(namespace);
+                self.context.cache.namespaces.drop_gone(namespace);
                 agent.forget(namespace);
             }
-            self.router.cache.namespaces.drop_unlimited(&answer.limited);
+            self.context
+                .cache
+                .namespaces
+                .drop_unlimited(&answer.limited);
             if let Some(term) = answer.term {
                 lease.hear(term, answer.no_room, answer.full);
                 lease.hear_of_redis(answer.cut_off);
@@ -319,14 +322,14 @@ impl Uplink {
         renewals: Vec<Renewal>,
         patience: Duration,
     ) -> Answered {
-        let children = &self.router.cache.agent.children;
+        let children = &self.context.cache.agent.children;
         for (shard, renewal) in shards.iter().zip(&renewals) {
             children
                 .outwait(|lender| lender.clear_for(now(), *shard, renewal.lease))
                 .await;
         }
         let answers = leases
-            .renew(&self.router, &shards, &renewals, patience)
+            .renew(&self.context, &shards, &renewals, patience)
             .await;
         if answers.iter().flatten().all(|answer| answer.term.is_none()) {
             // Whoever leads is not found, or not ready yet.

@@ -64,7 +64,7 @@ static WATCHES: Semaphore = Semaphore::const_new(MAX_WATCHES);
 pub(super) type Messages = ReceiverStream<Result<pb::WatchResponse, Status>>;
 
 struct Watch {
-    router: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     namespace: NamespaceId,
     prefix: Bytes,
     cursor: Mutex<Cursor>,
@@ -74,7 +74,7 @@ struct Watch {
 /// Begins a watch. It ends with its client, or when `stop` is cancelled.
 pub(super) async fn watch(
     access: Access,
-    router: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     request: pb::WatchRequest,
     stop: CancellationToken,
 ) -> Result<Messages, Fault> {
@@ -88,15 +88,15 @@ pub(super) async fn watch(
     // What this node remembers of the name may be a namespace that was deleted.
     let name = NamespaceName::new(&request.namespace);
     let name = name.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
-    let namespace = definitions::look_up(&router, &name).await?.namespace;
+    let namespace = definitions::look_up(&context, &name).await?.namespace;
     // Also when resuming: a node that is cut off refuses, and the client finds another.
-    let present = present(&router, namespace).await?;
+    let present = present(&context, namespace).await?;
     let missed = resumed
         .as_ref()
         .is_some_and(|it| !it.is_comparable(&present));
     let (messages, outgoing) = mpsc::channel(MESSAGES_AHEAD);
     let watch = Watch {
-        router,
+        context,
         namespace,
         prefix: request.prefix,
         cursor: Mutex::new(resumed.filter(|_| !missed).unwrap_or(present)),
@@ -116,10 +116,10 @@ pub(super) async fn watch(
 }
 
 /// The cursor after all that is committed now.
-async fn present(router: &NodeContext, namespace: NamespaceId) -> Result<Cursor, Fault> {
-    let directory = router.directory();
+async fn present(context: &NodeContext, namespace: NamespaceId) -> Result<Cursor, Fault> {
+    let directory = context.directory();
     let positions = directory.data_shards().map(|shard| async move {
-        let (to, _) = ask(router, shard, namespace, &[], None).await?;
+        let (to, _) = ask(context, shard, namespace, &[], None).await?;
         Ok::<_, Fault>((shard, to))
     });
     Ok(Cursor {
@@ -130,7 +130,7 @@ async fn present(router: &NodeContext, namespace: NamespaceId) -> Result<Cursor,
 
 /// Asks a shard's leader: the next position, and the keys that changed up to there, unless some were missed.
 async fn ask(
-    router: &NodeContext,
+    context: &NodeContext,
     shard: ShardId,
     namespace: NamespaceId,
     prefix: &[u8],
@@ -142,7 +142,7 @@ async fn ask(
             prefix: prefix.to_vec(),
             after,
         });
-        let answer = router.query(shard, query).await?;
+        let answer = context.query(shard, query).await?;
         let Answer::Cache(CacheAnswer::Changes { now, changes }) = answer else {
             break;
         };
@@ -154,7 +154,7 @@ async fn ask(
             Changes::Missed { to } => return Ok((to, None)),
             Changes::Gone => return Err(CacheRefusal::NamespaceGone { namespace }.into()),
             // Any command gives it one, and this one only does what is due anyway.
-            Changes::NoPosition => drop(router.command(shard, CacheCommand::Forget.into()).await?),
+            Changes::NoPosition => drop(context.command(shard, CacheCommand::Forget.into()).await?),
         }
     }
     let words = format!("shard {shard} has no steady leader: try again");
@@ -198,7 +198,7 @@ impl Watch {
                 after = to;
             } else {
                 let (to, rows) = ask(
-                    &self.router,
+                    &self.context,
                     shard,
                     self.namespace,
                     &self.prefix,
@@ -220,7 +220,7 @@ impl Watch {
 
     /// Up to where a replica on this node has nothing for the watch. That saves asking the leader.
     fn quiet_until(&self, shard: ShardId, after: LogIndex) -> Option<LogIndex> {
-        let here = self.router.cache.homes.get(shard)?;
+        let here = self.context.cache.homes.get(shard)?;
         match here.memory(|memory| memory.changes(self.namespace, &self.prefix, Some(after)))? {
             Changes::Keys { to, keys } => keys.is_empty().then_some(to),
             Changes::Missed { .. } | Changes::NoPosition | Changes::Gone => None,
@@ -236,7 +236,7 @@ impl Watch {
         let rows = rows.unwrap_or_default();
         let reads = rows
             .iter()
-            .map(|row| entry(&self.router, row, false).boxed());
+            .map(|row| entry(&self.context, row, false).boxed());
         let mut entries = stream::iter(reads.collect::<Vec<_>>()).buffered(reads_at_once(&rows));
         let mut bytes = 0;
         for ((key, _), _) in &rows {

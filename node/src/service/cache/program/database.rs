@@ -53,7 +53,7 @@ pub struct Page {
 /// See the module. Cheap to clone.
 #[derive(Clone)]
 pub struct Database {
-    router: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     namespace: Arc<Namespace>,
 }
 
@@ -62,23 +62,23 @@ impl Database {
     ///
     /// # Errors
     /// If there is none, or it has no transactions.
-    pub async fn open(router: &Arc<NodeContext>, name: &str) -> Result<Self, Fault> {
-        let namespace = definitions::find(router, name).await?;
+    pub async fn open(context: &Arc<NodeContext>, name: &str) -> Result<Self, Fault> {
+        let namespace = definitions::find(context, name).await?;
         check_supported(&namespace)?;
-        let router = Arc::clone(router);
-        Ok(Self { router, namespace })
+        let context = Arc::clone(context);
+        Ok(Self { context, namespace })
     }
 
     /// False if it is to be opened again before its next use: it may have changed, or be gone.
     #[must_use]
     pub fn is_fresh(&self) -> bool {
-        self.router.cache.namespaces.is_current(&self.namespace)
+        self.context.cache.namespaces.is_current(&self.namespace)
     }
 
     /// What a key holds, if this node knows that for sure. Its TTL may be short by a thousandth of the line's age.
     #[must_use]
     pub fn hit(&self, key: &[u8]) -> Option<Entry> {
-        let (agent, namespace) = (&self.router.cache.agent, self.namespace.record.namespace);
+        let (agent, namespace) = (&self.context.cache.agent, self.namespace.record.namespace);
         let entry = agent.hit_entry(namespace, key)?;
         if self.namespace.evicts() {
             agent.note_use(namespace, key);
@@ -115,13 +115,13 @@ impl Database {
     }
 
     async fn fetch(&self, keys: &[CacheKey]) -> Result<Vec<Entry>, Fault> {
-        here::fetch(&self.router, &self.namespace, keys).await?;
+        here::fetch(&self.context, &self.namespace, keys).await?;
         if let Some(entries) = self.hits(keys) {
             return Ok(entries);
         }
         // Writers take the lines away as fast as they come.
         let code = (Language::Read, Bytes::new(), false);
-        let reply = submit(&self.router, &self.namespace, code, keys.to_vec()).await?;
+        let reply = submit(&self.context, &self.namespace, code, keys.to_vec()).await?;
         decode_versioned(&reply).map_err(|bad| {
             let what = bad.to_string();
             RouteError::Incompatible { what }.into()
@@ -135,7 +135,7 @@ impl Database {
     pub async fn run(&self, program: Program) -> Result<Vec<u8>, Fault> {
         let keys = self.keys(&program.keys)?;
         let code = (Language::FrontEnd, program.code.into(), program.may_block);
-        submit(&self.router, &self.namespace, code, keys).await
+        submit(&self.context, &self.namespace, code, keys).await
     }
 
     /// Up to `limit` keys that begin with `prefix` and are greater than `after`.
@@ -154,7 +154,7 @@ impl Database {
             after: CacheKey::new(namespace, after).ok(),
             limit,
         });
-        let page = scan::read(&self.router, &self.namespace.record, query, limit).await?;
+        let page = scan::read(&self.context, &self.namespace.record, query, limit).await?;
         let rows = page.rows.iter();
         let keys: Vec<_> = rows
             .map(|((key, view), _)| (key.name().to_vec(), view.kind))
@@ -171,8 +171,8 @@ impl Database {
         let record = &self.namespace.record;
         let namespace = record.namespace;
         let describe = Query::Cache(CacheQuery::Describe { namespace });
-        let shards = scan::shards(&self.router, record).into_iter();
-        let answers = shards.map(|shard| self.router.query(shard, describe.clone()));
+        let shards = scan::shards(&self.context, record).into_iter();
+        let answers = shards.map(|shard| self.context.query(shard, describe.clone()));
         let mut keys = 0;
         for answer in try_join_all(answers).await? {
             if let Answer::Cache(CacheAnswer::Namespace(Some(view))) = answer {
@@ -187,7 +187,7 @@ impl Database {
     /// # Errors
     /// If a shard does not answer. Some keys may be deleted then.
     pub async fn flush(&self) -> Result<(), Fault> {
-        let (directory, record) = (self.router.directory(), &self.namespace.record);
+        let (directory, record) = (self.context.directory(), &self.namespace.record);
         let mut after = Some(Vec::new());
         while let Some(last) = after {
             let page = self.scan(&[], &last, MAX_PAGE as usize).await?;
@@ -203,7 +203,7 @@ impl Database {
             let mut deletions = Vec::new();
             for keys in groups.into_values() {
                 let code = (Language::Delete, Bytes::new(), false);
-                deletions.push(submit(&self.router, &self.namespace, code, keys));
+                deletions.push(submit(&self.context, &self.namespace, code, keys));
             }
             try_join_all(deletions).await?;
             after = page.next;

@@ -39,12 +39,12 @@ const GRACE: Duration = Duration::from_millis(500);
 
 /// Sends a batch to its home, and answers its jobs later.
 pub(super) fn start(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     shard: ShardId,
     batch: VecDeque<Job>,
     turn: OwnedSemaphorePermit,
 ) {
-    let directory = router.directory();
+    let directory = context.directory();
     let home = directory.leader(shard).filter(|it| *it != directory.me);
     let mut jobs = Vec::with_capacity(batch.len());
     for job in batch {
@@ -56,12 +56,12 @@ pub(super) fn start(
     let Some(home) = home.filter(|_| !jobs.is_empty()) else {
         return;
     };
-    let router = Arc::clone(router);
+    let context = Arc::clone(context);
     tokio::spawn(async move {
         let unknown = || Outcome::Failed(CallError::Unknown(shard).into());
         let outcomes = tokio::select! {
-            outcomes = send(&router, home, &jobs) => outcomes,
-            () = given_up(&router, shard, home) => None,
+            outcomes = send(&context, home, &jobs) => outcomes,
+            () = given_up(&context, shard, home) => None,
         };
         drop(turn);
         let mut outcomes = outcomes.unwrap_or_default().into_iter();
@@ -77,10 +77,10 @@ pub(super) fn start(
 }
 
 /// Returns when no answer is expected from a node any more.
-async fn given_up(router: &NodeContext, shard: ShardId, home: NodeId) {
+async fn given_up(context: &NodeContext, shard: ShardId, home: NodeId) {
     let began = Instant::now();
     let is_replaced = || {
-        router
+        context
             .directory()
             .leader(shard)
             .is_some_and(|it| it != home)
@@ -92,15 +92,15 @@ async fn given_up(router: &NodeContext, shard: ShardId, home: NodeId) {
 }
 
 /// What became of each job; none if that is unknown.
-async fn send(router: &NodeContext, home: NodeId, jobs: &[Job]) -> Option<Vec<Outcome>> {
+async fn send(context: &NodeContext, home: NodeId, jobs: &[Job]) -> Option<Vec<Outcome>> {
     let not_sent = || Some(vec![Outcome::Again; jobs.len()]);
-    let node = router.directory().node(home);
-    let peer = node.and_then(|node| router.peers().get(home, &node.peer_address).ok());
+    let node = context.directory().node(home);
+    let peer = node.and_then(|node| context.peers().get(home, &node.peer_address).ok());
     let (Some(peer), Some(last)) = (peer, jobs.last()) else {
         return not_sent();
     };
     let request = wire::RunCacheProgramsRequest {
-        to: Some(router.peers().addressee(home, ShardId::META)),
+        to: Some(context.peers().addressee(home, ShardId::META)),
         namespace: encode_versioned(&last.task.namespace.record).into(),
         programs: jobs.iter().map(|job| encode(&job.task)).collect(),
     };
@@ -170,7 +170,7 @@ fn decode(namespace: &Arc<Namespace>, program: wire::CacheProgram) -> Result<Tas
 /// # Errors
 /// If the request is malformed: two versions disagree.
 pub async fn serve(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     request: wire::RunCacheProgramsRequest,
 ) -> Result<wire::RunCacheProgramsResponse, Fault> {
     let record = decode_versioned::<NamespaceRecord>(&request.namespace);
@@ -179,7 +179,7 @@ pub async fn serve(
     let tasks = request.programs.into_iter();
     let tasks: Result<Vec<_>, _> = tasks.map(|it| decode(&namespace, it)).collect();
     let attempts = tasks?.into_iter();
-    let attempts = attempts.map(|task| attempt(router, shard_of(router, &task), Arc::new(task)));
+    let attempts = attempts.map(|task| attempt(context, shard_of(context, &task), Arc::new(task)));
     let outcomes = join_all(attempts).await.into_iter().map(|outcome| {
         let outcome = Some(match outcome {
             Outcome::Reply(reply) => Wire::Reply(reply.into()),

@@ -15,9 +15,9 @@ use crate::service::{
     context::NodeContext,
 };
 
-pub(super) fn interpret(router: &NodeContext, task: &Task, view: &mut View) -> Outcome {
+pub(super) fn interpret(context: &NodeContext, task: &Task, view: &mut View) -> Outcome {
     match task.language {
-        Language::FrontEnd => match router.cache.programs.interpreter() {
+        Language::FrontEnd => match context.cache.programs.interpreter() {
             Some(interpreter) => Outcome::Reply(interpreter.run(&task.code, view)),
             // The node is starting.
             None => Outcome::Again,

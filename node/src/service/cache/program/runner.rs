@@ -95,7 +95,7 @@ impl Runner {
     /// Runs jobs, and proposes their transaction; they are answered later. Returns those that did not fit.
     pub(super) async fn run(
         &self,
-        router: &Arc<NodeContext>,
+        context: &Arc<NodeContext>,
         home: &Arc<ShardHome>,
         mut jobs: VecDeque<Job>,
         turn: OwnedSemaphorePermit,
@@ -116,7 +116,7 @@ impl Runner {
         };
         let began = Instant::now();
         while let Some(job) = jobs.pop_front() {
-            let Some((returned, outcome)) = batch.run(router, &job.task, view).await else {
+            let Some((returned, outcome)) = batch.run(context, &job.task, view).await else {
                 // The view is lost with the interpreter, and so is all that was written.
                 batch.answer(Some(&Outcome::Again));
                 return jobs;
@@ -234,7 +234,7 @@ impl Batch {
     /// Runs one program. Its writes stay in the view only if it has a reply. None if its interpreter has panicked.
     async fn run(
         &mut self,
-        router: &Arc<NodeContext>,
+        context: &Arc<NodeContext>,
         task: &Arc<Task>,
         mut view: View,
     ) -> Option<(View, Outcome)> {
@@ -245,13 +245,13 @@ impl Batch {
                 return Some((view, outcome));
             }
             let done = if task.may_block {
-                let (router, task) = (Arc::clone(router), Arc::clone(task));
-                let run = move || (interpret(&router, &task, &mut view), view);
+                let (context, task) = (Arc::clone(context), Arc::clone(task));
+                let run = move || (interpret(&context, &task, &mut view), view);
                 let (done, returned) = spawn_blocking(run).await.ok()?;
                 view = returned;
                 done
             } else {
-                interpret(router, task, &mut view)
+                interpret(context, task, &mut view)
             };
             if !view.lacks_values() {
                 break done;

@@ -50,12 +50,12 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_m
 /// # Errors
 /// If it is refused, finds no home in time, or its outcome is unknown.
 pub(in crate::service::cache) async fn submit(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     namespace: &Arc<Namespace>,
     (language, code, may_block): (Language, Bytes, bool),
     keys: Vec<CacheKey>,
 ) -> Result<Vec<u8>, Fault> {
-    let (needed, present) = (ClusterVersion::V3, router.directory().version());
+    let (needed, present) = (ClusterVersion::V3, context.directory().version());
     if present < needed {
         return Err(RouteError::VersionTooLow { needed, present }.into());
     }
@@ -69,10 +69,10 @@ pub(in crate::service::cache) async fn submit(
         deadline: began + CALL_TIMEOUT,
         is_forwarded: false,
     });
-    let shard = shard_of(router, &task);
+    let shard = shard_of(context, &task);
     let mut pause = PAUSES.0;
     let done = loop {
-        match attempt(router, shard, Arc::clone(&task)).await {
+        match attempt(context, shard, Arc::clone(&task)).await {
             Outcome::Reply(reply) => break Ok(reply),
             Outcome::Failed(fault) => break Err(fault),
             Outcome::Again if Instant::now() + pause >= task.deadline => {
@@ -83,19 +83,19 @@ pub(in crate::service::cache) async fn submit(
         pause = PAUSES.1.min(pause * 2);
     };
     if language != Language::Read {
-        Counts::count(&router.cache.agent.counts.writes);
+        Counts::count(&context.cache.agent.counts.writes);
         latency::WRITES.observe(began.elapsed().as_secs_f64());
     }
     if done
         .as_ref()
         .is_err_and(|it| it.reason == Reason::NamespaceGone)
     {
-        router
+        context
             .cache
             .namespaces
             .drop_gone(namespace.record.namespace);
         // Whoever has a lease then has heard of it. So no node shows an old key in a new namespace of the same name.
-        let lease = Timing::surely(router.cache.agent.timing.agent_lease);
+        let lease = Timing::surely(context.cache.agent.timing.agent_lease);
         sleep(Duration::from_millis(lease.0)).await;
     }
     done
@@ -143,8 +143,8 @@ pub(super) fn too_large(words: impl Into<String>) -> Fault {
     Fault::new(Code::InvalidArgument, Reason::TransactionTooLarge, words)
 }
 
-pub(super) fn shard_of(router: &NodeContext, task: &Task) -> ShardId {
-    let (directory, record) = (router.directory(), &task.namespace.record);
+pub(super) fn shard_of(context: &NodeContext, task: &Task) -> ShardId {
+    let (directory, record) = (context.directory(), &task.namespace.record);
     match task.keys.first() {
         Some(key) => directory.shard_of_cache_key(key, record.definition.one_shard),
         None => directory.shard_of_namespace(record.namespace),
@@ -153,13 +153,13 @@ pub(super) fn shard_of(router: &NodeContext, task: &Task) -> ShardId {
 
 /// Queues a task when it is called, not when it is awaited.
 pub(super) fn attempt(
-    router: &Arc<NodeContext>,
+    context: &Arc<NodeContext>,
     shard: ShardId,
     task: Arc<Task>,
 ) -> impl Future<Output = Outcome> + use<> {
     let name = (shard, task.namespace.record.namespace);
-    let answered = router.cache.programs.enqueue(shard, task, |queue| {
-        tokio::spawn(serve_queue(Arc::clone(router), name, queue));
+    let answered = context.cache.programs.enqueue(shard, task, |queue| {
+        tokio::spawn(serve_queue(Arc::clone(context), name, queue));
     });
     async move {
         let Some(answered) = answered else {
@@ -170,7 +170,7 @@ pub(super) fn attempt(
     }
 }
 
-async fn serve_queue(router: Arc<NodeContext>, name: (ShardId, NamespaceId), mut queue: Queue) {
+async fn serve_queue(context: Arc<NodeContext>, name: (ShardId, NamespaceId), mut queue: Queue) {
     let (shard, namespace) = name;
     let turns = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
     let runner = Runner::new(namespace);
@@ -179,7 +179,7 @@ async fn serve_queue(router: Arc<NodeContext>, name: (ShardId, NamespaceId), mut
         if waiting.is_empty() {
             match timeout(IDLE, queue.recv()).await {
                 Ok(Some(job)) => waiting.push_back(job),
-                Err(_) if !router.cache.programs.retire(name, &queue) => continue,
+                Err(_) if !context.cache.programs.retire(name, &queue) => continue,
                 Ok(None) | Err(_) => return,
             }
         }
@@ -195,14 +195,14 @@ async fn serve_queue(router: Arc<NodeContext>, name: (ShardId, NamespaceId), mut
         if batch.is_empty() {
             continue;
         }
-        match router.cache.homes.get(shard).filter(|it| it.is_serving()) {
+        match context.cache.homes.get(shard).filter(|it| it.is_serving()) {
             Some(home) => {
-                let left = runner.run(&router, &home, batch, turn).await;
+                let left = runner.run(&context, &home, batch, turn).await;
                 for job in left.into_iter().rev() {
                     waiting.push_front(job);
                 }
             }
-            None => forward::start(&router, shard, batch, turn),
+            None => forward::start(&context, shard, batch, turn),
         }
     }
 }
