@@ -109,7 +109,7 @@ if ((${#packages[@]} > 0)); then
 fi
 
 if [[ " ${needs[*]} " == *' build '* ]]; then
-    oldest=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+    oldest=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' e2e/bench/Cargo.toml)
     if ! has cargo; then
         echo "setup: cargo is missing: install Rust $oldest or later, see https://rustup.rs" >&2
         exit 1

@@ -39,7 +39,7 @@ pub(crate) async fn act(
             options.apply(&mut settings);
             let queue = queues.create(&name, &settings).await?;
             let queue = options.apply_extra(&queues, &name).await?.unwrap_or(queue);
-            changed(&queue, "is there", output)?;
+            changed(&queue, "created", output)?;
         }
         QueueAction::Update { name, settings } => {
             update(client, &name, &settings, output).await?;

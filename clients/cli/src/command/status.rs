@@ -51,6 +51,16 @@ fn in_words(upgrade: &UpgradeStatus, colour: bool) -> String {
         node_table(status).render(colour),
         shard_table(status).render(colour),
     );
+    let stopped = status
+        .shards
+        .iter()
+        .filter(|shard| !has_majority(status, shard));
+    if let stopped @ 1.. = stopped.count() {
+        text += &format!(
+            "\nNO MAJORITY in {stopped} of {} shards, as seen from this node: bring the unreachable nodes back (docs/operate/troubleshooting.md)\n",
+            status.shards.len()
+        );
+    }
     for node in &status.nodes {
         if let Some(why) = &node.not_ready {
             let name = printable(&name(status, node.id));
@@ -75,6 +85,19 @@ fn in_words(upgrade: &UpgradeStatus, colour: bool) -> String {
         text += &format!("  {}\n", printable(obstacle));
     }
     text
+}
+
+/// A leader that has lost its majority may still call itself one, so this counts voters that answer.
+fn has_majority(status: &ClusterStatus, shard: &ShardStatus) -> bool {
+    let voters = || shard.replicas.iter().filter(|replica| replica.voter);
+    let is_away = |id| {
+        status
+            .nodes
+            .iter()
+            .any(|node| node.id == id && !node.reachable)
+    };
+    let away = voters().filter(|replica| is_away(replica.node)).count();
+    away == 0 || 2 * away < voters().count()
 }
 
 /// The nodes, a row each.

@@ -23,7 +23,7 @@ pub(crate) async fn act(
     match action {
         TopicAction::Create { name } => {
             topics.create(&name).await?;
-            changed(&topics, &name, &format!("{name} is there"), output).await
+            changed(&topics, &name, &format!("{name} created"), output).await
         }
         TopicAction::Ls { limit } => list(&topics, limit, output).await,
         TopicAction::Describe { name } => describe(&topics.get(&name).await?, output),

@@ -10,7 +10,7 @@ async fn with_namespace() -> FakeCluster {
     let fake = FakeCluster::start(1).await;
     let created = run(&fake, &["cache", "ns", "create", "n"]).await;
     let errors = text(&created.stderr);
-    assert_eq!(text(&created.stdout), "n is there\n", "{errors}");
+    assert_eq!(text(&created.stdout), "n created\n", "{errors}");
     fake
 }
 

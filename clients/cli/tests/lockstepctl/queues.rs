@@ -12,7 +12,7 @@ async fn with_queue() -> FakeCluster {
     let created = run(&fake, &["queue", "create", "q"]).await;
     assert_eq!(
         text(&created.stdout),
-        "q is there\n",
+        "q created\n",
         "{}",
         text(&created.stderr)
     );

@@ -19,7 +19,7 @@ pub enum CacheError {
     #[error(transparent)]
     Refused(#[from] ServerError),
     /// No node answered in time. Nothing was changed.
-    #[error("no answer within {after:?} ({last}): check that a majority of the nodes is running")]
+    #[error("no answer within {after:.1?} ({last}): check that a majority of the nodes is running")]
     Unreachable {
         /// For how long it was tried.
         after: Duration,
@@ -29,7 +29,7 @@ pub enum CacheError {
     /// A write was sent and not answered in time: it may or may not have taken effect. Read the key to
     /// find out.
     #[error(
-        "no answer within {after:?} ({last}): the key may or may not have been written; read it"
+        "no answer within {after:.1?} ({last}): the key may or may not have been written; read it"
     )]
     UnknownOutcome {
         /// For how long it was tried.

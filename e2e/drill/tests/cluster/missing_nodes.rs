@@ -11,6 +11,25 @@ use lockstep_harness::{
 const LIMIT: Duration = Duration::from_secs(150);
 
 #[tokio::test(flavor = "multi_thread")]
+async fn status_says_when_the_majority_is_gone() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("minority").with_shards(1);
+    with_cluster(options, LIMIT, async |cluster| {
+        cluster.kill(2).await?;
+        let status = cluster.lockstepctl(&["status"]).await?;
+        ensure!(!status.contains("NO MAJORITY"), "{status}");
+        cluster.kill(1).await?;
+        let said = until("status says so", LIMIT / 3, || async {
+            match cluster.lockstepctl(&["status"]).await {
+                Ok(status) if status.contains("NO MAJORITY in 2 of 2 shards") => Ok(()),
+                seen => Err(format!("{seen:?}")),
+            }
+        });
+        Ok(said.await?)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_log_names_a_dead_peer_and_replace_says_what_it_waits_for() -> anyhow::Result<()> {
     let options = ClusterOptions::new("missing").with_shards(1);
     with_cluster(options, LIMIT, async |cluster| {

@@ -45,7 +45,7 @@ pub(super) async fn act(
             };
             let eviction = options.eviction().unwrap_or_default();
             let created = namespaces.create_with_eviction(&name, &settings, eviction);
-            changed(&created.await?, (eviction, one_shard), "is there", output)?;
+            changed(&created.await?, (eviction, one_shard), "created", output)?;
             redis.check(client, &name, output).await;
             Ok(())
         }
