@@ -56,6 +56,8 @@ def test_cursors_and_scripts_work_through_any_node(wires: list[Wire]) -> None:
         ("while true do end", "50 ms of CPU"),
         ("while true do pcall(function() while true do end end) end", "50 ms of CPU"),
         ("return string.find(string.rep('a', 5000), string.rep('.-', 30) .. 'b')", "50 ms of CPU"),
+        ("return string.rep('a', 1400000):find(string.rep('a', 700000) .. 'b', 1, true)", "too long to search"),
+        ("table.move({}, 1, 3e7, 2)", "too many elements"),
         ("return #string.rep('x', 2^25)", "bytes of memory"),
         ("local t = {} for i = 1, 60 do t = {t, t} end return t", "stopped"),
     ],
@@ -65,6 +67,22 @@ def test_a_stopped_script_writes_nothing_and_spares_its_neighbors(wires: list[Wi
     before, error, after = wires[0].pipeline([["INCR", "n"], stopped, ["INCR", "n"]])
     assert (before, after) == (1, 2)
     assert words in error
+
+
+def test_a_transaction_without_scripts_has_a_time_limit_too(wires: list[Wire]) -> None:
+    costly = [["SETRANGE", "big", 16_000_000, "x"]] * 20_000
+    assert "CPU time" in wires[0].pipeline([["MULTI"], *costly, ["EXEC"]])[-1]
+    assert wires[0]("DBSIZE") == 0
+
+
+def test_large_replies_that_travel_together_all_arrive(cluster: Cluster, wires: list[Wire]) -> None:
+    wires[0]("SETRANGE", "big", 15 * MIB, "x")
+    for address in cluster.redis_addresses:
+        transaction = [["MULTI"], ["INCR", "n"], ["GET", "big"], ["EXEC"]]
+        with ThreadPoolExecutor(6) as pool:
+            calls = [pool.submit(Wire(address).pipeline, transaction) for _ in range(6)]
+        assert [len(call.result()[-1]) for call in calls] == [2] * 6
+    assert wires[0]("GET", "n") == b"%d" % (6 * len(wires))
 
 
 def test_scripts_stay_in_their_sandbox(wires: list[Wire]) -> None:

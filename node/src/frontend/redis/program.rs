@@ -37,7 +37,9 @@ const CURSOR_BYTES: usize = 128;
 /// Clients in JavaScript and Lua keep a cursor in a float.
 const CURSOR_BITS: u32 = 53;
 /// The CPU time after which a program starts no more scripts.
-const MAX_SCRIPTS_TIME: Duration = Duration::from_secs(1);
+const MAX_CPU_TIME: Duration = Duration::from_secs(1);
+/// The costliest command copies 16 MiB, so these take a tenth of that.
+const COMMANDS_PER_TIME_CHECK: usize = 32;
 
 /// A command with its name and arguments.
 pub(super) struct Call {
@@ -267,7 +269,7 @@ pub(super) fn run(
         scripts,
         stopped: BTreeMap::new(),
         position: 0,
-        scripts_began: None,
+        timed_since: None,
     };
     loop {
         let (mut store, mut replies) = (Store::of_view(view), Vec::new());
@@ -307,7 +309,7 @@ struct Runner<'a> {
     /// Counts the calls of a run.
     position: usize,
     /// In the thread's CPU time.
-    scripts_began: Option<Duration>,
+    timed_since: Option<Duration>,
 }
 
 impl Runner<'_> {
@@ -347,12 +349,12 @@ impl Runner<'_> {
     fn call(&mut self, call: &Call, store: &mut Store<'_>) -> Result<Reply, Interrupted> {
         let args = arguments(&call.request);
         let first = args.first().map_or(&[][..], |first| first);
-        if call.command.uses_lua() {
+        // Reading the clock is a system call, so plain commands share one.
+        if call.command.uses_lua() || self.position.is_multiple_of(COMMANDS_PER_TIME_CHECK) {
             let now = cpu_time();
-            if now.saturating_sub(*self.scripts_began.get_or_insert(now)) > MAX_SCRIPTS_TIME {
-                let limit = MAX_SCRIPTS_TIME.as_millis();
-                let words =
-                    format!("the scripts of a transaction may use {limit} ms of CPU time together");
+            if now.saturating_sub(*self.timed_since.get_or_insert(now)) > MAX_CPU_TIME {
+                let limit = MAX_CPU_TIME.as_millis();
+                let words = format!("a transaction may use {limit} ms of CPU time: split it");
                 return Err(Interrupted::TooLarge(Error::new(words)));
             }
         }

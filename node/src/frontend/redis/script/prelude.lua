@@ -116,6 +116,28 @@ function pcall(...)
   return unwrapped(raw_pcall(...))
 end
 
+-- The time limit cannot interrupt these, so they are bounded, or made to call back into Lua.
+local raw_find, raw_sort, raw_move = string.find, table.sort, table.move
+string.split = nil
+function string.find(text, pattern, ...)
+  if type(text) == "string" and type(pattern) == "string" and (#text - #pattern) * #pattern > 2 ^ 30 then
+    error("the text and the pattern are too long to search", 2)
+  end
+  return raw_find(text, pattern, ...)
+end
+local function less(one, other)
+  return one < other
+end
+function table.sort(list, before)
+  return raw_sort(list, before or less)
+end
+function table.move(from, first, last, ...)
+  if last - first > 2 ^ 20 then
+    error("too many elements to move", 2)
+  end
+  return raw_move(from, first, last, ...)
+end
+
 local allowed = {}
 for name in string.gmatch([[_G _VERSION assert bit cjson error getmetatable ipairs math next pairs pcall rawequal rawget
     rawset redis select setmetatable string table tonumber tostring type unpack xpcall]], "%S+") do

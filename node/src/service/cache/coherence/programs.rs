@@ -5,7 +5,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use bytes::Bytes;
@@ -64,8 +67,19 @@ pub struct Task {
     pub may_block: bool,
     /// From then on it is not begun.
     pub deadline: Instant,
-    /// True if another node has sent it, which looks for the home again if that is not here.
-    pub is_forwarded: bool,
+    /// If another node has sent it: the bytes left in the one message that answers its batch. That node looks for the
+    /// home again if it is not here.
+    pub forwarded: Option<Arc<AtomicUsize>>,
+}
+
+impl Task {
+    /// Takes room for a reply. Without room the program has to come again, in another batch.
+    #[must_use]
+    pub fn has_room_for(&self, reply: &[u8]) -> bool {
+        let take = |left: usize| left.checked_sub(reply.len());
+        let room = self.forwarded.as_ref();
+        room.is_none_or(|room| room.fetch_update(Relaxed, Relaxed, take).is_ok())
+    }
 }
 
 /// What became of an attempt.

@@ -2,7 +2,12 @@
 //!
 //! Invariant: a program that may have reached the home is never sent again, unless the home says that it was not done.
 
-use std::{collections::VecDeque, error::Error, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    error::Error,
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -21,6 +26,7 @@ use tonic::Status;
 use super::submit::{attempt, checked, shard_of};
 use crate::{
     error::fault::Fault,
+    net::transport::MAX_PEER_MESSAGE_BYTES,
     service::{
         cache::{
             coherence::{
@@ -48,7 +54,7 @@ pub(super) fn start(
     let home = directory.leader(shard).filter(|it| *it != directory.me);
     let mut jobs = Vec::with_capacity(batch.len());
     for job in batch {
-        match home.is_none() || job.task.is_forwarded {
+        match home.is_none() || job.task.forwarded.is_some() {
             true => job.answer(Outcome::Again),
             false => jobs.push(job),
         }
@@ -142,7 +148,11 @@ fn encode(task: &Task) -> wire::CacheProgram {
     }
 }
 
-fn decode(namespace: &Arc<Namespace>, program: wire::CacheProgram) -> Result<Task, Fault> {
+fn decode(
+    namespace: &Arc<Namespace>,
+    room: &Arc<AtomicUsize>,
+    program: wire::CacheProgram,
+) -> Result<Task, Fault> {
     let language = match program.language() {
         wire::CacheLanguage::FrontEnd => Language::FrontEnd,
         wire::CacheLanguage::Transact => Language::Transact,
@@ -161,7 +171,7 @@ fn decode(namespace: &Arc<Namespace>, program: wire::CacheProgram) -> Result<Tas
         code: program.code,
         may_block: program.may_block,
         deadline: Instant::now() + CALL_TIMEOUT.min(Duration::from_millis(program.patience_ms)),
-        is_forwarded: true,
+        forwarded: Some(Arc::clone(room)),
     })
 }
 
@@ -176,8 +186,10 @@ pub async fn serve(
     let record = decode_versioned::<NamespaceRecord>(&request.namespace);
     let record = record.map_err(|bad| Fault::invalid("namespace", bad.to_string()))?;
     let namespace = Arc::new(Namespace::new(record));
+    // A larger answer would be refused, after its writes were committed. The largest reply fits.
+    let room = Arc::new(AtomicUsize::new(MAX_PEER_MESSAGE_BYTES / 4 * 3));
     let tasks = request.programs.into_iter();
-    let tasks: Result<Vec<_>, _> = tasks.map(|it| decode(&namespace, it)).collect();
+    let tasks: Result<Vec<_>, _> = tasks.map(|it| decode(&namespace, &room, it)).collect();
     let attempts = tasks?.into_iter();
     let attempts = attempts.map(|task| attempt(context, shard_of(context, &task), Arc::new(task)));
     let outcomes = join_all(attempts).await.into_iter().map(|outcome| {

@@ -260,6 +260,7 @@ impl Batch {
             must_load = true;
         };
         let outcome = match done {
+            Outcome::Reply(reply) if !task.has_room_for(&reply) => Outcome::Again,
             Outcome::Reply(reply) => match self.admit(&view) {
                 Ok(()) => {
                     self.bytes += reply.len() + view.written_bytes();

@@ -67,7 +67,7 @@ pub(in crate::service::cache) async fn submit(
         code,
         may_block,
         deadline: began + CALL_TIMEOUT,
-        is_forwarded: false,
+        forwarded: None,
     });
     let shard = shard_of(context, &task);
     let mut pause = PAUSES.0;
