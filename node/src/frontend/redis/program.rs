@@ -36,7 +36,7 @@ const MAX_CURSOR_BYTES: usize = 4 << 20;
 const CURSOR_BYTES: usize = 128;
 /// Clients in JavaScript and Lua keep a cursor in a float.
 const CURSOR_BITS: u32 = 53;
-/// The CPU time after which a program starts no more scripts.
+/// The CPU time after which a program starts no more commands.
 const MAX_CPU_TIME: Duration = Duration::from_secs(1);
 /// The costliest command copies 16 MiB, so these take a tenth of that.
 const COMMANDS_PER_TIME_CHECK: usize = 32;
