@@ -58,8 +58,8 @@ class Credentials:
             raise InvalidArgumentError("give either token= or token_file=, not both")
         if (self.certificate is None) != (self.key is None) or (self.certificate and not self.authority):
             raise InvalidArgumentError(
-                "a client's certificate needs its key and the cluster's CA certificate: give all three, as certificate=, "
-                "key= and authority=, or as LOCKSTEP_CERT, LOCKSTEP_KEY and LOCKSTEP_CA"
+                "a client's certificate needs its key and the cluster's CA certificate: give all three, "
+                "as certificate=, key= and authority=, or as LOCKSTEP_CERT, LOCKSTEP_KEY and LOCKSTEP_CA"
             )
 
     def tls(self) -> tuple[bytes, bytes | None, bytes | None] | None:
