@@ -43,6 +43,26 @@ def native(cluster: Cluster, method: str, **request: Any) -> Any:
         return json.load(response)
 
 
+def test_a_name_with_a_slash_is_not_taken_for_its_last_part(cluster: Cluster, sqs: Any, name: str) -> None:
+    short = sqs.create_queue(QueueName=name)["QueueUrl"]
+    cluster.ctl("queue", "create", f"team/{name}")
+    url = sqs.get_queue_url(QueueName=f"team/{name}")["QueueUrl"]
+    for way in (url, f"team/{name}"):
+        sqs.send_message(QueueUrl=way, MessageBody="x")
+    assert (counts(sqs, url), counts(sqs, short)) == ([2, 0, 0], [0, 0, 0])
+
+
+def test_a_native_fifo_queue_with_several_partitions_deduplicates_by_group(
+    cluster: Cluster, sqs: Any, name: str
+) -> None:
+    queue = f"{name}.fifo"
+    cluster.ctl("queue", "create", queue, "--partitions", "4")
+    for group in range(8):
+        sqs.send_message(QueueUrl=queue, MessageBody="x", MessageGroupId=str(group), MessageDeduplicationId="same")
+    found = sqs.get_queue_attributes(QueueUrl=queue, AttributeNames=["All"])["Attributes"]
+    assert (found["DeduplicationScope"], found["ApproximateNumberOfMessages"]) == ("messageGroup", "8")
+
+
 def test_messages_cross_between_the_protocols(cluster: Cluster, sqs: Any, name: str) -> None:
     sqs.create_queue(QueueName=name)
     colour = {"colour": {"DataType": "String", "StringValue": "red"}}

@@ -248,7 +248,11 @@ fn done() -> Reply {
 /// The name in a queue's URL. Host and account mean nothing here, and a bare name is taken too.
 fn queue_name(url: &str) -> Result<&str, Error> {
     let path = url.trim_end_matches('/');
-    match path.rsplit('/').next() {
+    // The last segment of a native name with a `/` would be another queue's name.
+    let is_bare = !path.contains("://") && !path.starts_with('/');
+    let after_account = || Some(path.split_once(&format!("/{ACCOUNT}/"))?.1);
+    let whole = is_bare.then_some(path).or_else(after_account);
+    match whole.or_else(|| path.rsplit('/').next()) {
         Some(name) if !name.is_empty() => Ok(name),
         Some(_) | None => Err(Error::missing("QueueUrl")),
     }

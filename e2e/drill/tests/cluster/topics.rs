@@ -102,6 +102,21 @@ async fn every_node_follows_a_change_at_once_and_recognizes_a_retry() -> anyhow:
         assert_eq!(told, ["duplicate"; 2]);
         let all: Vec<_> = (1..=9).map(|number| number.to_string()).collect();
         assert_eq!(held(cluster, "steady").await?, all);
+
+        // The same producer and number, through another topic, are another message.
+        shell(
+            cluster,
+            "lockstepctl topic create other; lockstepctl topic subscribe other steady",
+        )
+        .await?;
+        let through_other = pb::PublishToTopicRequest {
+            topic: "other".to_owned(),
+            ..request([1])
+        };
+        assert_eq!(
+            publish(&mut topics(cluster, 0)?, through_other).await?,
+            ["stored"]
+        );
         Ok(())
     })
     .await

@@ -88,7 +88,8 @@ pub(super) fn deduplicates_by_content(definition: &Definition) -> bool {
 }
 
 pub(super) fn deduplicates_by_group(definition: &Definition) -> bool {
-    definition.labels.get(SCOPE) == Some("messageGroup")
+    // Each partition remembers its own ids, also in a queue that was created natively.
+    definition.partitions > 1 || definition.labels.get(SCOPE) == Some("messageGroup")
 }
 
 /// The settings of the queue of a name, read and written in the terms of SQS.
@@ -165,6 +166,11 @@ impl<'a> Settings<'a> {
         } else {
             native.visibility_ms.div_ceil(1_000)
         };
+        let scope = if native.partitions > 1 {
+            "messageGroup"
+        } else {
+            "queue"
+        };
         let all = [
             ("QueueArn", Some(arn(region, self.name))),
             ("VisibilityTimeout", Some(visibility.to_string())),
@@ -190,7 +196,7 @@ impl<'a> Settings<'a> {
             ("LastModifiedTimestamp", owned(MODIFIED)),
             ("FifoQueue", is_fifo(self.name).then(|| "true".to_owned())),
             ("ContentBasedDeduplication", of_fifo(BY_CONTENT, "false")),
-            ("DeduplicationScope", of_fifo(SCOPE, "queue")),
+            ("DeduplicationScope", of_fifo(SCOPE, scope)),
             ("FifoThroughputLimit", of_fifo(THROUGHPUT, "perQueue")),
         ];
         all.into_iter()

@@ -23,6 +23,9 @@ use crate::{
     service::queues::{definitions::Queue, receipt::Receipt},
 };
 
+/// A lease this near to what a call asks for is not worth another log entry.
+const LEASE_TOLERANCE_MS: u64 = 500;
+
 /// Most messages of one call, as in SQS.
 const MAX_MESSAGES: u32 = 10;
 /// The attribute of a native message whose data is not text, and comes in base64.
@@ -93,8 +96,10 @@ impl Call<'_> {
         let mut deliveries = polled.transpose()?.unwrap_or_default();
         let hidden = hidden.or_else(|| attributes::hides_nothing(definition).then_some(0));
         if let Some(seconds) = hidden
-            && u64::from(seconds) * 1_000 != definition.visibility.0
-            && !deliveries.is_empty()
+            // By the leases, because this node's copy of the definition may be old.
+            && deliveries.iter().any(|one| {
+                seconds == 0 || one.lease_ms.abs_diff(u64::from(seconds) * 1_000) > LEASE_TOLERANCE_MS
+            })
         {
             deliveries = self.hide(name, deliveries, seconds).await?;
         }

@@ -22,6 +22,14 @@ use crate::{
 /// Subscriptions that one request writes to at a time: each has its own copy of up to a megabyte.
 const AT_ONCE: usize = 16;
 
+/// A producer's id in a topic's queues, where its numbers for another topic must not count. 0 stays: no producer.
+fn scoped(topic: &str, producer: u64) -> u64 {
+    if producer == 0 {
+        return 0;
+    }
+    xxhash_rust::xxh3::xxh3_64_with_seed(topic.as_bytes(), producer).max(1)
+}
+
 impl Publisher {
     /// Stores messages in the queues that subscribe to a topic, and says of each what became of it.
     ///
@@ -37,7 +45,7 @@ impl Publisher {
         let all = pb::PublishRequest {
             queue: String::new(),
             messages: request.messages,
-            producer_id: request.producer_id,
+            producer_id: scoped(&request.topic, request.producer_id),
             answered_below: request.answered_below,
         };
         let mut results = screen(&all)?;
@@ -79,7 +87,7 @@ impl Publisher {
         queues: &Definitions,
         request: pb::CloseTopicProducerRequest,
     ) -> Result<(), Fault> {
-        let producer = request.producer_id;
+        let producer = scoped(&request.topic, request.producer_id);
         if producer == 0 {
             return Err(Fault::invalid("producer_id", "must not be 0"));
         }
