@@ -1834,8 +1834,8 @@ spec:
                     type: array
                   issuerRef:
                     description: >-
-                      An issuer of cert-manager, which is asked for an intermediate CA.
-                      Instead of `caSecretName`.
+                      An issuer of cert-manager, which is asked for an intermediate CA. Instead of
+                      `caSecretName`.
                     nullable: true
                     properties:
                       group:
