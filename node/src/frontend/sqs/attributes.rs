@@ -271,7 +271,7 @@ impl<'a> Settings<'a> {
                 label = (seconds == 0).then(|| "0".to_owned());
             }
             "MaximumMessageSize" => {
-                self.native.max_message_bytes = number(MIN_MESSAGE_BYTES, MAX_MESSAGE_BYTES)?
+                self.native.max_message_bytes = number(MIN_MESSAGE_BYTES, MAX_MESSAGE_BYTES)?;
             }
             "MessageRetentionPeriod" => {
                 self.native.retention_ms =
@@ -279,7 +279,7 @@ impl<'a> Settings<'a> {
             }
             "DelaySeconds" => label = Some(number(0, MAX_DELAY_SECONDS)?.to_string()),
             "ReceiveMessageWaitTimeSeconds" => {
-                label = Some(number(0, MAX_WAIT_SECONDS)?.to_string())
+                label = Some(number(0, MAX_WAIT_SECONDS)?.to_string());
             }
             "RedrivePolicy" => label = self.set_redrive_policy(value)?,
             "SqsManagedSseEnabled" => self.native.require_encryption = flag()?,

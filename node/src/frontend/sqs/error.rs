@@ -135,13 +135,12 @@ impl Error {
     }
 
     fn refused(code: Code, reason: &str, message: &str) -> Self {
-        match Kind::of(code, reason) {
+        let kind = Kind::of(code, reason);
+        if matches!(kind, Kind::QueueDoesNotExist) {
             // Programs compare this text.
-            Kind::QueueDoesNotExist => {
-                Kind::QueueDoesNotExist.because("The specified queue does not exist.")
-            }
-            kind => kind.because(format!("{message} ({reason})")),
+            return kind.because("The specified queue does not exist.");
         }
+        kind.because(format!("{message} ({reason})"))
     }
 
     pub(super) fn into_response(self, request_id: &str) -> Response {

@@ -110,7 +110,7 @@ impl Call<'_> {
                 Ok(_) => return reply(&json!({"QueueUrl": self.url(name)})),
                 // Workers that start together all create their queue.
                 Err(fault) if fault.reason == Reason::QueueExists => {
-                    present = self.settings(name).await
+                    present = self.settings(name).await;
                 }
                 Err(fault) => return Err(refused(fault, name)),
             }
