@@ -122,7 +122,7 @@ impl TopicService for Door {
 fn object(subscriptions: &Value) -> Value {
     json!({
         "apiVersion": "lockstep.dev/v1alpha1", "kind": "SyncTopic",
-        "metadata": {"name": "events", "namespace": "default", "uid": "topic", "generation": 1},
+        "metadata": {"name": "sales", "namespace": "default", "uid": "topic", "generation": 1},
         "spec": {"clusterRef": {"name": "demo"}, "deletionPolicy": "Delete", "subscriptions": subscriptions},
     })
 }
@@ -132,18 +132,18 @@ async fn apply(world: &Shared, client: &Client, subscriptions: Value) -> Value {
     let patch = json!({"spec": {"subscriptions": subscriptions}});
     world
         .lock()
-        .patch("synctopics", "events", &patch, false, false)
+        .patch("synctopics", "sales", &patch, false, false)
         .unwrap();
-    settle_held::<SyncTopic>(world, client, "events").await;
+    settle_held::<SyncTopic>(world, client, "sales").await;
     let world = world.lock();
-    let topic = &world.topics["events"];
-    assert_eq!(topic.manager, "SyncTopic default/events");
+    let topic = &world.topics["sales"];
+    assert_eq!(topic.manager, "SyncTopic default/sales");
     let all: BTreeMap<_, _> = topic
         .subscriptions
         .iter()
         .map(|it| (&it.queue, &it.filter))
         .collect();
-    let object = world.get("synctopics", "events").unwrap();
+    let object = world.get("synctopics", "sales").unwrap();
     json!([condition(&object, "Available").unwrap()[1], all])
 }
 
@@ -154,7 +154,7 @@ async fn a_topic_is_created_changed_and_deleted_as_its_object_says() {
     let client = api::client(&world);
     let members = serve(Arc::clone(&world), network).await;
     settle(&world, &client, "creation").await;
-    world.lock().plant("synctopics/events", object(&json!([])));
+    world.lock().plant("synctopics/sales", object(&json!([])));
 
     let both = json!([{"queueName": "eu", "filter": {"region": "eu"}}, {"queueName": "all"}]);
     let made = json!({"all": {}, "eu": {"region": "eu"}});
@@ -166,7 +166,7 @@ async fn a_topic_is_created_changed_and_deleted_as_its_object_says() {
     world
         .lock()
         .topics
-        .get_mut("events")
+        .get_mut("sales")
         .unwrap()
         .subscriptions
         .pop();
@@ -190,10 +190,10 @@ async fn a_topic_is_created_changed_and_deleted_as_its_object_says() {
     let one = apply(&world, &client, json!([{"queueName": "eu"}])).await;
     assert_eq!(one, json!(["AsWanted", {"eu": {}}]));
 
-    world.lock().uproot("synctopics/events");
-    settle_held::<SyncTopic>(&world, &client, "events").await;
+    world.lock().uproot("synctopics/sales");
+    settle_held::<SyncTopic>(&world, &client, "sales").await;
     assert_eq!(world.lock().topics, Topics::new());
-    assert!(world.lock().get("synctopics", "events").is_err());
+    assert!(world.lock().get("synctopics", "sales").is_err());
     members.abort();
 }
 
