@@ -32,8 +32,8 @@ GRACE = 20
 # Suites of one lane run in turn, and the lanes run side by side. The first two mostly wait for real clusters; the third
 # only computes, at the lowest priority, so that it takes the processor time that the others leave.
 LANES = (
-    ("workspace",),
-    ("console", "python", "go", "loadtest", "monitoring", "interfaces"),
+    ("workspace", "go", "loadtest", "monitoring", "interfaces"),
+    ("console", "python"),
     ("check", "operator", "doctests"),
 )
 
