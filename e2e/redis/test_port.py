@@ -56,8 +56,6 @@ def test_cursors_and_scripts_work_through_any_node(wires: list[Wire]) -> None:
         ("while true do end", "50 ms of CPU"),
         ("while true do pcall(function() while true do end end) end", "50 ms of CPU"),
         ("return string.find(string.rep('a', 5000), string.rep('.-', 30) .. 'b')", "50 ms of CPU"),
-        ("return string.rep('a', 1400000):find(string.rep('a', 700000) .. 'b', 1, true)", "too long to search"),
-        ("table.move({}, 1, 3e7, 2)", "too many elements"),
         ("return #string.rep('x', 2^25)", "bytes of memory"),
         ("local t = {} for i = 1, 60 do t = {t, t} end return t", "stopped"),
     ],
@@ -67,6 +65,12 @@ def test_a_stopped_script_writes_nothing_and_spares_its_neighbors(wires: list[Wi
     before, error, after = wires[0].pipeline([["INCR", "n"], stopped, ["INCR", "n"]])
     assert (before, after) == (1, 2)
     assert words in error
+
+
+def test_library_calls_that_cannot_be_interrupted_are_refused(wires: list[Wire]) -> None:
+    search = "return string.rep('a', 1400000):find(string.rep('a', 700000) .. 'b', 1, true)"
+    assert "too long to search" in wires[0]("EVAL", search, 0)
+    assert "too many elements" in wires[0]("EVAL", "table.move({}, 1, 3e7, 2)", 0)
 
 
 def test_a_transaction_without_scripts_has_a_time_limit_too(wires: list[Wire]) -> None:
