@@ -198,10 +198,12 @@ async fn take_turn(
         let next = if turn.converts {
             convert(scribe, client, lock, guard, turn).await?
         } else if turn.again {
-            scribe
-                .take_again(lock, turn.mode, guard)
-                .await?
-                .map_or(Next::Go, after)
+            let failed = scribe.take_again(lock, turn.mode, guard).await?;
+            let next = failed.map_or(Next::Go, after);
+            if next == Next::Renew {
+                scribe.note_drop(lock, guard)?;
+            }
+            next
         } else {
             Next::Go
         };

@@ -241,6 +241,16 @@ impl<'a> Scribe<'a> {
         Ok(outcome)
     }
 
+    /// Records that a guard is about to be dropped, which releases its lock with no outcome to see.
+    pub(crate) fn note_drop(
+        &self,
+        lock: &ArenaLock,
+        guard: &LockGuard,
+    ) -> Result<(), RecorderFull> {
+        let (now, token, outcome) = (self.arena.recorder.now(), token(guard), Released::Unknown);
+        self.record(lock, now, now, Action::Release { token, outcome })
+    }
+
     /// Takes a lock once more and gives that back. A grant shows that the token was valid. Says what went
     /// wrong, if something did.
     pub(crate) async fn take_again(
