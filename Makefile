@@ -272,11 +272,10 @@ bench-queue: build ## Measure queues beside JetStream's and RabbitMQ's, about 9 
 	@LOCKSTEP_NATS="$$(e2e/bench/peer nats '$(PEERS)')" LOCKSTEP_RABBITMQ="$$(e2e/bench/peer rabbitmq '$(PEERS)')" \
 		PATH="$$PATH:$(PEERS)/usr/lib/erlang/bin" '$(BIN)/bench-queue' $(ARGS)
 
-# Debian's Redis is fetched where there is none; where that fails, Lockstep is measured alone.
-bench-cache: build ## Measure the cache beside Redis, about 6 minutes; figures: e2e/bench/results/ (ARGS)
-	@$(WITH_REDIS) '$(BIN)/bench-cache' $(ARGS)
-
 # WAITAOF needs Redis 7.2 or later, which Debian 12 lacks.
+bench-cache: build ## Measure the cache beside Redis 8, about 15 minutes; figures: e2e/bench/results/ (ARGS)
+	@LOCKSTEP_REDIS="$$(e2e/bench/redis8 '$(PEERS)')" '$(BIN)/bench-cache' $(ARGS)
+
 bench-redis: build ## Measure the Redis port beside Redis 8, about 6 minutes; figures: e2e/bench/results/ (ARGS)
 	@LOCKSTEP_REDIS="$$(e2e/bench/redis8 '$(PEERS)')" '$(BIN)/bench-redis' $(ARGS)
 

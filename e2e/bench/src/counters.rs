@@ -35,6 +35,26 @@ impl Counters {
         })
     }
 
+    /// Messages between one node's cache agent and the homes: a miss takes an ask, a grant and a confirmation, a recall
+    /// and a write take an answer each, and an eviction is told.
+    ///
+    /// # Errors
+    /// If it lacks one of the counters.
+    pub fn cache_messages(metrics: &str) -> anyhow::Result<f64> {
+        let kinds = [
+            ("misses", 3.0),
+            ("recalls", 2.0),
+            ("write_backs", 2.0),
+            ("evictions", 1.0),
+        ];
+        let counts = kinds.into_iter().map(|(kind, messages)| {
+            let name = format!("lockstep_cache_{kind}");
+            let count = value(metrics, &name).with_context(|| format!("no metric {name}"))?;
+            Ok(count * messages)
+        });
+        counts.sum()
+    }
+
     /// What one member of etcd says. Its database is synced besides its log, ten times a second or
     /// every 10,000 writes, which is not counted.
     ///

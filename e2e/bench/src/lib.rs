@@ -28,6 +28,7 @@ pub mod queues;
 pub mod redis_port;
 pub mod report;
 pub mod scenario;
+pub mod scrape;
 pub mod servers;
 pub mod sqs;
 pub mod state;

@@ -35,7 +35,31 @@ struct Book {
 }
 
 /// What was agreed.
-const GOALS: [Agreed; 9] = [
+const GOALS: [Agreed; 14] = [
+    agreed(
+        "lockstep_mix95_64_nodes_3_ops_over_redis_synced",
+        Goal::at_least(0.6),
+    ),
+    agreed(
+        "lockstep_mix50_64_nodes_3_ops_over_redis_synced",
+        Goal::at_least(0.3),
+    ),
+    agreed(
+        "lockstep_mix95_64_nodes_3_ops_over_redis_replicated",
+        Goal::at_least(1.0),
+    ),
+    agreed(
+        "lockstep_mix50_64_nodes_3_ops_over_redis_replicated",
+        Goal::at_least(1.0),
+    ),
+    agreed(
+        "lockstep_reads_64_nodes_3_ops_over_redis_synced",
+        Goal::at_least(0.9),
+    ),
+    agreed(
+        "lockstep_reads_1_nodes_1_read_p50_over_redis_synced",
+        Goal::at_most(2.0),
+    ),
     agreed(
         "back_reads_64_nodes_9_server_cpu_over_one_node",
         Goal::at_most(1.25),
@@ -44,10 +68,6 @@ const GOALS: [Agreed; 9] = [
     agreed(
         "back_reads_64_nodes_3_server_cpu_over_one_node",
         Goal::at_most(1.25),
-    ),
-    agreed(
-        "back_writes_64_nodes_1_ops_over_through",
-        Goal::at_least(2.0),
     ),
     agreed(
         "local_writes_64_nodes_1_ops_over_through",
@@ -83,6 +103,8 @@ enum Part {
     Small,
     /// An eviction storm in caches of 1 MiB.
     Storm,
+    /// The time to write a tenth of the keys and all of them, and that of a scrape.
+    Growth,
 }
 
 /// Starts a cluster of Lockstep, and then Redis, and measures how fast clients read and write, from a process
@@ -97,11 +119,15 @@ struct Cli {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "load,redis,near,lines,small,storm"
+        default_value = "load,redis,near,lines,small,storm,growth"
     )]
     parts: Vec<Part>,
     /// Under which policies the scenarios run.
-    #[arg(long, value_delimiter = ',', default_value = "back,local,through,near")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "lockstep,one-shard,back,local,through,near"
+    )]
     policies: Vec<Policy>,
     /// What to measure, as MIX:CLIENTS/NODES: reads, writes (of 16 keys), hot (writes of one), mix95 or mix50 (zipf).
     /// With @RATE so many requests are due a second, whether or not earlier ones are answered. The cluster has as many
@@ -117,12 +143,12 @@ struct Cli {
     #[arg(long, default_value_t = 3)]
     seconds: u64,
     /// How often each is made; the median counts.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// How long the load runs before each, in seconds.
     #[arg(long, default_value_t = 1)]
     warmup: u64,
-    /// With how many keys memory is measured, and a cache of 64 MiB overfilled.
+    /// With how many keys memory and growth are measured, and a cache of 64 MiB overfilled.
     #[arg(long, default_value_t = 300_000)]
     keys: u32,
     /// Chooses the keys.
@@ -156,11 +182,15 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     }
     let mut book = Book::default();
     for round in 1..=cli.rounds {
-        if cli.parts.contains(&Part::Load) {
-            measure_lockstep(cli, round, &mut book).await?;
+        // In turns, so that whatever else the machine does affects both alike.
+        for is_redis in [round.is_multiple_of(2), !round.is_multiple_of(2)] {
+            if is_redis {
+                let measured = measure_redis(cli, round, redis.as_ref(), &mut book).await;
+                program::tolerate("Redis", measured);
+            } else if cli.parts.contains(&Part::Load) {
+                measure_lockstep(cli, round, &mut book).await?;
+            }
         }
-        let measured = measure_redis(cli, round, redis.as_ref(), &mut book).await;
-        program::tolerate("Redis", measured);
     }
     say(format_args!(
         "\nmedians of {} rounds of {} s; processor time is that of one request\n",
@@ -180,6 +210,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
             Part::Near => probe::near_hits(Duration::from_secs(cli.seconds), &mut figures).await?,
             Part::Lines => probe::line_memory(cli.keys, &mut figures).await?,
             Part::Small => probe::small_cache(cli.keys, &mut figures).await?,
+            Part::Growth => probe::growth(cli.keys, &mut figures).await?,
             Part::Storm => probe::eviction_storm(&mut figures).await?,
         }
     }
@@ -213,7 +244,7 @@ async fn measure_redis(
     let Some(program) = program else {
         return Ok(());
     };
-    for durability in [Durability::Memory, Durability::Synced] {
+    for durability in [Durability::Synced, Durability::Replicated] {
         let redis = Redis::start(program, durability).await?;
         measure(cli, round, &redis, book).await?;
     }

@@ -31,16 +31,23 @@ use lockstep_harness::{
 type Book = report::Book<Scenario>;
 
 /// What was agreed.
-const GOALS: [Agreed; 11] = [
+const GOALS: [Agreed; 12] = [
     agreed("lockstep_1_pair_p50", Goal::at_most(1.5)),
     agreed("lockstep_256_pairs", Goal::at_least(10_000.0)),
-    agreed("lockstep_256_pairs_over_etcd", Goal::at_least(5.0)),
+    agreed("lockstep_256_pairs_over_etcd", Goal::at_least(7.0)),
     agreed("lockstep_1024_pairs_over_etcd", Goal::at_least(6.0)),
     agreed("lockstep_256_server_cpu_per_entry", Goal::at_most(0.4)),
     agreed("lockstep_256_pair_p99_over_etcd", Goal::at_most(0.25)),
-    agreed("lockstep_1_pair_p50_over_etcd", Goal::at_most(0.6)),
+    agreed("lockstep_1_pair_p50_over_etcd", Goal::at_most(0.55)),
     agreed("lockstep_hot_16_handovers_over_etcd", Goal::at_least(6.0)),
-    agreed("lockstep_half_256_p99_over_idle_p50", Goal::at_most(3.0)),
+    agreed(
+        "lockstep_paced_256_2000_p50_over_idle_p50",
+        Goal::at_most(2.5),
+    ),
+    agreed(
+        "lockstep_paced_256_2000_server_cpu_over_peak",
+        Goal::at_most(1.0 / 3.0),
+    ),
     // No herd: what a release costs does not depend on how many wait. Messages are exact; processor
     // time is counted in hundredths of a second and disturbed by caches.
     agreed("herd_messages_first_over_last", Goal::exactly(1.0)),
@@ -61,7 +68,7 @@ struct Cli {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "distinct:1,distinct:64,distinct:256,half:256,distinct:1024,hot:16,hot:256,rw:64"
+        default_value = "distinct:1,distinct:64,distinct:256,paced:256:2000,distinct:1024,hot:16,hot:256,rw:64"
     )]
     scenarios: Vec<Scenario>,
     /// How many sessions wait for the lock that is released from one to the next, with Lockstep
@@ -159,15 +166,28 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// How much longer than an only client's usual pair the slow ones take at half of the peak rate.
+/// Latency at a given rate against that of an only client, and the servers' CPU against that at their peak.
 fn add_open_loop(figures: &mut Figures, book: &Book) {
+    let p50 = |run: &Measured| bench::ms(&run.pairs, 0.5);
+    let cores = |run: &Measured| run.usage.servers / run.seconds;
     for runs in book.all() {
-        let idle = book.of(runs.peer, Scenario::Distinct(1));
-        if let (Scenario::HalfOfPeak(clients), Some(idle)) = (runs.scenario, idle) {
-            let p99 = runs.median(|run| bench::ms(&run.pairs, 0.99));
-            let p50 = idle.median(|run| bench::ms(&run.pairs, 0.5));
-            let name = format!("{}_half_{clients}_p99_over_idle_p50", runs.peer);
-            report::add(figures, &name, p99 / p50, "ratio", &GOALS);
+        let (Scenario::Paced(clients, _) | Scenario::HalfOfPeak(clients)) = runs.scenario else {
+            continue;
+        };
+        let name = |end| format!("{}_{}_{end}", runs.peer, runs.scenario.figure_prefix());
+        if let Some(idle) = book.of(runs.peer, Scenario::Distinct(1)) {
+            let ratio = runs.median(p50) / idle.median(p50);
+            report::add(figures, &name("p50_over_idle_p50"), ratio, "ratio", &GOALS);
+        }
+        if let Some(peak) = book.of(runs.peer, Scenario::Distinct(clients)) {
+            let ratio = runs.median(cores) / peak.median(cores);
+            report::add(
+                figures,
+                &name("server_cpu_over_peak"),
+                ratio,
+                "ratio",
+                &GOALS,
+            );
         }
     }
 }

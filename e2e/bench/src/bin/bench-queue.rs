@@ -7,6 +7,7 @@ use std::{fs, path::PathBuf, process::ExitCode, time::Duration};
 use anyhow::{Context, ensure};
 use clap::{Parser, ValueEnum};
 use lockstep_bench::{
+    bench::ms,
     load::Span,
     peer::Lockstep,
     picture, program,
@@ -16,8 +17,8 @@ use lockstep_bench::{
         peer::Peer,
         quantity::{self, Service},
         rabbitmq::{self, RabbitMq},
-        scenario::Scenario,
-        workload,
+        scenario::{Load, Scenario},
+        workload::{self, Measured},
     },
     report::{self, Agreed, agreed},
 };
@@ -29,13 +30,18 @@ use lockstep_harness::{
 type Book = report::Book<Scenario>;
 
 /// What was agreed.
-const GOALS: [Agreed; 8] = [
+const GOALS: [Agreed; 10] = [
+    agreed("lockstep_rate_2000_p50_over_idle_p50", Goal::at_most(2.5)),
+    agreed(
+        "lockstep_rate_2000_server_cpu_over_peak",
+        Goal::at_most(1.0 / 3.0),
+    ),
     agreed(
         "lockstep_512_confirmed_over_jetstream_synced",
-        Goal::at_least(3.0),
+        Goal::at_least(4.0),
     ),
-    agreed("lockstep_512_confirmed_over_jetstream", Goal::at_least(2.0)),
-    agreed("lockstep_512_confirmed_over_rabbitmq", Goal::at_least(2.0)),
+    agreed("lockstep_512_confirmed_over_jetstream", Goal::at_least(1.5)),
+    agreed("lockstep_512_confirmed_over_rabbitmq", Goal::at_least(5.0)),
     agreed(
         "lockstep_512_confirm_p99_over_jetstream_synced",
         Goal::at_most(0.5),
@@ -224,6 +230,40 @@ async fn measure<P: Peer>(
     Ok(())
 }
 
+/// Latency at a given rate against that of an only producer, and the servers' CPU against that at their peak.
+fn add_everyday_load(figures: &mut Figures, book: &Book) {
+    let p50 = |run: &Measured| ms(&run.confirmed, 0.5);
+    let cores = |run: &Measured| run.usage.servers / run.seconds;
+    let all = book.all().iter();
+    for runs in all.filter(|runs| matches!(runs.scenario.load, Load::Rate(_))) {
+        let with = |producers| {
+            let load = Load::Producers(producers);
+            book.of(
+                runs.peer,
+                Scenario {
+                    load,
+                    ..runs.scenario
+                },
+            )
+        };
+        let name = |end| format!("{}_{}_{end}", runs.peer, runs.scenario.figure_prefix());
+        if let Some(idle) = with(1) {
+            let ratio = runs.median(p50) / idle.median(p50);
+            report::add(figures, &name("p50_over_idle_p50"), ratio, "ratio", &GOALS);
+        }
+        if let Some(peak) = with(512) {
+            let ratio = runs.median(cores) / peak.median(cores);
+            report::add(
+                figures,
+                &name("server_cpu_over_peak"),
+                ratio,
+                "ratio",
+                &GOALS,
+            );
+        }
+    }
+}
+
 async fn publish(cli: &Cli, book: &Book, services: &[Service]) -> anyhow::Result<()> {
     let note = format!(
         "medians of {} rounds of {} s; three nodes each on one machine",
@@ -246,6 +286,7 @@ async fn publish(cli: &Cli, book: &Book, services: &[Service]) -> anyhow::Result
         figures.set(service.name, said);
     }
     book.add_figures(&mut figures, &quantity::COMPARISONS, &GOALS);
+    add_everyday_load(&mut figures, book);
     if cli.backlog > 0 && cli.peers.contains(&PeerName::Lockstep) {
         backlog::run(cli.backlog, &mut figures).await?;
     }

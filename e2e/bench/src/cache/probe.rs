@@ -130,6 +130,35 @@ pub async fn small_cache(keys: u32, figures: &mut Figures) -> anyhow::Result<()>
     Ok(())
 }
 
+/// Writes a tenth of the keys, and then the rest: the cost of a key must not grow with their number.
+///
+/// # Errors
+/// If the cluster does not answer.
+pub async fn growth(keys: u32, figures: &mut Figures) -> anyhow::Result<()> {
+    let options = ClusterOptions::new("bench-growth").with_env(CAPACITY, AMPLE_MIB);
+    let lockstep = Lockstep::start(options).await?;
+    let cache = lockstep.namespace(Policy::Lockstep).client(0)?;
+    let write = async |keys: Vec<Key>| {
+        cache
+            .put_many(keys.into_iter().map(|key| (key, &VALUE[..])))
+            .await
+    };
+    let began = Instant::now();
+    in_batches(0..keys / 10, &write).await?;
+    let tenth = began.elapsed().as_secs_f64();
+    in_batches(keys / 10..keys, &write).await?;
+    let all = began.elapsed().as_secs_f64();
+    figures.note("growth_fill_tenth", tenth, "s");
+    figures.note("growth_fill_all", all, "s");
+    figures.judge(
+        "growth_fill_all_over_tenth",
+        all / tenth,
+        "ratio",
+        Goal::at_most(12.0),
+    );
+    crate::scrape::judge("growth_scrape", lockstep.cluster(), figures).await
+}
+
 /// Counts the same keys up through all nodes at once, with the smallest cache that a node can have: 1 MiB.
 ///
 /// # Errors

@@ -9,12 +9,18 @@ use crate::{
 };
 
 /// Which stores are compared by their rates.
-pub const COMPARISONS: [Comparison; 3] =
-    [("back", "through"), ("local", "through"), ("back", "redis")];
+pub const COMPARISONS: [Comparison; 6] = [
+    ("one_shard", "redis_synced"),
+    ("one_shard", "redis_replicated"),
+    ("lockstep", "redis_synced"),
+    ("lockstep", "redis_replicated"),
+    ("back", "redis_synced"),
+    ("local", "through"),
+];
 
-const QUANTITIES: [Quantity<Measured>; 8] = [
+const QUANTITIES: [Quantity<Measured>; 10] = [
     compared("ops/s", "ops", "ops/s", 0, |run| run.count() / run.seconds),
-    detail("read p50 us", "read_p50", "us", 0, |run| {
+    compared("read p50 us", "read_p50", "us", 0, |run| {
         us(&run.reads, 0.5)
     }),
     detail("p99 us", "read_p99", "us", 0, |run| us(&run.reads, 0.99)),
@@ -23,15 +29,18 @@ const QUANTITIES: [Quantity<Measured>; 8] = [
     }),
     detail("p99 us", "write_p99", "us", 0, |run| us(&run.writes, 0.99)),
     detail(
-        "entries/write",
-        "entries_per_write",
-        "entries",
-        3,
-        |run| match run.writes.len() {
-            0 => f64::NAN,
-            writes => run.entries / writes as f64,
-        },
+        "messages/write",
+        "messages_per_write",
+        "messages",
+        1,
+        |run| run.per_write(run.counts.messages),
     ),
+    detail("entries/write", "entries_per_write", "entries", 3, |run| {
+        run.per_write(run.counts.entries)
+    }),
+    detail("fsyncs/write", "fsyncs_per_write", "fsyncs", 3, |run| {
+        run.per_write(run.counts.syncs)
+    }),
     detail("server CPU us", "server_cpu", "us", 1, Measured::server_us),
     detail("load CPU us", "load_cpu", "us", 1, |run| {
         run.usage.load * 1e6 / run.count()
@@ -49,6 +58,13 @@ fn us(times: &Times, q: f64) -> f64 {
 impl Measured {
     fn server_us(&self) -> f64 {
         self.usage.servers * 1e6 / self.count()
+    }
+
+    fn per_write(&self, count: f64) -> f64 {
+        match self.writes.len() {
+            0 => f64::NAN,
+            writes => count / writes as f64,
+        }
     }
 
     fn count(&self) -> f64 {
@@ -98,7 +114,7 @@ pub fn add_figures(book: &Book<Scenario>, figures: &mut Figures, agreed: &[Agree
 #[must_use]
 pub fn progress(round: usize, store: &str, scenario: Scenario, run: &Measured) -> String {
     format!(
-        "round {round}: {store:<12} {:<16} {:>7.0} ops/s, read p50 {:.0} us, write p50 {:.0} us; other \
+        "round {round}: {store:<16} {:<16} {:>7.0} ops/s, read p50 {:.0} us, write p50 {:.0} us; other \
          programs kept {:.2} processors busy",
         scenario.to_string(),
         run.count() / run.seconds,

@@ -12,6 +12,29 @@ use crate::usage::ProcessId;
 /// Bytes of each value.
 pub(super) const VALUE: [u8; 100] = [b'v'; 100];
 
+/// What all servers have done. Not a number: the store does not count it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counts {
+    /// Log entries that they have agreed on.
+    pub entries: f64,
+    /// Synced writes.
+    pub syncs: f64,
+    /// Messages between agents and homes, those inside a node too.
+    pub messages: f64,
+}
+
+impl Counts {
+    /// What was counted since an earlier moment.
+    #[must_use]
+    pub fn since(self, earlier: Self) -> Self {
+        Self {
+            entries: self.entries - earlier.entries,
+            syncs: self.syncs - earlier.syncs,
+            messages: self.messages - earlier.messages,
+        }
+    }
+}
+
 /// A cache that runs on this machine.
 pub trait Store {
     /// One of its clients.
@@ -33,11 +56,11 @@ pub trait Store {
     /// The processes of its servers.
     fn servers(&self) -> &[ProcessId];
 
-    /// Log entries that its servers have agreed on since they were started; not a number where none agree.
+    /// What its servers have done since they were started.
     ///
     /// # Errors
     /// If one of them does not say.
-    fn entries(&self) -> impl Future<Output = anyhow::Result<f64>>;
+    fn counts(&self) -> impl Future<Output = anyhow::Result<Counts>>;
 }
 
 /// A client of a cache.

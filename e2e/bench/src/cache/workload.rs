@@ -14,7 +14,7 @@ use tokio::{
 
 use super::{
     scenario::{Keys, Request, Scenario},
-    store::{Store, StoreClient},
+    store::{Counts, Store, StoreClient},
 };
 use crate::{
     load::{Span, Times, Window, times},
@@ -35,8 +35,8 @@ pub struct Measured {
     pub writes: Times,
     /// Processor time.
     pub usage: Usage,
-    /// Log entries that the servers agreed on.
-    pub entries: f64,
+    /// What the servers did.
+    pub counts: Counts,
 }
 
 struct Shared {
@@ -73,7 +73,7 @@ pub async fn run<S: Store>(
         let random = StdRng::seed_from_u64(seed.wrapping_add(number as u64));
         clients.spawn(work(Arc::clone(&shared), number, client, random));
     }
-    let sample = async || Ok((Usage::now(store.servers())?, store.entries().await?));
+    let sample = async || Ok((Usage::now(store.servers())?, store.counts().await?));
     let (seconds, before, after) = window.measure(&mut clients, sample).await?;
     window.finish(&mut clients).await?;
     let (reads, writes) = shared.times.lock().clone();
@@ -83,7 +83,7 @@ pub async fn run<S: Store>(
         reads,
         writes,
         usage: after.0.since(before.0),
-        entries: after.1 - before.1,
+        counts: after.1.since(before.1),
     })
 }
 
@@ -114,9 +114,11 @@ async fn work<C: StoreClient>(
     let (mut reads, mut writes) = (times()?, times()?);
     for turn in 0.. {
         let asked = match shared.due(number, turn) {
+            Some(due) if due <= Instant::now() => due,
+            // The timer counts in milliseconds: that it is late is not the store's fault.
             Some(due) => {
                 sleep_until(due).await;
-                due
+                Instant::now()
             }
             None => Instant::now(),
         };

@@ -32,7 +32,7 @@ pub struct Lockstep {
     servers: Vec<ProcessId>,
 }
 
-/// Starts nodes, and waits until every shard has a leader; with their processes.
+/// Starts nodes, and waits until their leaders are placed; with their processes.
 ///
 /// # Errors
 /// If the cluster does not come up.
@@ -40,7 +40,7 @@ pub async fn start_nodes(options: ClusterOptions) -> anyhow::Result<(Cluster, Ve
     let before = children()?;
     let cluster = Cluster::start(options).await?;
     cluster
-        .wait_leaders("every shard has a leader", |_| true)
+        .wait_settled("the leaders are placed", cluster.options().founders)
         .await?;
     let mut servers = children()?;
     servers.retain(|process| !before.contains(process));

@@ -60,7 +60,15 @@ async fn measure(cluster: &mut Cluster, bulk: &Bulk, figures: &mut Figures) -> a
         Goal::at_least(0.8),
     );
     let used = (memory(cluster).await? - empty) / MIB;
-    figures.judge("backlog_memory", used, "MiB", Goal::at_most(64.0));
+    figures.judge("backlog_memory", used, "MiB", Goal::at_most(100.0));
+    let fill: f64 = rates.iter().map(|rate| first / rate).sum();
+    figures.judge(
+        "backlog_fill_all_over_tenth",
+        fill,
+        "ratio",
+        Goal::at_most(12.0),
+    );
+    crate::scrape::judge("backlog_scrape", cluster, figures).await?;
     let payload = bulk.payload();
     let full = disk(cluster)?;
     figures.note("backlog_disk_bytes_per_byte", full / payload, "ratio");

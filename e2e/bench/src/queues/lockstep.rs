@@ -7,7 +7,7 @@ use bytes::Bytes;
 use lockstep_client::{Client, Message, Producer, Published, QueueSettings};
 
 use super::peer::{Consumer, PREFETCH, Peer, Publisher};
-use crate::{peer::Lockstep, usage::ProcessId};
+use crate::{counters::Counters, peer::Lockstep, usage::ProcessId};
 
 impl Peer for Lockstep {
     type Publisher = LockstepPublisher;
@@ -42,6 +42,10 @@ impl Peer for Lockstep {
 
     fn servers(&self) -> &[ProcessId] {
         crate::peer::Peer::servers(self)
+    }
+
+    async fn counters(&self) -> anyhow::Result<Option<Counters>> {
+        crate::peer::Peer::counters(self).await.map(Some)
     }
 
     fn explain(&mut self, error: anyhow::Error) -> anyhow::Error {

@@ -6,7 +6,7 @@ use std::future::Future;
 
 use bytes::Bytes;
 
-use crate::usage::ProcessId;
+use crate::{counters::Counters, usage::ProcessId};
 
 /// Messages that a consumer may have at a time, before it acknowledges them. The same for all services.
 pub const PREFETCH: u32 = 1_000;
@@ -49,6 +49,14 @@ pub trait Peer {
 
     /// The processes of its servers.
     fn servers(&self) -> &[ProcessId];
+
+    /// Log entries and synced writes of its servers since they were started, if they count them.
+    ///
+    /// # Errors
+    /// If one of them does not say.
+    fn counters(&self) -> impl Future<Output = anyhow::Result<Option<Counters>>> {
+        std::future::ready(Ok(None))
+    }
 
     /// Adds to an error where the servers' logs are, and keeps them.
     fn explain(&mut self, error: anyhow::Error) -> anyhow::Error;

@@ -6,8 +6,9 @@ use super::{
 };
 use crate::{
     bench::ms,
+    counters::Counters,
     picture::{Panel, Point},
-    report::{Book, Comparison, Quantity, Reported, compared},
+    report::{Book, Comparison, Quantity, Reported, compared, detail},
 };
 
 /// Lockstep is compared with each of the others.
@@ -30,7 +31,7 @@ pub struct Service {
     pub fsync: &'static str,
 }
 
-const QUANTITIES: [Quantity<Measured>; 9] = [
+const QUANTITIES: [Quantity<Measured>; 11] = [
     compared("confirmed/s", "confirmed", "messages/s", 0, |run| {
         run.confirmed.len() as f64 / run.seconds
     }),
@@ -59,6 +60,12 @@ const QUANTITIES: [Quantity<Measured>; 9] = [
         2,
         |run| run.written / REPLICAS / (run.confirmed.len() * run.bytes as u64) as f64,
     ),
+    detail("entries", "entries_per_message", "entries", 3, |run| {
+        per_message(run, |counters| counters.batches)
+    }),
+    detail("fsyncs", "fsyncs_per_message", "fsyncs", 3, |run| {
+        per_message(run, |counters| counters.syncs)
+    }),
     compared(
         "other CPUs",
         "other_programs_cpus",
@@ -67,6 +74,10 @@ const QUANTITIES: [Quantity<Measured>; 9] = [
         |run| run.usage.others() / run.seconds,
     ),
 ];
+
+fn per_message(run: &Measured, count: fn(Counters) -> f64) -> f64 {
+    run.counters.map_or(f64::NAN, count) / run.confirmed.len() as f64
+}
 
 impl Reported for Scenario {
     type Measured = Measured;

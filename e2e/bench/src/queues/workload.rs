@@ -24,6 +24,7 @@ use super::{
     scenario::{Load, Scenario},
 };
 use crate::{
+    counters::Counters,
     load::{Clients, Span, Times, Window, nanos, times},
     usage::{Usage, written},
 };
@@ -50,6 +51,8 @@ pub struct Measured {
     pub usage: Usage,
     /// Bytes that the servers wrote to disk, all of them together.
     pub written: f64,
+    /// What the servers counted; none if they count nothing.
+    pub counters: Option<Counters>,
 }
 
 /// What the clients of one run share.
@@ -116,7 +119,13 @@ pub async fn run<P: Peer>(
             publishing.spawn_blocking(move || publish_at_rate(&shared, &publishers, rate, &handle));
         }
     }
-    let sample = async || Ok((Usage::now(peer.servers())?, written(peer.servers())?));
+    let sample = async || {
+        Ok((
+            Usage::now(peer.servers())?,
+            written(peer.servers())?,
+            peer.counters().await?,
+        ))
+    };
     let (seconds, before, after) = window.measure(&mut consuming, sample).await?;
     window.finish(&mut publishing).await?;
     let drained = shared.drain(&mut consuming).await?;
@@ -132,6 +141,10 @@ pub async fn run<P: Peer>(
         duplicates,
         usage: after.0.since(before.0),
         written: after.1 - before.1,
+        counters: after
+            .2
+            .zip(before.2)
+            .map(|(after, before)| after.since(before)),
     })
 }
 

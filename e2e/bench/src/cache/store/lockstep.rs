@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use lockstep_client::{Cache, Client, ClientConfig, NamespaceSettings, WritePolicy};
 use lockstep_harness::cluster::{Cluster, ClusterOptions};
 
-use super::{Store, StoreClient, VALUE, name};
+use super::{Counts, Store, StoreClient, VALUE, name};
 use crate::{
     counters::Counters,
     usage::{ProcessId, children},
@@ -24,12 +24,18 @@ pub struct Lockstep {
     cluster: Cluster,
     /// One for each node, which talks to that node alone.
     clients: Vec<Client>,
+    /// As many with the SDK's defaults, which choose their nodes.
+    free_clients: Vec<Client>,
     servers: Vec<ProcessId>,
 }
 
 /// How it is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Policy {
+    /// As `Back`, by clients with the SDK's defaults. From `Back` on, they are tied to one node each.
+    Lockstep,
+    /// The same, with all keys in one shard, as a Redis has them in one log.
+    OneShard,
     /// By the owner of a key, acknowledged when committed.
     Back,
     /// By the owner of a key, acknowledged at once.
@@ -50,12 +56,21 @@ pub struct Namespace<'a> {
 
 impl Policy {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Back, Self::Local, Self::Through, Self::Near];
+    pub const ALL: [Self; 6] = [
+        Self::Lockstep,
+        Self::OneShard,
+        Self::Back,
+        Self::Local,
+        Self::Through,
+        Self::Near,
+    ];
 
     /// Its name in tables and figures.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
+            Self::Lockstep => "lockstep",
+            Self::OneShard => "one_shard",
             Self::Back => "back",
             Self::Local => "local",
             Self::Through => "through",
@@ -65,7 +80,7 @@ impl Policy {
 
     const fn settings(self) -> WritePolicy {
         match self {
-            Self::Back | Self::Near => WritePolicy::Back,
+            Self::Lockstep | Self::OneShard | Self::Back | Self::Near => WritePolicy::Back,
             Self::Local => WritePolicy::BackLocal {
                 delay: WritePolicy::DEFAULT_DELAY,
             },
@@ -97,12 +112,16 @@ impl Lockstep {
             servers.len(),
             cluster.size()
         );
-        let mut clients = Vec::new();
+        let (mut clients, mut free_clients) = (Vec::new(), Vec::new());
         for endpoint in cluster.endpoints() {
             let config = ClientConfig {
-                only_endpoints: true,
                 request_timeout: Duration::from_secs(30),
                 ..ClientConfig::new([endpoint])
+            };
+            free_clients.push(Client::connect(config.clone()).await?);
+            let config = ClientConfig {
+                only_endpoints: true,
+                ..config
             };
             clients.push(Client::connect(config).await?);
         }
@@ -112,11 +131,16 @@ impl Lockstep {
                 write_policy: policy.settings(),
                 ..NamespaceSettings::default()
             };
-            first.namespaces().create(policy.name(), &settings).await?;
+            let namespaces = match policy == Policy::OneShard {
+                true => first.namespaces().with_one_shard(),
+                false => first.namespaces(),
+            };
+            namespaces.create(policy.name(), &settings).await?;
         }
         Ok(Self {
             cluster,
             clients,
+            free_clients,
             servers,
         })
     }
@@ -124,8 +148,16 @@ impl Lockstep {
     /// The keys that are written in one way.
     #[must_use]
     pub fn namespace(&self, policy: Policy) -> Namespace<'_> {
-        let caches = self.clients.iter().map(|client| match policy {
-            Policy::Back | Policy::Local | Policy::Through => client.cache(policy.name()),
+        let clients = match policy {
+            Policy::Lockstep | Policy::OneShard => &self.free_clients,
+            Policy::Back | Policy::Local | Policy::Through | Policy::Near => &self.clients,
+        };
+        let caches = clients.iter().map(|client| match policy {
+            Policy::Lockstep
+            | Policy::OneShard
+            | Policy::Back
+            | Policy::Local
+            | Policy::Through => client.cache(policy.name()),
             Policy::Near => client.cache(policy.name()).with_near_cache(NEAR_BYTES),
         });
         Namespace {
@@ -156,7 +188,7 @@ impl Store for Namespace<'_> {
 
     fn guarantees(&self) -> &'static str {
         match self.policy {
-            Policy::Back | Policy::Through | Policy::Near => {
+            Policy::Lockstep | Policy::OneShard | Policy::Back | Policy::Through | Policy::Near => {
                 "loses nothing with 1 of 3 nodes; reads are the latest"
             }
             Policy::Local => "loses 100 ms of writes with a node; reads are the latest",
@@ -171,14 +203,17 @@ impl Store for Namespace<'_> {
         &self.lockstep.servers
     }
 
-    async fn entries(&self) -> anyhow::Result<f64> {
+    async fn counts(&self) -> anyhow::Result<Counts> {
         let cluster = &self.lockstep.cluster;
-        let mut replicated = 0.0;
+        let mut counts = Counts::default();
         for at in 0..cluster.size() {
             let answer = cluster.http(at, "/metrics").await?;
-            replicated += Counters::of_node(&answer.body)?.entries;
+            let counters = Counters::of_node(&answer.body)?;
+            counts.entries += counters.entries / REPLICAS as f64;
+            counts.syncs += counters.syncs;
+            counts.messages += Counters::cache_messages(&answer.body)?;
         }
-        Ok(replicated / REPLICAS as f64)
+        Ok(counts)
     }
 }
 
