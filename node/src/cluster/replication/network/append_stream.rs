@@ -6,9 +6,11 @@
 //! ([`crate::raft::log_floor`]). No connection is attempted before Raft has something to send, because
 //! Raft's pause after a failure is taken there.
 
+mod spare;
+
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, future::OptionFuture, stream};
 use lockstep_model::ShardId;
 use lockstep_proto::raft::v1 as pb;
 use openraft::{
@@ -19,9 +21,10 @@ use openraft::{
 };
 use tokio::{
     sync::oneshot,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
+use self::spare::Held;
 use super::{network, unreachable};
 use crate::{
     net::peer::{
@@ -153,8 +156,13 @@ struct Open<S> {
     /// None once Raft has said all.
     input: Option<S>,
     pipeline: Pipeline,
-    /// Oldest first, each with its weight.
-    unanswered: VecDeque<(oneshot::Receiver<pb::AppendResponse>, usize)>,
+    /// Oldest first.
+    unanswered: VecDeque<Sent>,
+    /// The last index that Raft has called committed.
+    committed: Option<u64>,
+    /// True if its last answer came after the commit: see [`spare`].
+    is_spare: bool,
+    held: Option<Held>,
     /// Since when the oldest answer is waited for.
     since: Instant,
     exchange: Exchange,
@@ -163,6 +171,14 @@ struct Open<S> {
     /// It has said so on this stream.
     has_matched: bool,
     floor: Watched,
+}
+
+/// Entries that the follower has yet to answer.
+struct Sent {
+    answer: oneshot::Receiver<pb::AppendResponse>,
+    weight: usize,
+    /// The index of the first.
+    first: u64,
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
@@ -184,6 +200,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
             to,
             input: Some(input),
             unanswered: VecDeque::new(),
+            committed: None,
+            is_spare: false,
+            held: None,
             since: Instant::now(),
             exchange,
             matched: first.prev_log_id.map_or(0, |id| id.index),
@@ -199,14 +218,19 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
     /// nothing has moved for [`STALL`] otherwise.
     async fn next(&mut self) -> Option<Item> {
         while self.input.is_some() || !self.unanswered.is_empty() {
-            let owed: usize = self.unanswered.iter().map(|(_, weight)| weight).sum();
+            let owed: usize = self.unanswered.iter().map(|sent| sent.weight).sum();
             let is_open = self.input.is_some();
             let oldest = async {
-                let (answer, _) = self.unanswered.front_mut()?;
+                let answer = &mut self.unanswered.front_mut()?.answer;
                 Some(timeout_at(self.since + STALL, answer).await)
             };
+            let due = self.held.as_ref().map(|held| held.due);
             let next = async {
-                let turn = self.pipeline.turn().await?;
+                // What is held has the turn.
+                let turn = match due {
+                    Some(_) => None,
+                    None => Some(self.pipeline.turn().await?),
+                };
                 Some((self.input.as_mut()?.next().await?, turn))
             };
             tokio::select! {
@@ -229,31 +253,74 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Open<S> {
                 }
                 // Nothing has failed. Raft begins anew, and its next entries find another stream without a pause.
                 () = self.pipeline.closed(), if owed == 0 => return None,
+                Some(()) = OptionFuture::from(due.map(sleep_until)) => self.send_held(),
                 next = next, if owed < WINDOW && is_open => match next {
-                    Some((request, turn)) => self.send(request, turn),
-                    None => self.input = None,
+                    Some((request, turn)) => {
+                        if !self.take(request, turn) {
+                            return Some(Err(network("Raft goes on elsewhere in the log")));
+                        }
+                    }
+                    None => {
+                        self.input = None;
+                        self.send_held();
+                    }
                 },
             }
         }
         None
     }
 
-    fn send(&mut self, request: AppendEntriesRequest<TypeConfig>, turn: Turn) {
-        let request = wire::append(self.to.clone(), request);
-        if request.entries.is_empty() {
-            return self.pipeline.tell(request, turn);
+    /// Sends Raft's next request, or holds it back. False if it does not follow what is held.
+    fn take(&mut self, request: AppendEntriesRequest<TypeConfig>, turn: Option<Turn>) -> bool {
+        self.committed = request.leader_commit.map(|id| id.index);
+        match turn {
+            Some(turn) if self.is_spare && !request.entries.is_empty() => {
+                self.held = Some(Held::new(request, turn));
+            }
+            Some(turn) => self.send(request, turn),
+            None => {
+                if !self.held.as_mut().is_some_and(|held| held.add(request)) {
+                    return false;
+                }
+            }
         }
+        if self.held.as_ref().is_some_and(Held::is_full) {
+            self.send_held();
+        }
+        true
+    }
+
+    fn send_held(&mut self) {
+        if let Some(Held { request, turn, .. }) = self.held.take() {
+            self.send(request, turn);
+        }
+    }
+
+    fn send(&mut self, request: AppendEntriesRequest<TypeConfig>, turn: Turn) {
+        let first = request.entries.first().map(|entry| entry.log_id.index);
+        let request = wire::append(self.to.clone(), request);
+        let Some(first) = first else {
+            return self.pipeline.tell(request, turn);
+        };
         if self.unanswered.is_empty() {
             self.since = Instant::now();
         }
         self.exchange.sends(BootTime::now());
         let weight = weight(&request);
-        self.unanswered
-            .push_back((self.pipeline.send(request, turn), weight));
+        let answer = self.pipeline.send(request, turn);
+        self.unanswered.push_back(Sent {
+            answer,
+            weight,
+            first,
+        });
     }
 
     fn answered(&mut self, answer: pb::AppendResponse) -> Item {
-        self.unanswered.pop_front();
+        let first = self.unanswered.pop_front().map(|sent| sent.first);
+        self.is_spare = first <= self.committed;
+        if !self.is_spare {
+            self.send_held();
+        }
         self.since = Instant::now();
         let result = wire::to_append_result(answer).map_err(unreachable)?;
         match &result {

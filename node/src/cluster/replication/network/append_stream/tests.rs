@@ -6,7 +6,10 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::{
-    net::peer::{replicate::scripted::Follower, tests::peers},
+    net::peer::{
+        replicate::{NO_ANSWER, scripted::Follower},
+        tests::peers,
+    },
     raft::{
         log_floor::LogFloor,
         types::{BatchBytes, Entry, LogId, Payload, Vote},
@@ -184,4 +187,40 @@ async fn a_stuck_replica_is_given_up_while_others_answer() {
     let again = late(&peer, 1).await;
     assert_eq!(follower.receive().await, [3]);
     assert!(again.pipeline.moved(ShardId(1)).unwrap().elapsed() < STALL);
+}
+
+#[tokio::test]
+async fn a_follower_that_the_majority_does_not_need_gets_entries_together_until_it_is_needed() {
+    let mut link = Link::matched().await;
+    let committed = |index, request| AppendEntriesRequest {
+        leader_commit: Some(at(index)),
+        ..request
+    };
+    link.append(2, 1);
+    let notice = AppendEntriesRequest {
+        entries: Vec::new(),
+        ..entry(3, 0)
+    };
+    link.raft.unbounded_send(committed(2, notice)).unwrap();
+    assert!(link.sent().starts_with(&[2]));
+    link.answer(2, Ok(Some(at(2)))).await.unwrap().unwrap();
+
+    for index in 3..=5 {
+        link.raft
+            .unbounded_send(committed(2, entry(index, 1)))
+            .unwrap();
+    }
+    // The test's runtime has not run its timers meanwhile.
+    assert!(link.sent().iter().all(|number| *number == NO_ANSWER));
+    let leaving = async { while !link.follower.receive().await.contains(&3) {} };
+    tokio::select! {
+        () = leaving => {}
+        heard = link.answers.next() => panic!("{heard:?}"),
+    }
+    assert!(link.sent().is_empty(), "all three were in one append");
+
+    // Nobody else has committed them.
+    link.answer(3, Ok(Some(at(5)))).await.unwrap().unwrap();
+    link.raft.unbounded_send(committed(5, entry(6, 1))).unwrap();
+    assert_eq!(link.sent(), [4]);
 }
