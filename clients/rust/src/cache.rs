@@ -40,7 +40,11 @@ pub use self::{
 use self::{load::Loads, near::Near, write::operation};
 pub use crate::error::cache::CacheError;
 use crate::{
-    cache_pipe::odd_answer, channels::Way, client::Client, error::RequestError, locks::view::Page,
+    cache_pipe::{Reads, Routes, odd_answer},
+    channels::Way,
+    client::Client,
+    error::RequestError,
+    locks::view::Page,
     placement::Key,
 };
 
@@ -283,10 +287,19 @@ impl Cache {
         })
     }
 
+    fn routes(&self, first: &wire::Operation) -> Routes<'_> {
+        let reads = match self.near {
+            Some(_) => Reads::OwnNode,
+            None => Reads::Anywhere,
+        };
+        self.client
+            .cache_pipes()
+            .routes(&self.namespace, first, reads)
+    }
+
     #[tracing::instrument(name = "cache", skip_all, fields(otel.kind = "client", db.namespace = &*self.namespace))]
     async fn execute(&self, operation: wire::Operation) -> Result<Answer, CacheError> {
-        let pipe = self.client.cache_pipe();
-        let asked = pipe.submit(&self.namespace, operation).await?;
+        let asked = self.routes(&operation).submit(operation).await?;
         asked.answered().await
     }
 
@@ -296,10 +309,13 @@ impl Cache {
         &self,
         operations: Vec<wire::Operation>,
     ) -> Result<Vec<Answer>, CacheError> {
-        let pipe = self.client.cache_pipe();
+        let Some(first) = operations.first() else {
+            return Ok(Vec::new());
+        };
+        let mut routes = self.routes(first);
         let mut asked = Vec::with_capacity(operations.len());
         for operation in operations {
-            asked.push(pipe.submit(&self.namespace, operation).await?);
+            asked.push(routes.submit(operation).await?);
         }
         let mut answers = Vec::with_capacity(asked.len());
         for asked in asked {

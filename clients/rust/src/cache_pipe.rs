@@ -1,13 +1,19 @@
-//! The way of operations to a node and of their answers back: one stream for all callers of a client.
+//! The way of operations to a node and of their answers back: one stream for all callers of a client. `routes` chooses
+//! among the pipes of a client.
 //!
 //! Invariants: operations go to one node for as long as it answers, because that node then keeps their keys;
 //! what waits is bounded.
 
 mod node_clock;
 mod outbox;
+mod routes;
 
 use std::{
-    sync::{Arc, Weak},
+    pin::pin,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -17,14 +23,18 @@ use lockstep_proto::cache::v1::{
 };
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Notify, Semaphore, mpsc, oneshot, watch},
+    sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch},
     task::AbortHandle,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use self::outbox::{Outbox, Submission, WINDOW};
+pub(crate) use self::routes::{Pipes, Reads, Routes};
+use self::{
+    outbox::{Outbox, Submission, WINDOW},
+    routes::Common,
+};
 use crate::{
     address::Address,
     backoff,
@@ -35,18 +45,12 @@ use crate::{
     placement::Key,
 };
 
-/// Bytes of operations without an answer that a client keeps: a few of the largest values.
-const ROOM_BYTES: usize = 64 << 20;
-/// What an operation takes beside its key and values; so it bounds their number too, to 262,144.
-const OPERATION_OVERHEAD: usize = 256;
-/// Longest time for which a write is tried: the cluster remembers its identity for a minute.
-const MAX_LIMIT: Duration = Duration::from_secs(45);
 /// Messages without an answer at a time.
 const MAX_UNDER_WAY: usize = 2 * WINDOW;
 
 /// See the module. Dropping it ends the stream.
 #[derive(Debug)]
-pub(crate) struct Pipe {
+struct Pipe {
     shared: Arc<Shared>,
     task: AbortHandle,
 }
@@ -56,15 +60,17 @@ struct Shared {
     outbox: Mutex<Outbox>,
     /// Wakes the task: there is something to send.
     wake: Notify,
-    /// Bytes that may still be given to it.
-    room: Arc<Semaphore>,
     /// The node that the latest stream leads to.
     node: watch::Sender<Option<Address>>,
-    limit: Duration,
+    /// True while the stream leads to the node that the pipe was made for.
+    is_at_home: AtomicBool,
+    /// True if an operation went elsewhere because it did not.
+    is_missed: AtomicBool,
+    common: Arc<Common>,
 }
 
 /// An operation that was given to the pipe.
-pub(super) struct Asked {
+pub(crate) struct Asked {
     started: LeaseTime,
     only_reads: bool,
     answer: oneshot::Receiver<Result<Answer, CacheError>>,
@@ -83,61 +89,55 @@ impl Drop for Pipe {
 }
 
 impl Pipe {
-    /// Must be called within a tokio runtime.
-    pub(crate) fn start(cluster: Weak<Cluster>, request_timeout: Duration) -> Self {
-        let limit = request_timeout.min(MAX_LIMIT);
+    fn start(cluster: Weak<Cluster>, common: Arc<Common>, home: Option<Address>) -> Self {
         let shared = Arc::new(Shared {
-            outbox: Mutex::new(Outbox::new(rand::random(), limit)),
+            outbox: Mutex::new(Outbox::new(rand::random(), common.limit)),
             wake: Notify::new(),
-            room: Arc::new(Semaphore::new(ROOM_BYTES)),
             node: watch::Sender::new(None),
-            limit,
+            is_at_home: AtomicBool::new(false),
+            is_missed: AtomicBool::new(false),
+            common,
         });
         let task = Task {
             shared: Arc::clone(&shared),
             cluster,
+            home,
             node: None,
             failed: None,
             failures: 0,
         };
         Self {
+            task: shared.common.runtime.spawn(task.run()).abort_handle(),
             shared,
-            task: tokio::spawn(task.run()).abort_handle(),
         }
     }
 
-    /// The node that operations go to, and that so has their keys.
-    pub(super) fn watch_node(&self) -> watch::Receiver<Option<Address>> {
-        self.shared.node.subscribe()
+    /// True if its stream leads to the node that it was made for. If not, it tries to open one.
+    fn reaches_home(&self) -> bool {
+        let is_at_home = self.shared.is_at_home.load(Ordering::Relaxed);
+        if !is_at_home && !self.shared.is_missed.swap(true, Ordering::Relaxed) {
+            self.shared.wake.notify_one();
+        }
+        is_at_home
     }
 
-    /// Gives it an operation, once there is room.
-    pub(super) async fn submit(
+    /// Gives it an operation, for which there is `room`.
+    fn submit(
         &self,
         namespace: &Arc<str>,
         operation: Operation,
+        started: LeaseTime,
+        room: OwnedSemaphorePermit,
     ) -> Result<Asked, CacheError> {
-        let started = LeaseTime::now();
-        let bytes = size(&operation);
-        // An operation is far smaller than the room.
-        let cost = u32::try_from(bytes + OPERATION_OVERHEAD).unwrap_or(u32::MAX);
-        let room = Arc::clone(&self.shared.room).acquire_many_owned(cost);
-        let room = match timeout(self.shared.limit, room).await {
-            Ok(Ok(room)) if !self.task.is_finished() => room,
-            Ok(_) => return Err(ended(started)),
-            Err(_) => {
-                return Err(CacheError::Unreachable {
-                    after: self.shared.limit,
-                    last: "earlier operations are not answered".to_owned(),
-                });
-            }
-        };
-        let only_reads = matches!(operation.operation, Some(Work::Get(_)));
+        if self.task.is_finished() {
+            return Err(ended(started));
+        }
+        let only_reads = only_reads(&operation);
         let (sender, answer) = oneshot::channel();
         self.shared.outbox.lock().push(Submission {
             namespace: Arc::clone(namespace),
+            bytes: size(&operation),
             operation,
-            bytes,
             started,
             answer: sender,
             room,
@@ -149,6 +149,10 @@ impl Pipe {
             answer,
         })
     }
+}
+
+const fn only_reads(operation: &Operation) -> bool {
+    matches!(operation.operation, Some(Work::Get(_)))
 }
 
 impl Asked {
@@ -201,6 +205,8 @@ struct Task {
     shared: Arc<Shared>,
     /// Gone with the last clone of the client.
     cluster: Weak<Cluster>,
+    /// The node that it was made for, if any. Others are asked only for what that has left unanswered.
+    home: Option<Address>,
     /// The node that answered last.
     node: Option<Address>,
     /// The node that failed last: others are asked first.
@@ -227,7 +233,9 @@ enum Refusal {
 impl Task {
     async fn run(mut self) {
         loop {
-            while self.shared.outbox.lock().is_empty() {
+            while self.shared.outbox.lock().is_empty()
+                && !self.shared.is_missed.swap(false, Ordering::Relaxed)
+            {
                 self.shared.wake.notified().await;
             }
             let Some(cluster) = self.cluster.upgrade() else {
@@ -237,7 +245,14 @@ impl Task {
                 Ok(link) => {
                     let address = link.address.clone();
                     self.shared.node.send_replace(Some(address.clone()));
-                    let words = self.serve(link).await;
+                    let is_at_home = self.home.as_ref() == Some(&address);
+                    self.shared.is_at_home.store(is_at_home, Ordering::Relaxed);
+                    let ended = self.serve(link).await;
+                    self.shared.is_at_home.store(false, Ordering::Relaxed);
+                    let Some(words) = ended else {
+                        self.shared.outbox.lock().lost("");
+                        continue;
+                    };
                     tracing::debug!(node = %address, words, "a stream of the cache ended");
                     self.shared.outbox.lock().lost(&words);
                     self.fail(address);
@@ -263,14 +278,18 @@ impl Task {
             );
             (has_failed, !is_known)
         });
-        let Some(address) = candidates.into_iter().next() else {
+        let home = self
+            .home
+            .clone()
+            .filter(|_| self.shared.outbox.lock().is_empty());
+        let Some(address) = home.or_else(|| candidates.into_iter().next()) else {
             return Err(Refusal::Failed("no node is known".to_owned()));
         };
         let (requests, outgoing) = mpsc::channel(MAX_UNDER_WAY);
         let mut service = cluster.channels().caches(&address);
         drop(cluster);
         let opened = service.execute_stream(ReceiverStream::new(outgoing));
-        let patience = self.shared.limit / ATTEMPTS_PER_TIMEOUT;
+        let patience = self.shared.common.limit / ATTEMPTS_PER_TIMEOUT;
         let error = match self.ticking(timeout(patience, opened)).await {
             Ok(Ok(response)) => {
                 self.shared.outbox.lock().opened(LeaseTime::now());
@@ -295,16 +314,24 @@ impl Task {
         })
     }
 
-    /// Serves the callers over one node until that fails, and says how.
-    async fn serve(&mut self, mut link: Link) -> String {
+    /// Serves the callers over one node until that fails, and says how; or until nothing is left to do in another
+    /// node's place.
+    async fn serve(&mut self, mut link: Link) -> Option<String> {
+        let stands_in = self.home.as_ref().is_some_and(|home| *home != link.address);
+        // Set again only when it has gone off, or is too late: most turns then cost no timer.
+        let mut timer = pin!(sleep(Duration::ZERO));
+        let mut set_for = None;
         // A home that dies takes an election and a lease to replace. Another node would wait as long, and
         // would not have the keys; but this one may be cut off from the others.
-        let patience = self.shared.limit / 2;
+        let patience = self.shared.common.limit / 2;
         loop {
             let now = LeaseTime::now();
             let (due, waits_since) = {
                 let mut outbox = self.shared.outbox.lock();
                 outbox.expire(now);
+                if stands_in && outbox.is_empty() {
+                    return None;
+                }
                 while let Some(message) = outbox.next(now) {
                     // There is room for all that may be under way. A stream that has ended says so below.
                     let _ended = link.requests.try_send(message);
@@ -313,28 +340,44 @@ impl Task {
             };
             let silent = waits_since.map(|since| since + patience);
             if silent.is_some_and(|silent| silent <= now) {
-                return format!("{}: no answer", link.address);
+                return Some(format!("{}: no answer", link.address));
+            }
+            if let Some(next) = due.into_iter().chain(silent).min()
+                && set_for.is_none_or(|set_for| next < set_for)
+            {
+                timer.as_mut().reset(Instant::now() + next.left());
+                set_for = Some(next);
             }
             tokio::select! {
+                biased;
                 answer = link.answers.message() => match answer {
                     Ok(Some(answer)) => {
                         self.failures = 0;
                         self.failed = None;
                         self.node.get_or_insert_with(|| link.address.clone());
-                        let mut outbox = self.shared.outbox.lock();
-                        if let Some(words) = outbox.answered(answer, LeaseTime::now()) {
-                            return format!("{}: {words}", link.address);
+                        if let Some(words) = self.answered(answer) {
+                            return Some(format!("{}: {words}", link.address));
                         }
                     }
-                    Ok(None) => return format!("{}: the node ended the stream", link.address),
+                    Ok(None) => return Some(format!("{}: the node ended the stream", link.address)),
                     Err(status) => {
-                        return format!("{}: {}", link.address, ServerError::from_status(&status));
+                        return Some(format!("{}: {}", link.address, ServerError::from_status(&status)));
                     }
                 },
                 () = self.shared.wake.notified() => {}
-                () = until(due.into_iter().chain(silent).min()) => {}
+                () = &mut timer, if set_for.is_some() => set_for = None,
             }
         }
+    }
+
+    /// As [`Outbox::answered`].
+    fn answered(&self, answer: ExecuteStreamResponse) -> Option<String> {
+        let now = LeaseTime::now();
+        let routing = self.shared.outbox.lock().routing(&answer);
+        if let Some((namespace, routing)) = routing {
+            self.shared.common.wrote(namespace, routing, now);
+        }
+        self.shared.outbox.lock().answered(answer, now)
     }
 
     fn fail(&mut self, address: Address) {

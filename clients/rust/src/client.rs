@@ -21,7 +21,7 @@ use tokio::sync::watch;
 
 use crate::{
     address::Address,
-    cache_pipe::Pipe,
+    cache_pipe::Pipes,
     channels::Channels,
     cluster::Cluster,
     config::ClientConfig,
@@ -39,8 +39,8 @@ pub struct Client {
 struct Inner {
     config: ClientConfig,
     cluster: Arc<Cluster>,
-    /// The stream of the cache, from its first use.
-    cache: OnceLock<Pipe>,
+    /// The streams of the cache, from its first use.
+    cache: OnceLock<Pipes>,
     trunks: Trunks,
 }
 
@@ -129,10 +129,10 @@ impl Client {
     }
 
     /// The way of operations on the cache. Must be called within a tokio runtime.
-    pub(crate) fn cache_pipe(&self) -> &Pipe {
+    pub(crate) fn cache_pipes(&self) -> &Pipes {
         self.inner.cache.get_or_init(|| {
             let cluster = Arc::downgrade(&self.inner.cluster);
-            Pipe::start(cluster, self.request_timeout())
+            Pipes::start(cluster, self.request_timeout())
         })
     }
 

@@ -15,7 +15,7 @@ use lockstep_model::{
     id::{LockName, SessionId, ShardId},
     ring::{RING_VERSION, Ring},
 };
-use lockstep_proto::cluster::v1::WatchPlacementResponse;
+use lockstep_proto::{cache::v1::KeyRouting, cluster::v1::WatchPlacementResponse};
 
 use crate::address::Address;
 
@@ -41,6 +41,8 @@ pub(crate) enum Key {
     Lock(LockName),
     /// The home of a session.
     Session(SessionId),
+    /// A shard that a node has named.
+    Shard(ShardId),
     /// Any node does.
     Any,
 }
@@ -125,6 +127,7 @@ impl Placement {
         match key {
             Key::Lock(name) => Some(ring.shard_of_lock(name)),
             Key::Session(session) => Some(ring.shard_of_session(*session)),
+            Key::Shard(shard) => Some(*shard),
             Key::Any => None,
         }
     }
@@ -132,6 +135,16 @@ impl Placement {
     /// The node that leads the shard of a key, where known.
     pub(crate) fn leader_of(&self, key: &Key) -> Option<&Address> {
         self.leaders.get(&self.shard_of(key)?.0)
+    }
+
+    /// The home of a key of the cache, where known.
+    pub(crate) fn home_of(&self, routing: KeyRouting, key: &[u8]) -> Option<&Address> {
+        let ring = self.ring.as_ref()?;
+        let shard = match routing.one_shard {
+            true => ring.shard_of_namespace(routing.namespace_id),
+            false => ring.shard_of_cache_key(routing.namespace_id, key),
+        };
+        self.leaders.get(&shard.0)
     }
 
     /// Every node that can be asked.

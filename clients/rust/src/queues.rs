@@ -10,6 +10,7 @@ mod delivery;
 mod error;
 mod extra;
 mod info;
+mod locate;
 mod message;
 mod producer;
 mod settings;

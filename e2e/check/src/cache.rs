@@ -154,6 +154,9 @@ impl Model for Coherence {
             Property::always(property::LATEST, |it: &Self, world: &World| {
                 world.is_up_to_date(it)
             }),
+            Property::always(property::APPLIED, |it: &Self, world: &World| {
+                world.shows_what_is_applied(it)
+            }),
             Property::always(property::DIRECTORY, |it: &Self, world: &World| {
                 world.has_true_directory(it)
             }),

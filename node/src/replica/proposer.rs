@@ -5,6 +5,7 @@
 //! Callers are answered
 //! where the batch is applied, without a detour over another task.
 
+mod acks;
 mod in_flight;
 
 use std::{sync::Arc, time::Duration};
@@ -18,7 +19,7 @@ use opentelemetry::{KeyValue, trace::SpanBuilder};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
     task::yield_now,
-    time::{MissedTickBehavior, interval},
+    time::{MissedTickBehavior, interval, timeout},
 };
 
 use super::{
@@ -38,6 +39,7 @@ use crate::{
     storage::Beat,
     telemetry::{metrics, traces::Span},
 };
+use acks::Riding;
 use in_flight::{Fill, InFlight};
 
 /// Commands that wait to be batched. Beyond that callers are told to come back.
@@ -244,7 +246,7 @@ impl Worker {
         let mut looks = interval(LOOK);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut gathered = Gathered::default();
-        let mut last = Fill::Few;
+        let (mut last, mut riding) = (Fill::Few, Riding::default());
         loop {
             let next = async {
                 in_flight.room().await;
@@ -272,10 +274,30 @@ impl Worker {
                 self.beat.next().await;
             }
             gathered.top_up(&mut self.queued);
+            if gathered.has_only_acks() && riding.waits() {
+                let ride = timeout(acks::PATIENCE, self.next_ride(&mut gathered));
+                riding.waited(ride.await.is_err());
+            }
             last = gathered.fill();
             metrics::get().batch(gathered.proposals.len());
             self.propose(std::mem::take(&mut gathered), &in_flight)
                 .await;
+        }
+    }
+
+    /// Gathers until there is something other than acknowledgements.
+    async fn next_ride(&mut self, gathered: &mut Gathered) {
+        while gathered.has_only_acks() {
+            tokio::select! {
+                biased;
+                // With messages that wait, the room that an acknowledgement makes is needed now.
+                () = self.consumers.wanted.notified() => return,
+                next = self.queued.recv() => match next {
+                    Some(next) => gathered.add(next),
+                    None => return,
+                },
+            }
+            gathered.top_up(&mut self.queued);
         }
     }
 
@@ -392,6 +414,11 @@ impl Gathered {
 
     fn is_full(&self) -> bool {
         self.proposals.len() >= MAX_PROPOSALS || self.bytes >= MAX_BATCH_BYTES
+    }
+
+    fn has_only_acks(&self) -> bool {
+        let mut commands = self.proposals.iter().map(|proposal| &proposal.command);
+        !self.proposals.is_empty() && !self.is_full() && commands.all(acks::is_ack)
     }
 
     fn fill(&self) -> Fill {

@@ -2,7 +2,7 @@
 //!
 //! `entry` lists the operations, and `service` has their bodies.
 //! `execute` hands operations to this node's agent (`here`), or to the agent where the home
-//! is (`through`). An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
+//! is (`through`); a `stream` brings many requests. An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
 //! caches `borrow` lines. A `program` changes several keys at once; `transact` is the native one.
 //!
 //! Invariant: it keeps no lines and decides about none.
@@ -21,6 +21,7 @@ pub mod renewal;
 mod reporting;
 pub mod scan;
 pub mod service;
+mod stream;
 pub mod through;
 pub mod transact;
 mod transaction;

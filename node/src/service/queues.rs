@@ -22,6 +22,7 @@ pub mod definitions;
 pub mod deletion;
 pub mod entry;
 pub mod listing;
+mod locate;
 pub mod moves;
 mod oldest;
 pub mod partition;

@@ -327,6 +327,13 @@ impl QueueService for Door {
         Err(Status::unimplemented(UNUSED))
     }
 
+    async fn locate_queue(
+        &self,
+        _: Request<pb::LocateQueueRequest>,
+    ) -> Result<Response<pb::LocateQueueResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
     async fn close_producer(
         &self,
         _: Request<pb::CloseProducerRequest>,

@@ -150,9 +150,8 @@ class Cache:
             if self._hits % _HITS_PER_YIELD == 0:
                 await asyncio.sleep(0)
             return copy.entry
-        return self._missed(
-            key, await self._caller.read(CACHE.Get, cache.GetRequest(namespace=self.namespace, key=key))
-        )
+        request = cache.GetRequest(namespace=self.namespace, key=key)
+        return self._missed(key, await self._caller.read(request, at_own_node=self._near is not None))
 
     async def get_many(self, keys: Iterable[bytes | str]) -> list[Entry | None]:
         """The values of several keys, in their order. Each is read by itself."""
@@ -162,7 +161,8 @@ class Cache:
         found = {key: copy.entry for key in wanted if (copy := self.near_copy(key)) is not None}
         misses = [key for key in dict.fromkeys(wanted) if key not in found]
         await asyncio.sleep(0)
-        for key, answer in zip(misses, await self._caller.read_all(self.namespace, misses), strict=True):
+        answers = await self._caller.read_all(self.namespace, misses, at_own_node=self._near is not None)
+        for key, answer in answers.items():
             found[key] = self._missed(key, answer)
         return [found[key] for key in wanted]
 

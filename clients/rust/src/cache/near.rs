@@ -94,7 +94,7 @@ impl Task {
     /// Borrows from whichever node the client's reads go to. A node that falls silent renews no lease: reads miss,
     /// and find another.
     async fn run(mut self) {
-        let mut nodes = self.client.cache_pipe().watch_node();
+        let mut nodes = self.client.cache_pipes().watch_node();
         loop {
             let node = nodes.borrow_and_update().clone();
             let borrowing = async {

@@ -11,8 +11,8 @@ use std::{
 };
 
 use lockstep_proto::cache::v1::{
-    ExecuteRequest, ExecuteStreamRequest, ExecuteStreamResponse, Failure, Identity, Operation,
-    OperationResult, execute_stream_response::Outcome, operation::Operation as Work,
+    ExecuteRequest, ExecuteStreamRequest, ExecuteStreamResponse, Failure, Identity, KeyRouting,
+    Operation, OperationResult, execute_stream_response::Outcome, operation::Operation as Work,
     operation_result::Result as Answer,
 };
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -86,7 +86,8 @@ struct Waiting {
 struct Message {
     lane: Lane,
     sent: LeaseTime,
-    serials: Vec<u64>,
+    /// Of its operations, until their results have come.
+    serials: Vec<Option<u64>>,
 }
 
 /// See the module.
@@ -193,13 +194,14 @@ impl Outbox {
         let message = Message {
             lane,
             sent: now,
-            serials,
+            serials: serials.into_iter().map(Some).collect(),
         };
         self.under_way.insert(request_id, message);
         Some(ExecuteStreamRequest {
             request_id,
             execute: Some(execute),
             sent_ms: self.clock.map(|clock| clock.millis(now)),
+            allow_parts: true,
         })
     }
 
@@ -263,15 +265,13 @@ impl Outbox {
         if let Some(clock) = &mut self.clock {
             clock.hear(Duration::from_millis(response.now_ms), now);
         }
-        let message = self.under_way.remove(&response.request_id)?;
-        self.waiting(message.lane).under_way -= 1;
-        let serials = message.serials;
+        let (lane, serials) = self.take_answered(&response)?;
         let results = match response.outcome {
             Some(Outcome::Executed(executed)) if executed.results.len() == serials.len() => {
                 executed.results
             }
             Some(Outcome::Failure(failure)) if serials.len() > 1 && is_of_one(&failure) => {
-                self.separate(message.lane, &serials);
+                self.separate(lane, &serials);
                 return None;
             }
             Some(Outcome::Failure(failure)) => {
@@ -298,6 +298,43 @@ impl Outbox {
             }
         }
         elsewhere
+    }
+
+    /// The operations that an answer is about. With the last of them, their message is no longer under way.
+    fn take_answered(&mut self, response: &ExecuteStreamResponse) -> Option<(Lane, Vec<u64>)> {
+        let message = self.under_way.get_mut(&response.request_id)?;
+        let (lane, left) = (message.lane, &mut message.serials);
+        let serials = if response.indexes.is_empty() {
+            left.drain(..).flatten().collect()
+        } else {
+            let indexes = response.indexes.iter();
+            indexes
+                .filter_map(|at| left.get_mut(*at as usize)?.take())
+                .collect()
+        };
+        if left.iter().all(Option::is_none) {
+            self.under_way.remove(&response.request_id);
+            self.waiting(lane).under_way -= 1;
+        }
+        Some((lane, serials))
+    }
+
+    /// The namespace of the writes that an answer is about, and where its keys have their homes.
+    pub(super) fn routing(
+        &self,
+        response: &ExecuteStreamResponse,
+    ) -> Option<(Arc<str>, KeyRouting)> {
+        let message = self.under_way.get(&response.request_id)?;
+        let (Lane::Writes, Some(Outcome::Executed(executed))) = (message.lane, &response.outcome)
+        else {
+            return None;
+        };
+        let pending = message
+            .serials
+            .iter()
+            .flatten()
+            .find_map(|serial| self.pending.get(serial))?;
+        Some((Arc::clone(&pending.submission.namespace), executed.routing?))
     }
 
     /// One of these was refused, and so none was carried out: each is sent alone.
@@ -345,7 +382,7 @@ impl Outbox {
         self.writes.under_way = 0;
         // The oldest goes first when they are sent again.
         for (_, message) in std::mem::take(&mut self.under_way).into_iter().rev() {
-            for serial in message.serials.into_iter().rev() {
+            for serial in message.serials.into_iter().flatten().rev() {
                 if let Some(pending) = self.pending.get_mut(&serial) {
                     pending.fail(Trouble::Silence(words.to_owned()), true);
                     self.waiting(message.lane).serials.push_front(serial);

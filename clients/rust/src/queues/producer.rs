@@ -37,8 +37,8 @@ const PUBLISH_LIMIT: Duration = Duration::from_secs(60);
 /// Sends messages to one queue or topic; created by [`super::Queues::producer`] or [`super::Topics::producer`]. Clones
 /// share it.
 ///
-/// Messages without a key that one producer sends are kept in order, in one partition; several
-/// producers spread over the partitions.
+/// Messages without a key that one producer sends are kept in order, in one partition. A few producers
+/// share one; many spread over the partitions.
 #[derive(Clone)]
 pub struct Producer {
     handle: Arc<Handle>,

@@ -23,6 +23,8 @@ pub enum Mistake {
     ShownLate,
     /// A reader is shown what is not committed.
     ReadsPending,
+    /// A reader is shown the value before a write until the line hears of its commit, which a scan sees sooner.
+    ReadsOvertaken,
     /// Writers are answered when their write is proposed.
     AnswersEarly,
     /// A line is given up while a write of it is under way.
@@ -67,6 +69,7 @@ impl Mistake {
             Self::RenewsForEver => property::ENDS,
             Self::ExpiresAny => property::DUE,
             Self::UnreservesEarly => property::LATEST,
+            Self::ReadsOvertaken => property::APPLIED,
             Self::IgnoresLoss => property::ONCE,
         }
     }

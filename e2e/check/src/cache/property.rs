@@ -1,9 +1,10 @@
 //! What has to hold in every state.
 
-use lockstep_model::cache::{line::Mesi, message::Mode};
+use lockstep_model::cache::{id::Version, line::Mesi, message::Mode};
 
 use super::{
     Coherence,
+    mistake::Mistake,
     setting::{KEYS, Policy},
     world::{Agent, Mark, World, Wrong},
 };
@@ -12,6 +13,8 @@ use super::{
 pub const ONE_WRITER: &str = "a key has one writer or many readers";
 /// Reads without the network are as good as any.
 pub const LATEST: &str = "who may read has what is committed";
+/// Reads that do not wait for a write under way agree with scans, and with all that was acknowledged.
+pub const APPLIED: &str = "a read beside a write has what is committed";
 /// The home recalls a line from everybody who has it.
 pub const DIRECTORY: &str = "a home knows who has a line";
 /// With the one above and below: operations on a key are linearizable.
@@ -51,6 +54,28 @@ impl World {
             });
             hits.into_iter()
                 .all(|hit| (hit.version, &hit.value) == (committed.version, &committed.value))
+        })
+    }
+
+    /// What the agent beside the present home shows of a line with writes under way is what a scan shows, and nobody
+    /// was shown more.
+    #[must_use]
+    pub fn shows_what_is_applied(&self, model: &Coherence) -> bool {
+        let term = self.home.home.term();
+        let agent = self.agents.get(model.leader(term));
+        let Some(agent) = agent.filter(|agent| agent.link.term() == term) else {
+            return true;
+        };
+        let time = agent.read_time(model, self.now);
+        let mut keys = agent.lines.iter().zip(self.shown).enumerate();
+        keys.all(|(key, (line, shown))| {
+            let committed = self.store.content(model.key(key));
+            let version = match model.has(Mistake::ReadsOvertaken) {
+                true => Version::NONE,
+                false => committed.version,
+            };
+            line.applied_value(time, &agent.link, version)
+                .is_none_or(|value| *value == committed.value && shown.version <= version)
         })
     }
 

@@ -400,6 +400,7 @@ async fn a_write_that_was_given_up_does_not_come_over_a_newer_one() -> anyhow::R
         let message = pb::ExecuteStreamRequest {
             request_id: 1,
             execute: Some(put_late("key", Some(identity))),
+            allow_parts: false,
             sent_ms: Some(0),
         };
         asking.send(message).await?;
@@ -443,6 +444,7 @@ async fn what_was_asked_on_a_stream_that_ended_is_given_up() -> anyhow::Result<(
                 .send(pb::ExecuteStreamRequest {
                     request_id,
                     execute,
+                    allow_parts: false,
                     sent_ms: None,
                 })
                 .await?;

@@ -23,6 +23,7 @@ mod protocols;
 mod queues;
 mod redis;
 mod restart;
+mod routing;
 mod security;
 mod sessions;
 mod shapes;

@@ -11,7 +11,10 @@
 mod agents;
 mod entry;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use super::{
     content::Write,
@@ -26,6 +29,9 @@ use crate::types::id::Millis;
 use agents::Agents;
 use entry::{DirectoryEntry, Holder, Request};
 
+/// Idle keys that one step looks at: a few milliseconds' work, during which the home serves nobody.
+const SWEPT_AT_ONCE: usize = 8_192;
+
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Home {
@@ -34,6 +40,8 @@ pub struct Home {
     busy: BTreeMap<CacheKey, DirectoryEntry>,
     /// The holders of all other keys. Nearly all keys are here, at a fraction of an entry's memory.
     idle: BTreeMap<CacheKey, Vec<(AgentId, Holder)>>,
+    /// While idle keys are cleared of holders whose lease is over: where that goes on.
+    sweep: Option<Bound<CacheKey>>,
     last_grant: GrantNumber,
     /// How many keys each reservation still waits for.
     reserving: BTreeMap<ReservationId, usize>,
@@ -142,6 +150,7 @@ impl Home {
             agents: Agents::new(term, timing, now, admitted),
             busy: BTreeMap::new(),
             idle: BTreeMap::new(),
+            sweep: None,
             last_grant: GrantNumber(0),
             reserving: BTreeMap::new(),
         }
@@ -222,7 +231,7 @@ impl Home {
             HomeEvent::Admitted(agent) => self.agents.admitted(now, agent),
             HomeEvent::Dismissed(agent) => {
                 self.agents.dismissed(agent);
-                self.forget(agent);
+                self.forget(now, agent);
             }
             HomeEvent::Expire(key, version) => {
                 let entry = self.wake(&key);
@@ -241,6 +250,7 @@ impl Home {
             HomeEvent::Unreserve(id, keys) => self.unreserve(now, id, &keys, &mut effects),
             HomeEvent::Tick => {
                 self.agents.tick(now, &mut effects);
+                self.sweep(now);
                 self.resume(now, &mut effects);
             }
         }
@@ -309,20 +319,35 @@ impl Home {
         let is_overdue = self.owes(now, agent);
         if self.agents.renew(now, agent, renewal, is_overdue, effects) {
             // What it held under its last lease is free.
-            self.forget(agent);
+            self.forget(now, agent);
             self.resume(now, effects);
         }
     }
 
-    /// An agent holds nothing any more. Nobody may ever ask for its keys again, so their entries go now.
-    fn forget(&mut self, agent: AgentId) {
+    /// An agent holds nothing any more. Nobody may ever ask for its keys again, so their entries are swept.
+    fn forget(&mut self, now: BootTime, agent: AgentId) {
         for entry in self.busy.values_mut() {
             entry.forget(agent);
         }
-        self.idle.retain(|_, holders| {
-            holders.retain(|(holder, _)| *holder != agent);
-            !holders.is_empty()
-        });
+        self.sweep = Some(Bound::Unbounded);
+        self.sweep(now);
+    }
+
+    /// Clears the next [`SWEPT_AT_ONCE`] idle keys of holders whose lease is over.
+    fn sweep(&mut self, now: BootTime) {
+        let Some(from) = self.sweep.take() else {
+            return;
+        };
+        let mut keys = self.idle.range_mut((from, Bound::Unbounded));
+        let mut unused = Vec::new();
+        for (key, holders) in keys.by_ref().take(SWEPT_AT_ONCE) {
+            holders.retain(|(agent, holder)| self.agents.is_leased(now, *agent, holder.lease));
+            unused.extend(holders.is_empty().then(|| key.clone()));
+        }
+        self.sweep = keys.next().map(|(key, _)| Bound::Included(key.clone()));
+        for key in unused {
+            self.idle.remove(&key);
+        }
     }
 
     /// The entry of a key. [`Self::go_on`] has to follow: it moves the key back if nothing is under way.

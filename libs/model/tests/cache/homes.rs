@@ -110,3 +110,39 @@ fn a_lost_lease_leaves_nothing_behind() {
     });
     assert_eq!(lost, yielded);
 }
+
+/// The home serves nobody during a step, so no step looks at all keys.
+#[test]
+fn many_keys_of_a_lost_lease_go_over_several_steps() {
+    let key = |nth: u64| CacheKey::new(NamespaceId(1), &nth.to_be_bytes()).unwrap();
+    let keys: Vec<_> = (1..=20_000).map(key).collect();
+    let mut home = Home::new(Term(1), TIMING, NOW, BTreeSet::from([AGENT]));
+    home.step(NOW, HomeEvent::Confirmed(BootTime(1_000)));
+    renew(&mut home, LeaseNumber(1));
+    for (nth, key) in (1..).zip(&keys) {
+        let ask = LineToHome::Ask {
+            request: RequestNumber(nth),
+            mode: Mode::Exclusive,
+            known: None,
+        };
+        let grant = GrantNumber(nth);
+        for message in [ask, LineToHome::Confirm { grant }] {
+            hear(
+                &mut home,
+                LeaseNumber(1),
+                ToHome::Line(key.clone(), message),
+            );
+        }
+    }
+    let used = |home: &Home| keys.iter().filter(|key| home.is_used(key)).count();
+    renew(&mut home, LeaseNumber(2));
+    assert!((1..keys.len()).contains(&used(&home)));
+    assert!(
+        keys.iter()
+            .all(|key| home.holders(NOW, key).next().is_none())
+    );
+    for _ in 0..2 {
+        home.step(NOW, HomeEvent::Tick);
+    }
+    assert_eq!(used(&home), 0);
+}

@@ -450,6 +450,19 @@ pub struct ExecuteResponse {
     /// One for each operation, in order.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<OperationResult>,
+    /// Where the namespace's keys have their homes. Unset from nodes of release d300cc9.
+    #[prost(message, optional, tag = "2")]
+    pub routing: ::core::option::Option<KeyRouting>,
+}
+/// Any node serves any key. But a key that several clients write costs least at its home: the leader of its shard, which
+/// `WatchPlacement` names. The ring gives the shard of `namespace_id` and the key.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyRouting {
+    #[prost(uint64, tag = "1")]
+    pub namespace_id: u64,
+    /// If true, all keys are in the shard of the empty key.
+    #[prost(bool, tag = "2")]
+    pub one_shard: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactRequest {
@@ -495,6 +508,9 @@ pub struct ExecuteStreamRequest {
     /// stream's headers came from the node, and each answer says what time it is. Unset: when it reaches the node.
     #[prost(uint64, optional, tag = "3")]
     pub sent_ms: ::core::option::Option<u64>,
+    /// Lets the node answer in several parts, so that no operation waits for another: see `ExecuteStreamResponse.indexes`.
+    #[prost(bool, tag = "4")]
+    pub allow_parts: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecuteStreamResponse {
@@ -503,6 +519,9 @@ pub struct ExecuteStreamResponse {
     /// For how long the stream has been open, by the node's clock, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub now_ms: u64,
+    /// If not empty, `executed` has the results of these operations only, counted from 0. Each comes in exactly one part.
+    #[prost(uint32, repeated, tag = "5")]
+    pub indexes: ::prost::alloc::vec::Vec<u32>,
     #[prost(oneof = "execute_stream_response::Outcome", tags = "2, 3")]
     pub outcome: ::core::option::Option<execute_stream_response::Outcome>,
 }

@@ -539,6 +539,23 @@ pub mod publish_stream_response {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocateQueueRequest {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// True for a producer, false for a consumer.
+    #[prost(bool, tag = "2")]
+    pub for_producer: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocateQueueResponse {
+    /// Connect to the leader of this shard, which `WatchPlacement` names.
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// For a producer: a new id, whose messages without a key or an id go to a partition in that shard.
+    #[prost(uint64, tag = "2")]
+    pub producer_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseProducerRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
@@ -1335,6 +1352,33 @@ pub mod queue_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
+        /// Says where a new producer or consumer costs least. Any node and any `producer_id` work too.
+        pub async fn locate_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LocateQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LocateQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.queue.v1.QueueService/LocateQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.queue.v1.QueueService", "LocateQueue"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Frees the place of a `producer_id` that sends no more: a partition remembers 4,096. Do not call it if a request of
         /// the producer went unanswered: that may still arrive, and its messages would be stored again.
         pub async fn close_producer(
@@ -1707,6 +1751,14 @@ pub mod queue_service_server {
             request: tonic::Request<tonic::Streaming<super::PublishStreamRequest>>,
         ) -> std::result::Result<
             tonic::Response<Self::PublishStreamStream>,
+            tonic::Status,
+        >;
+        /// Says where a new producer or consumer costs least. Any node and any `producer_id` work too.
+        async fn locate_queue(
+            &self,
+            request: tonic::Request<super::LocateQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LocateQueueResponse>,
             tonic::Status,
         >;
         /// Frees the place of a `producer_id` that sends no more: a partition remembers 4,096. Do not call it if a request of
@@ -2271,6 +2323,51 @@ pub mod queue_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.queue.v1.QueueService/LocateQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct LocateQueueSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::LocateQueueRequest>
+                    for LocateQueueSvc<T> {
+                        type Response = super::LocateQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LocateQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::locate_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LocateQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -3,8 +3,9 @@
 //! Invariants: a request is checked as a whole before any part of it takes effect; operations on one key take effect in
 //! their order.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
+use futures::future::join_all;
 use lockstep_model::{
     ClusterVersion,
     cache::{id::BootTime, memory::WritePolicy},
@@ -14,20 +15,42 @@ use lockstep_proto::cache::v1::{self as pb, operation_result::Result as Outcome}
 use super::{
     convert::{self, failure},
     definitions,
-    here::carry_out_here,
+    here::{Begun, begin_here},
     through,
 };
 use crate::{
+    auth::{Access, Verb},
     cluster::router::RouteError,
     error::fault::Fault,
     service::{
-        cache::coherence::{agent::CallError, latency, namespaces::Namespace, now},
+        cache::coherence::{agent::CallError, latency::Timer, namespaces::Namespace, now},
         context::NodeContext,
     },
 };
 
 /// Most operations of one request.
 pub const MAX_OPERATIONS: usize = 1_000;
+
+/// A request whose operations are done, or under way.
+pub(super) struct Execution {
+    /// One for each operation, in order.
+    pub(super) operations: Vec<Begun>,
+    pub(super) routing: pb::KeyRouting,
+    /// To be dropped when the last is done.
+    pub(super) timer: Timer,
+}
+
+/// Reading needs less than writing.
+pub(super) fn may_execute(access: &Access, request: &pb::ExecuteRequest) -> Result<(), Fault> {
+    use pb::operation::Operation as Wire;
+    let is_get = |one: &pb::Operation| matches!(one.operation, Some(Wire::Get(_)));
+    let verb = if request.operations.iter().all(is_get) {
+        Verb::Read
+    } else {
+        Verb::Use
+    };
+    access.may(verb, [request.namespace.as_str()])
+}
 
 /// Carries several operations out, and says of each what became of it. Their client `sent` them then, as far as is
 /// known.
@@ -39,19 +62,35 @@ pub async fn execute(
     request: pb::ExecuteRequest,
     sent: BootTime,
 ) -> Result<pb::ExecuteResponse, Fault> {
+    let execution = begin(context, request, sent).await?;
+    let results = join_all(execution.operations.into_iter().map(Begun::result)).await;
+    Ok(pb::ExecuteResponse {
+        results: results.into_iter().map(result).collect(),
+        routing: Some(execution.routing),
+    })
+}
+
+/// Starts the operations of a request.
+pub(super) async fn begin(
+    context: &Arc<NodeContext>,
+    request: pb::ExecuteRequest,
+    sent: BootTime,
+) -> Result<Execution, Fault> {
     let count = request.operations.len();
     if !(1..=MAX_OPERATIONS).contains(&count) {
         let words = format!("must be 1 to {MAX_OPERATIONS}, not {count}");
         return Err(Fault::invalid("operations", words));
     }
     let namespace = definitions::find(context, &request.namespace).await?;
-    let results = carry_out(context, &namespace, request.operations, "operations", sent).await?;
-    let results = results.into_iter().map(|result| pb::OperationResult {
-        result: Some(result.unwrap_or_else(|fault| Outcome::Failure(failure(fault)))),
-    });
-    Ok(pb::ExecuteResponse {
-        results: results.collect(),
-    })
+    let field = |at| format!("operations[{at}].");
+    begin_in(context, &namespace, request.operations, field, sent).await
+}
+
+/// What became of an operation, as a client is told.
+pub(super) fn result(done: Result<Outcome, Fault>) -> pb::OperationResult {
+    pb::OperationResult {
+        result: Some(done.unwrap_or_else(|fault| Outcome::Failure(failure(fault)))),
+    }
 }
 
 /// Carries one operation out.
@@ -65,26 +104,33 @@ pub async fn execute_one(
 ) -> Result<Outcome, Fault> {
     let sent = now();
     let namespace = definitions::find(context, namespace).await?;
-    let mut results = carry_out(context, &namespace, vec![operation], "", sent).await?;
-    // There is one result for each operation.
-    results.pop().unwrap_or(Err(CallError::Busy.into()))
+    let begun = begin_in(
+        context,
+        &namespace,
+        vec![operation],
+        |_| String::new(),
+        sent,
+    );
+    let mut execution = begun.await?;
+    // There is one for each operation.
+    let only = execution.operations.pop().ok_or(CallError::Busy)?;
+    only.result().await
 }
 
-/// `list` is the request's field that has the operations; empty if there is one, whose fields are the request's.
-async fn carry_out(
+/// `field` says where an operation stands in the request.
+async fn begin_in(
     context: &Arc<NodeContext>,
     namespace: &Namespace,
     operations: Vec<pb::Operation>,
-    list: &str,
+    field: fn(usize) -> String,
     sent: BootTime,
-) -> Result<Vec<Result<Outcome, Fault>>, Fault> {
+) -> Result<Execution, Fault> {
+    let record = &namespace.record;
     let mut checked = Vec::with_capacity(operations.len());
     for (at, operation) in operations.iter().enumerate() {
-        let field = match list {
-            "" => String::new(),
-            list => format!("{list}[{at}]."),
-        };
-        checked.push(convert::operation(&field, &namespace.record, operation)?);
+        // The field's name costs as much as a hit, so only an error gets it.
+        let one = convert::operation("", record, operation);
+        checked.push(one.or_else(|_| convert::operation(&field(at), record, operation))?);
     }
     if operations.iter().any(needs_version_3) {
         let (needed, present) = (ClusterVersion::V3, context.directory().version());
@@ -92,18 +138,24 @@ async fn carry_out(
             return Err(RouteError::VersionTooLow { needed, present }.into());
         }
     }
-    let began = Instant::now();
-    let histogram = match checked.iter().all(|(one, _)| one.operation.only_reads()) {
-        true => &latency::READS,
-        false => &latency::WRITES,
-    };
-    let results = if namespace.record.definition.write_policy == WritePolicy::Through {
-        through::carry_out(context, namespace, operations, checked, sent).await
+    let only_reads = checked.iter().all(|(one, _)| one.operation.only_reads());
+    let timer = Timer::start(only_reads);
+    let operations = if !only_reads && record.definition.write_policy == WritePolicy::Through {
+        let done = Box::pin(through::carry_out(
+            context, namespace, operations, checked, sent,
+        ));
+        done.await.into_iter().map(Begun::Done).collect()
     } else {
-        carry_out_here(context, namespace, checked, sent).await
+        begin_here(context, namespace, checked, sent).await
     };
-    histogram.observe(began.elapsed().as_secs_f64());
-    Ok(results)
+    Ok(Execution {
+        operations,
+        routing: pb::KeyRouting {
+            namespace_id: record.namespace.0,
+            one_shard: record.definition.one_shard,
+        },
+        timer,
+    })
 }
 
 /// True if it has a TTL option that a node of release d300cc9 would ignore.

@@ -1,6 +1,6 @@
 //! Carrying operations on keys out at this node's agent.
 //!
-//! Invariant: operations on one key take effect in their order.
+//! Invariant: the operations of a request on one key take effect in their order.
 
 use futures::future::{join_all, try_join_all};
 use lockstep_model::cache::{
@@ -30,6 +30,22 @@ enum Placed {
     Enqueued(Pending),
 }
 
+/// An operation that is done, or under way.
+pub(super) enum Begun {
+    Done(Result<Outcome, Fault>),
+    Waiting(Pending, Asked),
+}
+
+impl Begun {
+    /// What becomes of it.
+    pub(super) async fn result(self) -> Result<Outcome, Fault> {
+        match self {
+            Self::Done(result) => result,
+            Self::Waiting(pending, asked) => convert::reply(asked, pending.wait().await?),
+        }
+    }
+}
+
 /// What became of each, in their order.
 pub(super) async fn carry_out_here(
     context: &NodeContext,
@@ -37,31 +53,39 @@ pub(super) async fn carry_out_here(
     operations: Vec<(Checked, Asked)>,
     sent: BootTime,
 ) -> Vec<Result<Outcome, Fault>> {
+    let begun = begin_here(context, namespace, operations, sent).await;
+    join_all(begun.into_iter().map(Begun::result)).await
+}
+
+/// Starts all, in their order.
+pub(super) async fn begin_here(
+    context: &NodeContext,
+    namespace: &Namespace,
+    operations: Vec<(Checked, Asked)>,
+    sent: BootTime,
+) -> Vec<Begun> {
     let agent = &context.cache.agent;
     let writes = operations
         .iter()
         .any(|(one, _)| !one.operation.only_reads());
     // All have their places before the first is carried out: else it would be committed alone, and the rest after it.
-    let placed: Vec<_> = operations
-        .into_iter()
-        .map(|(checked, asked)| (place(context, namespace, checked, sent), asked))
-        .collect();
+    let begun = operations.into_iter().map(|(checked, asked)| {
+        match place(context, namespace, checked, sent, !writes) {
+            Ok(Placed::Hit(reply)) => Begun::Done(convert::reply(asked, reply)),
+            Ok(Placed::Enqueued(pending)) => Begun::Waiting(pending, asked),
+            Err(error) => Begun::Done(Err(error.into())),
+        }
+    });
+    let begun: Vec<_> = begun.collect();
     if writes && namespace.policy() == Policy::Durable {
         // Requests that have already arrived join the same commit.
         yield_now().await;
     }
-    agent.start(placed.iter().filter_map(|(placed, _)| match placed {
-        Ok(Placed::Enqueued(pending)) => Some(pending),
-        Ok(Placed::Hit(_)) | Err(_) => None,
+    agent.start(begun.iter().filter_map(|begun| match begun {
+        Begun::Waiting(pending, _) => Some(pending),
+        Begun::Done(_) => None,
     }));
-    let results = placed.into_iter().map(|(placed, asked)| async move {
-        let reply = match placed? {
-            Placed::Hit(reply) => reply,
-            Placed::Enqueued(pending) => pending.wait().await?,
-        };
-        convert::reply(asked, reply)
-    });
-    join_all(results).await
+    begun
 }
 
 /// Brings the lines of keys here. They may be recalled at any time.
@@ -77,7 +101,7 @@ pub(super) async fn fetch(
             identity: None,
             operation: Operation::Get,
         };
-        if let Placed::Enqueued(pending) = place(context, namespace, get, sent)? {
+        if let Placed::Enqueued(pending) = place(context, namespace, get, sent, false)? {
             context.cache.agent.start([&pending]);
             misses.push(pending.wait());
         }
@@ -85,11 +109,13 @@ pub(super) async fn fetch(
     try_join_all(misses).await.map(drop)
 }
 
+/// A read that `may_overtake` does not wait for writes under way. None of those may be of its own request.
 fn place(
     context: &NodeContext,
     namespace: &Namespace,
     checked: Checked,
     sent: BootTime,
+    may_overtake: bool,
 ) -> Result<Placed, CallError> {
     let Checked {
         key,
@@ -105,10 +131,18 @@ fn place(
         note_use();
         return Ok(Placed::Hit(CallReply::Value { value, version }));
     }
+    let one_shard = namespace.record.definition.one_shard;
+    let shard = context.directory().shard_of_cache_key(&key, one_shard);
+    if may_overtake
+        && let Some(home) = context.cache.homes.get(shard)
+        && let Some((term, version)) = home.applied_version(&key)
+        && let Some(value) = agent.hit_applied(&key, term, version)
+    {
+        note_use();
+        return Ok(Placed::Hit(CallReply::Value { value, version }));
+    }
     let pending = agent.enqueue(agent::Asked {
-        shard: context
-            .directory()
-            .shard_of_cache_key(&key, namespace.record.definition.one_shard),
+        shard,
         key,
         policy: namespace.policy(),
         limit: namespace.limit(),

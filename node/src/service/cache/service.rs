@@ -2,17 +2,14 @@
 //!
 //! Invariant: a request is checked as a whole before any part of it takes effect.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use futures::future::join_all;
 use lockstep_model::{
-    Answer, CacheAnswer, CacheQuery, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Millis, Query,
-    Reply, ShardId,
+    Answer, CacheAnswer, CacheQuery, MetaAnswer, MetaCommand, MetaQuery, MetaReply, Query, Reply,
+    ShardId,
     cache::{
-        id::{BootTime, NamespaceId, NamespaceName},
+        id::{NamespaceId, NamespaceName},
         lease::{RENEWAL, Timing},
     },
     meta::{MAX_MANAGER_BYTES, NamespaceRecord, UntoldNamespace},
@@ -27,30 +24,25 @@ use tonic::{Status, Streaming};
 
 use super::{
     borrow::{Borrower, MESSAGES_AHEAD},
-    convert::{self, failure},
-    definitions,
-    execute::{execute, execute_one},
+    convert, definitions,
+    execute::{execute, execute_one, may_execute},
     inspect::{activity, inspect},
     redis,
     scan::scan,
+    stream::Executing,
     transact::transact,
     watch::{Messages, watch},
 };
 use crate::{
-    auth::{Access, Call, Verb},
+    auth::Call,
     cluster::router::{RouteError, unexpected},
-    error::{fault::Fault, reason::Reason},
+    error::fault::Fault,
     service::{
         cache::coherence::{latency, now},
         context::{EntryPoint, NodeContext},
         propagate::Told as _,
     },
 };
-
-/// Answers of a stream that wait for the connection.
-const ANSWERS_AHEAD: usize = 64;
-/// Requests of a stream that are under way; beyond, the client's next ones wait.
-const MAX_EXECUTING: usize = 1_024;
 
 /// Serves clients' caches.
 #[derive(Clone)]
@@ -400,16 +392,9 @@ impl CacheServer {
         &self,
         call: &Call,
         request: Streaming<pb::ExecuteStreamRequest>,
-    ) -> Result<ReceiverStream<Result<pb::ExecuteStreamResponse, Status>>, Fault> {
-        let opened = now();
-        let access = call.access().clone();
-        let context = self.entry.context()?;
-        let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
-        let stop = self.stop.clone();
-        let requests = request;
-        let serving = execute_all(context, access, opened, requests, answers, stop);
-        tokio::spawn(serving);
-        Ok(ReceiverStream::new(outgoing))
+    ) -> Result<Executing, Fault> {
+        let (context, access) = (self.entry.context()?, call.access().clone());
+        Ok(Executing::new(context, access, request, self.stop.clone()))
     }
 
     pub(super) async fn borrow(
@@ -467,82 +452,5 @@ impl CacheServer {
         request: pb::GetActivityRequest,
     ) -> Result<pb::GetActivityResponse, Fault> {
         Ok(activity(&*self.entry.context()?, request.counters_only))
-    }
-}
-
-/// Reading needs less than writing.
-fn may_execute(access: &Access, request: &pb::ExecuteRequest) -> Result<(), Fault> {
-    let is_get = |one: &pb::Operation| matches!(one.operation, Some(Wire::Get(_)));
-    let verb = if request.operations.iter().all(is_get) {
-        Verb::Read
-    } else {
-        Verb::Use
-    };
-    access.may(verb, [request.namespace.as_str()])
-}
-
-/// When a client sent a message, or earlier. The client counts from after the stream was `opened` here: so a message is
-/// never taken to be younger than it is, and the clocks of two machines need not agree.
-fn sent_at(opened: BootTime, sent_ms: Option<u64>) -> BootTime {
-    let now = now();
-    sent_ms.map_or(now, |sent| opened.plus(Millis(sent)).min(now))
-}
-
-/// Serves a stream to its end: requests are carried out side by side, and answered as they are done. When its client is
-/// gone, what still waits is given up, because the client sends it again to another node.
-async fn execute_all(
-    context: Arc<NodeContext>,
-    access: Access,
-    opened: BootTime,
-    mut requests: Streaming<pb::ExecuteStreamRequest>,
-    answers: mpsc::Sender<Result<pb::ExecuteStreamResponse, Status>>,
-    stop: CancellationToken,
-) {
-    use pb::execute_stream_response::Outcome;
-    let mut under_way = FuturesUnordered::new();
-    let (mut open, mut unreadable) = (true, None);
-    while open || !under_way.is_empty() {
-        tokio::select! {
-            request = requests.message(), if open && under_way.len() < MAX_EXECUTING => {
-                let Ok(Some(request)) = request else {
-                    unreadable = request.err().and_then(|status| Fault::undecodable(status.message()));
-                    open = false;
-                    continue;
-                };
-                let context = &context;
-                let sent = sent_at(opened, request.sent_ms);
-                let execute_request = request.execute.unwrap_or_default();
-                let allowed = may_execute(&access, &execute_request).and_then(|()| access.charge(&execute_request));
-                under_way.push(async move {
-                    let executed = match allowed {
-                        Ok(_charge) => execute(context, execute_request, sent).await,
-                        Err(fault) => Err(fault),
-                    };
-                    let outcome = match executed {
-                        Ok(executed) => Outcome::Executed(executed),
-                        Err(fault) => Outcome::Failure(failure(fault)),
-                    };
-                    pb::ExecuteStreamResponse {
-                        request_id: request.request_id,
-                        outcome: Some(outcome),
-                        now_ms: now().since(opened).0,
-                    }
-                });
-            }
-            Some(answer) = under_way.next() => {
-                if answers.send(Ok(answer)).await.is_err() {
-                    return;
-                }
-            }
-            () = answers.closed() => return,
-            () = stop.cancelled() => {
-                let fault = Fault::unavailable(Reason::ShuttingDown, "this node is stopping: go on at another");
-                let _ = answers.send(Err(fault.into())).await;
-                return;
-            }
-        }
-    }
-    if let Some(fault) = unreadable {
-        let _ = answers.send(Err(fault.into())).await;
     }
 }

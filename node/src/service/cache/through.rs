@@ -159,5 +159,6 @@ pub async fn serve(
     });
     Ok(pb::ExecuteResponse {
         results: results.collect(),
+        routing: None,
     })
 }

@@ -5,7 +5,7 @@
 
 use std::{
     collections::HashMap,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
@@ -38,6 +38,10 @@ pub struct Queue {
     /// Where each key belongs.
     pub ring: PartitionRing,
     shards: u32,
+    /// Producers that this node has told where to go, since it looked the queue up.
+    pub(super) located_producers: AtomicU64,
+    /// The same of consumers.
+    pub(super) located_consumers: AtomicU64,
 }
 
 impl Queue {
@@ -46,6 +50,8 @@ impl Queue {
             ring: PartitionRing::new(record.definition.partitions),
             record,
             shards,
+            located_producers: AtomicU64::new(0),
+            located_consumers: AtomicU64::new(0),
         }
     }
 

@@ -39,6 +39,8 @@ operations! {
         Use, |it, need| need.name(&it.queue);
     bidirectional PublishStream publish_stream(pb::PublishStreamRequest) -> pb::PublishStreamResponse:
         Use, |_, need| need.any(), checked_by_body;
+    unary LocateQueue locate_queue(pb::LocateQueueRequest) -> pb::LocateQueueResponse:
+        Use, |it, need| need.name(&it.queue);
     unary CloseProducer close_producer(pb::CloseProducerRequest) -> pb::CloseProducerResponse:
         Use, |it, need| need.name(&it.queue);
 

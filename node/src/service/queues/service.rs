@@ -25,6 +25,7 @@ use super::{
     dead_letters::{self, Action, Tally},
     definitions::{self, Definitions, Queue, is_gone, view},
     deletion, listing,
+    locate::locate,
     peek::{Peek, merged},
     publish::{Publisher, failure},
     receipt::is_any_later,
@@ -348,6 +349,15 @@ impl QueueServer {
         let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
         tokio::spawn(publish_all(self.clone(), router, access, request, answers));
         Ok(ReceiverStream::new(outgoing))
+    }
+
+    pub(super) async fn locate_queue(
+        &self,
+        _: &Call,
+        request: pb::LocateQueueRequest,
+    ) -> Result<pb::LocateQueueResponse, Fault> {
+        let (router, queue) = self.find(&request.queue).await?;
+        locate(&router, &queue, request.for_producer).await
     }
 
     pub(super) async fn close_producer(

@@ -6,10 +6,12 @@ next begins.
 
 import asyncio
 import secrets
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Awaitable, Iterable, Iterator, Sequence
 from itertools import count
 from typing import Any
 
+from lockstep.caches.homes import Homes
 from lockstep.connection import backoff, clock
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import CACHE, Method, cache
@@ -31,46 +33,66 @@ class Caller:
     def __init__(self, nodes: Nodes) -> None:
         """Choose a random id."""
         self.nodes = nodes
+        self._homes = Homes(nodes)
         self._id = secrets.randbits(64) or 1
         self._serials = count(1)
         self._limit = min(nodes.request_timeout, _MAX_LIMIT)
 
-    async def read(self, method: Method, request: Any) -> Any:
-        """Read something."""
-        return await self.nodes.call(method, request, limit=self._limit)
+    async def read(self, request: Any, *, at_own_node: bool) -> Any:
+        """Read a key. A near cache can borrow it only `at_own_node`."""
+        home = None if at_own_node else self._homes.of(request.namespace, request.key, writes=False)
+        return await self.nodes.call(CACHE.Get, request, limit=self._limit, first=home)
 
     async def write(self, method: Method, request: Any) -> Any:
-        """Write something, once."""
+        """Write a key, once."""
         self._identify(request)
-        return await self._send(method, request, [request], self._limit)
+        home = self._homes.of(request.namespace, request.key, writes=True)
+        answer = await self._send(method, request, [request], self._limit, home)
+        await self._homes.wrote(request.namespace, request.key)
+        return answer
 
-    async def read_all(self, namespace: str, keys: Sequence[bytes]) -> list[Any]:
-        """Read keys in few requests, and return a `GetResponse` for each."""
-        found: list[Any] = []
+    async def read_all(self, namespace: str, keys: Sequence[bytes], *, at_own_node: bool) -> dict[bytes, Any]:
+        """Read different keys in few requests, and return a `GetResponse` for each."""
+        found: dict[bytes, Any] = {}
+        groups: dict[str | None, list[bytes]] = defaultdict(list)
+        for key in keys:
+            groups[None if at_own_node else self._homes.of(namespace, key, writes=False)].append(key)
+        await _all(self._read_at(home, namespace, keys, found) for home, keys in groups.items())
+        return found
+
+    async def write_all(self, namespace: str, operations: Sequence[Any]) -> None:
+        """Write different keys in few requests, each once. After an error, the other keys may be written."""
+        groups: dict[str | None, list[Any]] = defaultdict(list)
+        for operation in operations:
+            groups[self._homes.of(namespace, operation.key, writes=True)].append(operation)
+        await _all(self._write_at(home, namespace, group) for home, group in groups.items())
+        if operations:
+            await self._homes.wrote(namespace, operations[-1].key)
+
+    async def _read_at(self, home: str | None, namespace: str, keys: list[bytes], found: dict[bytes, Any]) -> None:
         size = _MAX_READS
-        while batch := keys[len(found) : len(found) + size]:
+        while batch := keys[:size]:
             try:
-                results = await self._execute(namespace, [cache.Operation(key=key, get={}) for key in batch])
+                results = await self._execute(namespace, [cache.Operation(key=key, get={}) for key in batch], home)
             except RefusedError as error:
                 if not error.is_too_large or len(batch) == 1:
                     raise
                 size = max(1, len(batch) // 8)
             else:
-                found += (result.get for result in results)
-        return found
+                found.update(zip(batch, (result.get for result in results), strict=True))
+                del keys[:size]
 
-    async def write_all(self, namespace: str, operations: Sequence[Any]) -> None:
-        """Write different keys in few requests, each once. After an error, the other keys may be written."""
+    async def _write_at(self, home: str | None, namespace: str, operations: Sequence[Any]) -> None:
         for batch in _batches(operations):
             for operation in batch:
                 self._identify(operation)
-            await self._execute(namespace, batch)
+            await self._execute(namespace, batch, home)
 
     def _identify(self, write: Any) -> None:
         write.identity.client_id = self._id
         write.identity.serial = next(self._serials)
 
-    async def _execute(self, namespace: str, operations: Sequence[Any]) -> list[Any]:
+    async def _execute(self, namespace: str, operations: Sequence[Any], home: str | None) -> list[Any]:
         """Carry out one batch, and repeat those of its operations that failed for now."""
         results: list[Any] = [None] * len(operations)
         pending = dict(enumerate(operations))
@@ -78,7 +100,7 @@ class Caller:
         for failures in count(1):
             request = cache.ExecuteRequest(namespace=namespace, operations=pending.values())
             writes = [operation for operation in request.operations if operation.HasField("identity")]
-            answer = await self._send(CACHE.Execute, request, writes, limit)
+            answer = await self._send(CACHE.Execute, request, writes, limit, home)
             pause = backoff.pause(failures)
             for at, operation, result in zip(list(pending), request.operations, answer.results, strict=True):
                 if not result.HasField("failure"):
@@ -97,7 +119,7 @@ class Caller:
             await asyncio.sleep(pause)
         return results
 
-    async def _send(self, method: Method, request: Any, writes: Sequence[Any], limit: float) -> Any:
+    async def _send(self, method: Method, request: Any, writes: Sequence[Any], limit: float, home: str | None) -> Any:
         """Make a call. `writes` are those parts of the request that have an identity."""
         given_up = clock.now() + limit
 
@@ -112,9 +134,16 @@ class Caller:
                 write.identity.is_repeat = True
 
         try:
-            return await self.nodes.call(method, request, limit=limit, on_try=on_try, on_doubt=on_doubt)
+            return await self.nodes.call(method, request, limit=limit, first=home, on_try=on_try, on_doubt=on_doubt)
         except (UnreachableError, RefusedError) as error:
             raise _outcome(error, writes) from None
+
+
+async def _all(calls: Iterable[Awaitable[None]]) -> None:
+    """Wait for all, so that none goes on behind its caller's back. An unknown outcome is the error that matters most."""
+    errors = [error for error in await asyncio.gather(*calls, return_exceptions=True) if error is not None]
+    if errors:
+        raise min(errors, key=lambda error: not isinstance(error, UnknownOutcomeError))
 
 
 def _outcome(error: UnreachableError | RefusedError, writes: Sequence[Any]) -> Exception:

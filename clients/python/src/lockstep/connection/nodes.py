@@ -5,6 +5,7 @@ that are safe to repeat are made here, and each ends within its time limit.
 """
 
 import asyncio
+import math
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from typing import Any
@@ -12,6 +13,7 @@ from typing import Any
 from lockstep.arguments import text
 from lockstep.connection import backoff, clock
 from lockstep.connection.channels import Channels
+from lockstep.connection.ring import VERSION, Ring
 from lockstep.connection.wire import CLUSTER, Method, cluster
 from lockstep.errors import InvalidArgumentError, RefusedError, UnreachableError, refusal_of_call
 
@@ -22,6 +24,8 @@ _DEFAULT_PORT = 7400
 _ATTEMPTS_PER_TIMEOUT = 3
 # How long an endpoint is waited for before the next one is tried as well, in seconds: what RFC 8305 recommends.
 _HEAD_START = 0.25
+# For how long a node that has failed is not preferred as a leader, in seconds.
+_SUSPICION = 5.0
 
 
 class Nodes:
@@ -37,6 +41,10 @@ class Nodes:
         self._channels = channels
         self._only_endpoints = only_endpoints
         self._order: list[str] = []
+        self._leaders: dict[int, str] = {}
+        self._suspected: dict[str, float] = {}
+        self.ring: Ring | None = None
+        """None until a node has told, or if the client keeps to its endpoints."""
         self.set_endpoints(endpoints)
         self._contact: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._last = "no answer"
@@ -62,8 +70,17 @@ class Nodes:
         """
         return list(self._order)
 
+    def leader(self, shard: int) -> str | None:
+        """The node that leads a shard, if there is a connection to it. If not, one is opened for the next time."""
+        address = self._leaders.get(shard)
+        if address is None or clock.now() < self._suspected.get(address, -math.inf) + _SUSPICION:
+            return None
+        state = self._channels.to(address).get_state(try_to_connect=True)
+        return address if state is self._channels.grpc.ChannelConnectivity.READY else None
+
     def suspect(self, address: str) -> None:
         """Ask a node last from now on."""
+        self._suspected[address] = clock.now()
         if address in self._order:
             self._order.remove(address)
             self._order.append(address)
@@ -101,10 +118,11 @@ class Nodes:
         request: Any,
         *,
         limit: float | None = None,
+        first: str | None = None,
         on_try: Callable[[], None] = lambda: None,
         on_doubt: Callable[[], None] = lambda: None,
     ) -> Any:
-        """Ask one node after another until one answers.
+        """Ask one node after another until one answers, the `first` before all others.
 
         `on_try` is called before each try, and `on_doubt` when one may have been carried out without an answer.
         """
@@ -116,7 +134,10 @@ class Nodes:
         while True:
             failures += 1
             pause = backoff.pause(failures)
-            for address in self.candidates():
+            order = self.candidates()
+            if first is not None and failures == 1:
+                order.sort(key=lambda address: address != first)
+            for address in order:
                 left = deadline - clock.now()
                 if left <= 0:
                     message = f"no answer within {limit:g} s ({last}): does a majority of the nodes run?"
@@ -232,6 +253,14 @@ class Nodes:
             last = len(self._order)
             self._order.insert(random.randint(0, last) if address in leading else last, address)
         self._order = [address for address in self._order if address in present]
+        self._suspected = {address: when for address, when in self._suspected.items() if address in present}
+        addresses = {node.node_id: node.client_address for node in news.nodes}
+        self._leaders = {shard.shard: addresses[shard.leader] for shard in news.shards if shard.leader in addresses}
+        shards = max((shard.shard for shard in news.shards), default=0)
+        if news.ring_version != VERSION or shards == 0:
+            self.ring = None
+        elif self.ring is None or self.ring.shards != shards:
+            self.ring = Ring(shards)
 
 
 async def _drain(requests: asyncio.Queue[Any]) -> AsyncGenerator[Any, None]:

@@ -82,6 +82,10 @@ class Outbox:
         self.size += pending.size + _OVERHEAD
         return answer
 
+    def rename(self, producer_id: int) -> None:
+        """Take another id. Only before the first request."""
+        self._producer = producer_id
+
     def answers(self) -> list[asyncio.Future[Published]]:
         """Those that are awaited."""
         return [pending.answer for pending in self._pending]

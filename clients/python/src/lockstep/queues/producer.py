@@ -14,7 +14,7 @@ from typing import Any, Self
 
 from lockstep.connection import backoff
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import Method
+from lockstep.connection.wire import QUEUES, Method, queue
 from lockstep.errors import LockstepError
 from lockstep.queues.message import Message
 from lockstep.queues.outbox import Outbox, Published
@@ -27,6 +27,8 @@ _ROOM_BYTES = 16 << 20
 _FAILURES_BEFORE_DETOUR = 3
 # How long a node may take to free the place of a producer that has ended, in seconds.
 _LEAVE_LIMIT = 2.0
+# How long a node may take to say where the producer costs least.
+_LOCATE_LIMIT = 0.5
 
 # The last requests of producers that were dropped: the loop itself keeps no task alive.
 _leaving: set[asyncio.Task[None]] = set()
@@ -39,6 +41,10 @@ class Producer:
         """Begin with nothing to send."""
         self._nodes = nodes
         self._outbox = Outbox(queue_name, is_topic=is_topic)
+        self._location = None if is_topic else queue.LocateQueueRequest(queue=queue_name, for_producer=True)
+        """What is yet to be asked."""
+        self._shard: int | None = None
+        """Of its messages without a key, where known."""
         self._has_room = asyncio.Event()
         self._turn = asyncio.Lock()
         self._sending: asyncio.Task[None] | None = None
@@ -98,15 +104,26 @@ class Producer:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(_leave_later, self._nodes, self._outbox.service.CloseProducer, farewell)
 
+    async def _locate(self) -> None:
+        """Ask once for an id and a shard. Without an answer, any id and any node do."""
+        request, self._location = self._location, None
+        if request is not None:
+            with contextlib.suppress(LockstepError):
+                found = await self._nodes.ask(self._nodes.candidates()[0], QUEUES.LocateQueue, request, _LOCATE_LIMIT)
+                self._outbox.rename(found.producer_id)
+                self._shard = found.shard
+
     async def _send_all(self) -> None:
         """Send until nothing is left."""
+        await self._locate()
         failures, publish = 0, self._outbox.service.Publish
         while True:
             self._outbox.expire()
             self._has_room.set()
             if not self._outbox:
                 return
-            address = self._nodes.candidates()[0]
+            leader = None if self._shard is None else self._nodes.leader(self._shard)
+            address = leader or self._nodes.candidates()[0]
             request = self._outbox.request()
             try:
                 # A node that is gone is noticed by the connection; a slow one would be no faster for being asked again.

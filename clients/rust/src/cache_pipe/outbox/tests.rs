@@ -66,7 +66,7 @@ impl Test {
         let response = ExecuteStreamResponse {
             request_id,
             outcome: Some(outcome),
-            now_ms: 0,
+            ..ExecuteStreamResponse::default()
         };
         self.outbox.answered(response, self.now)
     }
@@ -78,6 +78,7 @@ fn executed(answers: impl IntoIterator<Item = Answer>) -> Outcome {
     });
     Outcome::Executed(ExecuteResponse {
         results: results.collect(),
+        routing: None,
     })
 }
 
@@ -228,4 +229,30 @@ fn nobody_is_refused_for_the_sake_of_another() {
     let [first, second] = told.each_mut().map(|told| told.try_recv().unwrap());
     assert!(matches!(first, Err(CacheError::Refused(_))), "{first:?}");
     assert!(second.is_ok());
+}
+
+#[test]
+fn an_answer_in_parts_ends_each_operation_by_itself_and_only_the_rest_is_sent_again() {
+    let mut test = Test::new();
+    let [mut first, mut second, mut third] = ["a", "b", "c"].map(|key| test.put(key));
+    let (request_id, _) = test.next().unwrap();
+    let busy = Answer::Failure(Failure {
+        code: Code::Unavailable.into(),
+        ..failure("OVERLOADED")
+    });
+    let part = ExecuteStreamResponse {
+        request_id,
+        outcome: Some(executed([Answer::Put(PutResponse::default()), busy])),
+        indexes: vec![1, 2],
+        now_ms: 0,
+    };
+    test.outbox.answered(part, test.now);
+    assert!(second.try_recv().unwrap().is_ok());
+    assert!(first.try_recv().is_err() && third.try_recv().is_err());
+    assert!(test.outbox.waits_since().is_some());
+
+    test.outbox.lost("cut");
+    assert_eq!(test.next().unwrap().1, [("a".to_owned(), true)]);
+    test.now = test.now + Duration::from_secs(2);
+    assert_eq!(test.next().unwrap().1, fresh(&["c"]));
 }

@@ -76,7 +76,10 @@ impl Node {
                 return Err(());
             }
             None => match caches.execute(execute) {
-                Ok(results) => Outcome::Executed(ExecuteResponse { results }),
+                Ok(results) => Outcome::Executed(ExecuteResponse {
+                    results,
+                    routing: None,
+                }),
                 Err(failure) => Outcome::Failure(failure),
             },
         };
@@ -190,7 +193,7 @@ impl Node {
                     let answer = ExecuteStreamResponse {
                         request_id,
                         outcome,
-                        now_ms: 0,
+                        ..ExecuteStreamResponse::default()
                     };
                     let _full_or_gone = outbound.try_send(Ok(answer));
                 }

@@ -20,9 +20,9 @@ use crate::{
     config::ATTEMPTS_PER_TIMEOUT,
     error::{RequestError, ServerError},
     lease_time::LeaseTime,
-    placement::Key,
     queues::{
         delivery::{Delivery, Received},
+        locate::locate,
         millis, origin,
     },
 };
@@ -72,9 +72,10 @@ pub(super) async fn run(
 
 impl Task {
     async fn run(mut self) {
+        let (key, _) = locate(&self.shared.client, &self.shared.queue, false).await;
         let mut failed = None;
         while !self.shared.leases.lock().is_done() {
-            let mut candidates = self.shared.client.candidates(&Key::Any);
+            let mut candidates = self.shared.client.candidates(&key);
             candidates.sort_by_key(|address| failed.as_ref() == Some(address));
             let end = match candidates.into_iter().next() {
                 Some(address) => {

@@ -109,6 +109,11 @@ impl Outbox {
         }
     }
 
+    /// Takes another id. Only before the first request.
+    pub(super) const fn rename(&mut self, producer: u64) {
+        self.producer = producer;
+    }
+
     pub(super) fn push(&mut self, submission: Submission) {
         self.pending.push_back(Pending {
             submission,

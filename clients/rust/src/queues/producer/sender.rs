@@ -25,6 +25,7 @@ use crate::{
     error::{Disposition, ServerError},
     lease_time::LeaseTime,
     placement::Key,
+    queues::locate::locate,
 };
 
 /// How long a node may take to free the place of a producer that has ended.
@@ -36,6 +37,8 @@ struct Sender {
     /// For a topic, which needs no stream: the node that answered last.
     node: Option<Address>,
     last_request: u64,
+    /// Whose leader is asked first.
+    key: Key,
     /// The node that failed last: others are asked first.
     failed: Option<Address>,
 }
@@ -63,6 +66,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         link: None,
         node: None,
         last_request: 0,
+        key: Key::Any,
         failed: None,
     };
     sender.run().await;
@@ -70,6 +74,13 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 impl Sender {
     async fn run(mut self) {
+        if !self.shared.is_topic {
+            let (key, producer) = locate(&self.shared.client, &self.shared.queue, true).await;
+            self.key = key;
+            if let Some(producer) = producer {
+                self.shared.outbox.lock().rename(producer);
+            }
+        }
         let mut failures = 0;
         while let Some(request) = self.next().await {
             let fate = if self.shared.is_topic {
@@ -191,7 +202,7 @@ impl Sender {
 
     /// Opens a stream to a node, another one than the last if that failed.
     async fn open(&mut self, patience: Duration) -> Result<Link, Fate> {
-        let mut candidates = self.shared.client.candidates(&Key::Any);
+        let mut candidates = self.shared.client.candidates(&self.key);
         candidates.sort_by_key(|address| self.failed.as_ref() == Some(address));
         let Some(address) = candidates.into_iter().next() else {
             return Err(Fate::Unsent("no node is known".to_owned()));

@@ -69,6 +69,7 @@ impl Setting {
             (Mistake::CountsFromAnswer, LEASES),
             (Mistake::ShownLate, CONNECTIONS),
             (Mistake::ReadsPending, COMPANY),
+            (Mistake::ReadsOvertaken, COMPANY),
             (Mistake::AnswersEarly, SHARING),
             (Mistake::YieldsEarly, SHARING),
             (Mistake::GrantsEarly, SHARING),

@@ -367,6 +367,7 @@ async fn batches(client: &mut Client, findings: &mut Findings) -> anyhow::Result
     let stream = stream.map(|(request_id, execute)| pb::ExecuteStreamRequest {
         request_id,
         execute: Some(execute),
+        allow_parts: false,
         sent_ms: None,
     });
     let mut answers = client

@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 69] = [
+pub(crate) const CLIENT_METHODS: [&str; 70] = [
     "/lockstep.lock.v1.LockService/Sessions",
     "/lockstep.auth.v1.AuthService/PutUser",
     "/lockstep.auth.v1.AuthService/DeleteUser",
@@ -52,6 +52,7 @@ pub(crate) const CLIENT_METHODS: [&str; 69] = [
     "/lockstep.queue.v1.QueueService/ListQueues",
     "/lockstep.queue.v1.QueueService/Publish",
     "/lockstep.queue.v1.QueueService/PublishStream",
+    "/lockstep.queue.v1.QueueService/LocateQueue",
     "/lockstep.queue.v1.QueueService/CloseProducer",
     "/lockstep.queue.v1.QueueService/Consume",
     "/lockstep.queue.v1.QueueService/Receive",

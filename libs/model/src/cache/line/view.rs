@@ -4,7 +4,7 @@
 
 use super::{Line, State, Writes};
 use crate::cache::{
-    id::{BootTime, Version},
+    id::{BootTime, CacheValue, Version},
     lease::Link,
 };
 
@@ -49,6 +49,26 @@ impl Line {
     pub fn has_acknowledged(&self) -> bool {
         let written = self.writes().into_iter().flat_map(Writes::tasks);
         written.chain(&self.calls).any(|task| task.is_answered)
+    }
+
+    /// The value of the version that the key's leader has applied last, if the line has writes under way and knows it.
+    /// A read that is given this value takes effect before those writes, and so need not wait for them.
+    ///
+    /// Only the leader can say which version that is: scans and watches show a write as soon as it is applied there,
+    /// before the line hears of it.
+    #[must_use]
+    pub fn applied_value(
+        &self,
+        now: BootTime,
+        link: &Link,
+        applied: Version,
+    ) -> Option<&Option<CacheValue>> {
+        if !self.is_leased(now, link) || self.has_acknowledged() {
+            return None;
+        }
+        let writes = self.writes()?;
+        let latest = self.content.as_ref().filter(|it| it.version == applied);
+        writes.replaced(applied).or(latest.map(|it| &it.value))
     }
 
     fn writes(&self) -> Option<&Writes> {

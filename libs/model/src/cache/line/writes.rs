@@ -7,7 +7,7 @@ use super::{LineEffect, Task};
 use crate::{
     cache::{
         content::{Content, KeptAnswer, Write},
-        id::{GrantNumber, Term, Version},
+        id::{CacheValue, GrantNumber, Term, Version},
         operation::{Call, CallReply, Change, Ttl},
     },
     types::id::Millis,
@@ -29,6 +29,8 @@ pub(super) struct Writes {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Batch {
     write: Write,
+    /// The value that it replaces, for readers that come before its commit.
+    before: Option<CacheValue>,
     /// What is done when it is committed.
     tasks: Vec<(Task, CallReply)>,
     /// Bytes of acknowledged tasks that others have followed. They are kept in case the line is lost.
@@ -97,6 +99,7 @@ impl Writes {
         };
         let batch = self.next.get_or_insert_with(|| Batch {
             write: Write::after(base),
+            before: content.value.clone(),
             tasks: Vec::new(),
             overwritten: 0,
         });
@@ -123,7 +126,15 @@ impl Writes {
 
     /// Bytes that it keeps beside the line's value, and that no caller waits with.
     pub(super) fn bytes(&self) -> usize {
-        self.batches().map(|batch| batch.overwritten).sum()
+        let before = |batch: &Batch| batch.before.as_ref().map_or(0, |it| it.as_bytes().len());
+        let batches = self.batches();
+        batches.map(|batch| batch.overwritten + before(batch)).sum()
+    }
+
+    /// The value that a write replaces, by its version.
+    pub(super) fn replaced(&self, version: Version) -> Option<&Option<CacheValue>> {
+        let batch = self.batches().find(|batch| batch.write.base == version)?;
+        Some(&batch.before)
     }
 
     pub(super) fn tasks(&self) -> impl Iterator<Item = &Task> {

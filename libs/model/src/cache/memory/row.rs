@@ -43,12 +43,13 @@ impl Row {
         if answers.is_empty() {
             return;
         }
-        let mut all = self.answers();
-        all.merge(answers);
-        self.remembered = Some(Box::new(Remembered {
-            answers: all,
-            until: now.plus(REPEAT_LIFE),
-        }));
+        let until = now.plus(REPEAT_LIFE);
+        let remembered = self.remembered.get_or_insert_with(|| {
+            let answers = Answers::default();
+            Box::new(Remembered { answers, until })
+        });
+        remembered.answers.merge(answers);
+        remembered.until = until;
     }
 
     pub(super) const fn is_empty(&self) -> bool {

@@ -42,7 +42,7 @@ use super::{
     children::Children,
     counts::{Counts, Holding},
     lease::{Lease, NoRoom},
-    lines::{Policy, Room, Segment},
+    lines::{Policy, Room, Segment, Slot},
     now,
 };
 use crate::service::cache::coherence::message::Letter;
@@ -237,6 +237,24 @@ impl Agent {
         })
     }
 
+    /// The value of a line with writes under way, as of the version that the home of a term has applied.
+    #[must_use]
+    pub fn hit_applied(
+        &self,
+        key: &CacheKey,
+        term: Term,
+        applied: Version,
+    ) -> Option<Option<CacheValue>> {
+        let hash = self.hash_of(key);
+        let segment = self.segment(hash).read();
+        let open = segment.get(hash, key.namespace(), key.name())?.as_open()?;
+        let lease = self.leases.get(&open.shard)?.read();
+        let value = open.line.applied_value(now(), &lease.link, applied);
+        let value = value.filter(|_| lease.link.term() == term)?;
+        segment.hits.exclusive.fetch_add(1, Ordering::Relaxed);
+        Some(value.clone())
+    }
+
     /// A home says something about a line.
     pub fn receive(self: &Arc<Self>, letter: Letter<LineToAgent>) {
         let hash = self.hash_of(&letter.key);
@@ -370,15 +388,23 @@ impl Agent {
         }
     }
 
-    /// What it has. Looks at every line.
+    /// What it has. Modified lines are counted; of many others, the states are estimated from a sample.
     #[must_use]
     pub fn holding(&self) -> Holding {
         let mut holding = self.holding_without_lines();
+        let state = |slot: &Slot| {
+            let lease = self.leases.get(&slot.shard);
+            lease.map_or(Mesi::Invalid, |it| slot.mesi(now(), &it.read().link))
+        };
         for segment in &self.segments {
             let segment = segment.read();
-            for slot in segment.slots() {
-                if let Some(lease) = self.leases.get(&slot.shard) {
-                    holding.add(slot.mesi(now(), &lease.read().link), slot.bytes());
+            for (slot, count) in segment.sample() {
+                holding.add(state(slot), count);
+            }
+            for key in &segment.busy {
+                let slot = segment.get(self.hash_of(key), key.namespace(), key.name());
+                if let Some(slot) = slot.filter(|slot| state(slot) == Mesi::Modified) {
+                    holding.note_modified(slot.bytes());
                 }
             }
         }

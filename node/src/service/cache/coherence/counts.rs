@@ -90,16 +90,20 @@ impl Counts {
 }
 
 impl Holding {
-    /// One more line.
-    pub const fn add(&mut self, state: Mesi, bytes: usize) {
-        match state {
-            Mesi::Modified => {
-                self.modified += 1;
-                self.dirty_bytes += bytes as u64;
-            }
-            Mesi::Exclusive => self.exclusive += 1,
-            Mesi::Shared => self.shared += 1,
-            Mesi::Invalid => self.invalid += 1,
-        }
+    /// So many more lines. Modified ones count as exclusive until they are noted.
+    pub const fn add(&mut self, state: Mesi, lines: usize) {
+        let count = match state {
+            Mesi::Modified | Mesi::Exclusive => &mut self.exclusive,
+            Mesi::Shared => &mut self.shared,
+            Mesi::Invalid => &mut self.invalid,
+        };
+        *count += lines as u64;
+    }
+
+    /// One of the exclusive lines is modified.
+    pub const fn note_modified(&mut self, bytes: usize) {
+        self.exclusive = self.exclusive.saturating_sub(1);
+        self.modified += 1;
+        self.dirty_bytes += bytes as u64;
     }
 }

@@ -341,3 +341,19 @@ async fn a_namespace_is_asked_about_until_it_is_deleted() {
     agent.forget(NamespaceId(1));
     assert_eq!(agent.namespaces(), BTreeSet::new());
 }
+
+/// A scrape looks at some lines only, and still counts all.
+#[tokio::test]
+async fn the_states_of_many_lines_add_up_to_their_number() {
+    const LINES: u64 = 40_000;
+    let (agent, mut outgoing) = agent(1 << 30);
+    for nth in 0..LINES {
+        let pending = agent.begin(asked(nth, Operation::Get)).unwrap();
+        answer(&agent, &mut outgoing).await;
+        pending.wait().await.unwrap();
+    }
+    let holding = agent.holding();
+    assert_eq!((holding.shared, holding.invalid), (LINES, 0));
+    let sampled = agent.segments.iter().map(|it| it.read().sample().count());
+    assert!(sampled.sum::<usize>() < LINES as usize / 2);
+}

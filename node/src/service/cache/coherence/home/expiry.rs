@@ -57,6 +57,16 @@ impl ShardHome {
         Some((expires.since(now), version))
     }
 
+    /// The version of a key that is applied, and the term of this home. None unless its value lives, and this replica
+    /// surely still led after it was read.
+    pub fn applied_version(&self, key: &CacheKey) -> Option<(Term, Version)> {
+        let term = self.term()?;
+        let view = self.memory(|memory| memory.peek(key))?;
+        let now = self.replica.time.now().plus(Millis(1));
+        let lives = view.body.is_some() && view.expires.is_none_or(|expires| now < expires);
+        (lives && self.replica.leads() && self.leads(term)).then_some((term, view.version))
+    }
+
     /// The TTL that goes with a message about a key.
     pub(super) fn ttl_with(&self, key: &CacheKey, message: &LineToAgent) -> Option<Millis> {
         match message {

@@ -43,8 +43,4 @@ impl Slots {
         }
         Some(taken)
     }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> {
-        self.0.iter().flatten()
-    }
 }
