@@ -20,10 +20,15 @@ second scan a
 first ns update a --write-policy back-local --write-back-delay 10s
 first put a local 1
 second scan a
+# It has used no key so far, and so has no lease by which it would hear of the deletion.
+second ns create b >/dev/null
+first ns rm b
+first ns create b
+second put b key 1 >/dev/null
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scan_at_another_node_sees_a_new_namespace_and_a_new_policy() -> anyhow::Result<()> {
+async fn another_node_sees_a_new_namespace_and_a_new_policy() -> anyhow::Result<()> {
     let options = ClusterOptions::new("namespace-changes").with_shards(2);
     with_cluster(options, Duration::from_secs(120), async |cluster| {
         let said = cluster.script(SCRIPT, cluster.dir()).await?;

@@ -34,6 +34,14 @@ pub async fn find(context: &Arc<NodeContext>, text: &str) -> Result<Arc<Namespac
     let Some(known) = namespaces.get(text) else {
         return Box::pin(current(context, text)).await;
     };
+    if namespaces.may_be_gone(&known) {
+        // Without a lease nothing is answered from memory anyway.
+        let _late = timeout(CHECK_TIMEOUT, Box::pin(check(Arc::clone(context), known))).await;
+        return match namespaces.get(text) {
+            Some(known) => Ok(known),
+            None => Box::pin(current(context, text)).await,
+        };
+    }
     if known.begin_check() {
         let checked = tokio::spawn(check(Arc::clone(context), Arc::clone(&known)));
         // Only a request starts the check, so after a quiet time the settings may be of any age.

@@ -309,6 +309,9 @@ impl Uplink {
                 lease.hear(term, answer.no_room, answer.full);
                 lease.hear_of_redis(answer.cut_off);
             }
+            if answer.is_renewed {
+                self.context.cache.namespaces.heard(renewal.sent);
+            }
             if answer.is_renewed && lease.renewed(now(), *renewal, agent.timing) {
                 agent.leased(*shard);
             }

@@ -7,14 +7,15 @@ use std::{
     collections::{HashMap, HashSet},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use lockstep_model::{
+    Millis,
     cache::{
-        id::{NamespaceId, NamespaceName},
+        id::{BootTime, NamespaceId, NamespaceName},
         memory::{Eviction, WritePolicy, definition::MAX_BYTES},
         quota::Counted,
     },
@@ -22,11 +23,14 @@ use lockstep_model::{
 };
 use parking_lot::RwLock;
 
-use super::lines::Policy;
+use super::{lines::Policy, now};
 
 /// After what time a namespace is looked at again: for so long a node may go by older settings, or by a namespace
 /// that was deleted.
 const LIFE: Duration = Duration::from_secs(5);
+/// A node hears of deletions with its leases. After so long without, the name may belong to another namespace: a deletion
+/// is answered after twice this time.
+const SILENCE: Millis = Millis(1_000);
 
 /// A namespace as this node knows it.
 #[derive(Debug)]
@@ -94,12 +98,25 @@ impl Namespace {
 #[derive(Default)]
 pub struct Namespaces {
     known: RwLock<HashMap<String, Arc<Namespace>>>,
+    /// When the last renewal of a lease was asked for that a home has granted.
+    heard: AtomicU64,
 }
 
 impl Namespaces {
     /// What is known of a name.
     pub fn get(&self, name: &str) -> Option<Arc<Namespace>> {
         self.known.read().get(name).cloned()
+    }
+
+    /// A home has said which namespaces were gone at that time, or later.
+    pub fn heard(&self, at: BootTime) {
+        self.heard.fetch_max(at.0, Ordering::Relaxed);
+    }
+
+    /// True if it may have been deleted without this node hearing of it.
+    pub fn may_be_gone(&self, namespace: &Namespace) -> bool {
+        let heard = BootTime(self.heard.load(Ordering::Relaxed));
+        now().since(heard) > SILENCE && namespace.since.elapsed() > Duration::from_millis(SILENCE.0)
     }
 
     /// True if this is still what is known of its name, and need not be looked at again yet.
