@@ -62,6 +62,11 @@ use security::Security;
 
 /// How long an orderly stop may take before what is left is dropped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
+/// How much of that the cache may take to commit what it has acknowledged.
+const WRITE_BACK_TIMEOUT: Duration = Duration::from_secs(7);
+/// How long clients' connections may take to end. One that never sends a request would take the rest of the stop, and
+/// meanwhile the cluster would give shards back to this node.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until `stop` is cancelled.
 ///
@@ -183,16 +188,21 @@ async fn halt(
     mut tasks: JoinSet<anyhow::Result<()>>,
     mut components: JoinSet<anyhow::Result<()>>,
 ) {
-    if let Err(error) = node.cache.agent.stop().await {
+    let written_back = timeout(WRITE_BACK_TIMEOUT, node.cache.agent.stop()).await;
+    if !matches!(written_back, Ok(Ok(()))) {
         tracing::warn!(
-            ?error,
+            ?written_back,
             "not all that the cache has acknowledged is committed"
         );
     }
     let replicas = node.replicas();
     hand_over(&replicas, None).await;
     listening.cancel();
-    while tasks.join_next().await.is_some() {}
+    let drained = async { while tasks.join_next().await.is_some() {} };
+    if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
+        tracing::info!("some connections are still open: going on without them");
+        tasks.shutdown().await;
+    }
     tending.cancel();
     while components.join_next().await.is_some() {}
     renewal::leave(node).await;

@@ -402,3 +402,27 @@ async fn a_lost_disk_founds_no_second_cluster() -> anyhow::Result<()> {
     })
     .await
 }
+
+/// Such as a load balancer's check.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_that_says_nothing_does_not_keep_a_node_from_stopping_in_order()
+-> anyhow::Result<()> {
+    with_cluster(
+        ClusterOptions::new("stop-silent").with_shards(1),
+        LIMIT,
+        async |cluster| {
+            cluster.wait_settled("the leaders are placed", 3).await?;
+            let _silent = tokio::net::TcpStream::connect(cluster.addresses(0)?.client).await?;
+            // Connections are accepted in their order.
+            Client::connect(ClientConfig::new(cluster.endpoints().into_iter().take(1))).await?;
+            cluster.terminate(0).await?;
+            let log = std::fs::read_to_string(cluster.dir().join("node-1.log"))?;
+            ensure!(
+                log.contains("stopped") && !log.contains("not everything stopped in time"),
+                "{log}"
+            );
+            Ok(())
+        },
+    )
+    .await
+}

@@ -2,7 +2,7 @@
 //!
 //! Invariant: who asks counts a lease from before it sent the question, so an answer may take as long as it will.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use futures::future::join_all;
 use lockstep_model::{
@@ -123,26 +123,21 @@ fn to(context: &NodeContext, node: NodeId) -> pb::RenewCacheLeasesRequest {
     }
 }
 
-/// Tells all homes that this node's agent uses nothing any more: it has stopped, and no later home waits for it.
+/// Tells all nodes that this node's agent uses nothing any more: it has stopped, and no later home waits for it. Which of
+/// them lead the shards that were just handed over may not be known here yet.
 pub async fn leave(context: &NodeContext) {
-    let mut homes: BTreeMap<NodeId, Vec<pb::CacheLease>> = BTreeMap::new();
-    for lease in context
-        .cache
-        .agent
-        .leases()
-        .filter(|lease| lease.is_wanted())
-    {
-        let Some(leader) = context.directory().leader(lease.shard) else {
-            continue;
-        };
-        homes.entry(leader).or_default().push(pb::CacheLease {
-            shard: lease.shard.0,
-            ..pb::CacheLease::default()
-        });
-    }
-    let told = homes.into_iter().map(|(node, leases)| async move {
-        let address = context.directory().node(node)?.peer_address;
-        let mut client = context.peers().apart(node, &address).ok()?;
+    let used = context.cache.agent.leases().filter(|it| it.is_wanted());
+    // Nodes of release d300cc9 dismiss it from these shards only.
+    let leases = used.map(|lease| pb::CacheLease {
+        shard: lease.shard.0,
+        ..pb::CacheLease::default()
+    });
+    let leases: &Vec<_> = &leases.collect();
+    let mut others = context.directory().nodes();
+    others.retain(|other| other.node != context.directory().me && !leases.is_empty());
+    let told = others.into_iter().map(|other| async move {
+        let (node, leases) = (other.node, leases.clone());
+        let mut client = context.peers().apart(node, &other.peer_address).ok()?;
         let request = pb::RenewCacheLeasesRequest {
             leases,
             leaves: true,
@@ -179,9 +174,7 @@ pub async fn serve(
 ) -> Result<pb::RenewCacheLeasesResponse, Status> {
     let agent = agent_of(request.agent)?;
     if request.leaves {
-        let shards = request.leases.iter().map(|lease| ShardId(lease.shard));
-        let homes = shards.filter_map(|shard| context.cache.homes.get(shard));
-        homes.for_each(|home| home.dismiss(agent));
+        context.cache.homes.dismiss(agent);
         return Ok(pb::RenewCacheLeasesResponse::default());
     }
     let patience = Duration::from_millis(request.patience_ms).min(PATIENCE);

@@ -4,6 +4,7 @@
 //! only while a majority has confirmed the leader; and what it proposes is repeated until it is applied, or refused for
 //! good.
 
+mod departures;
 mod expiry;
 mod limits;
 mod saving;
@@ -36,12 +37,13 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub use self::{limits::EVICTED_KEYS, transactions::Reservation};
 use self::{
+    departures::Departures,
     limits::Limits,
     saving::{Loaded, Savers},
     transactions::Reservations,
 };
+pub use self::{limits::EVICTED_KEYS, transactions::Reservation};
 use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
     net::{directory::Directory, request::RequestError},
@@ -58,6 +60,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub struct Homes {
     timing: Timing,
     homes: RwLock<BTreeMap<ShardId, Arc<ShardHome>>>,
+    departures: Arc<Departures>,
 }
 
 /// See the module. It is there while the replica is, and has a home while that leads.
@@ -77,6 +80,7 @@ pub struct ShardHome {
     limits: Limits,
     /// Transactions that wait for their keys.
     reservations: Reservations,
+    departures: Arc<Departures>,
 }
 
 /// What became of a renewal, and what the agent is to know beside it.
@@ -101,10 +105,11 @@ pub struct Renewed {
 impl Homes {
     /// None yet.
     #[must_use]
-    pub const fn new(timing: Timing) -> Self {
+    pub fn new(timing: Timing) -> Self {
         Self {
             timing,
-            homes: RwLock::new(BTreeMap::new()),
+            homes: RwLock::default(),
+            departures: Arc::default(),
         }
     }
 
@@ -158,6 +163,7 @@ pub async fn run(
         directory,
         limits: Limits::default(),
         reservations: Reservations::default(),
+        departures: Arc::clone(&homes.departures),
         replica,
     });
     homes.homes.write().insert(shard, Arc::clone(&home));
@@ -227,7 +233,7 @@ impl ShardHome {
     }
 
     /// A home in a new term, in the place of that of an earlier one.
-    async fn begin(&self) {
+    async fn begin(self: &Arc<Self>) {
         *self.home.lock() = None;
         let Some(term) = self.led_term() else { return };
         // All entries of earlier terms are applied when this returns.
@@ -244,6 +250,7 @@ impl ShardHome {
         let home = Home::new(term, self.timing, now(), admitted);
         *self.home.lock() = Some(home);
         self.limits.reset(Some(term));
+        self.dismiss_departed(term);
         self.changed.notify_waiters();
         tracing::debug!(shard = %self.replica.shard, %term, "the home of its keys is here");
     }
@@ -353,13 +360,6 @@ impl ShardHome {
             if is_hopeless || timeout_at(deadline, changed).await.is_err() {
                 return (term, false);
             }
-        }
-    }
-
-    /// An agent uses nothing any more, and never will.
-    pub fn dismiss(self: &Arc<Self>, agent: AgentId) {
-        if let Some(term) = self.term() {
-            tokio::spawn(Arc::clone(self).propose(term, Proposal::Dismiss(agent)));
         }
     }
 
