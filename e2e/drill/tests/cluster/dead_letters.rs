@@ -268,6 +268,8 @@ async fn priorities_ttls_and_creation_hold_for_the_whole_queue() -> anyhow::Resu
             "{last:?}"
         );
 
+        refuses_a_delay_beyond_the_retention(&mut raw).await?;
+
         // Without credit until all partitions serve it: a new consumer does not wait long for a slow one.
         let (requests, outgoing) = tokio::sync::mpsc::channel(2);
         let say = |request| {
@@ -346,4 +348,35 @@ async fn a_command_gets_its_whole_message_though_its_consumer_dies() -> anyhow::
         Ok(())
     })
     .await
+}
+
+/// Such a message would be confirmed, and never delivered.
+async fn refuses_a_delay_beyond_the_retention(
+    raw: &mut QueueServiceClient<tonic::transport::Channel>,
+) -> anyhow::Result<()> {
+    let brief = pb::CreateQueueRequest {
+        name: "brief".to_owned(),
+        settings: Some(pb::QueueSettings {
+            retention_ms: Some(60_000),
+            ..pb::QueueSettings::default()
+        }),
+        ..pb::CreateQueueRequest::default()
+    };
+    raw.create_queue(brief).await?;
+    let delayed = |delay_ms| pb::Message {
+        delay_ms,
+        ..pb::Message::default()
+    };
+    let request = pb::PublishRequest {
+        queue: "brief".to_owned(),
+        messages: vec![delayed(59_000), delayed(60_000)],
+        ..pb::PublishRequest::default()
+    };
+    let results = raw.publish(request).await?.into_inner().results;
+    let told: Vec<_> = results.into_iter().filter_map(|one| one.result).collect();
+    ensure!(
+        matches!(&told[..], [Told::Stored(_), Told::Failure(failure)] if failure.message.contains("retention")),
+        "{told:?}"
+    );
+    Ok(())
 }

@@ -78,6 +78,20 @@ impl Incoming {
         (length > limit).then_some(QueueRefusal::TooLarge { length, limit })
     }
 
+    /// Refuses a message that the queue would drop before it is due.
+    fn outlasts(&self, queue: &Queue) -> Option<Fault> {
+        let retention = queue.record.definition.retention;
+        let retention = retention.filter(|retention| *retention <= self.message.delay)?;
+        let words = format!(
+            "must be shorter than the queue's retention of {} ms: both count from the publish",
+            retention.0
+        );
+        Some(Fault::invalid(
+            format!("messages[{}].delay_ms", self.place),
+            words,
+        ))
+    }
+
     /// Refuses a message that would expire before it is due. That fails only it, not those that share its request.
     fn undeliverable(&self) -> Option<Fault> {
         let delay = self.message.delay;
@@ -121,7 +135,10 @@ impl Publisher {
         let span = span_of(&request);
         let all = read(request.messages, producer)?;
         let mut queue = queues.find(router, &name).await?;
-        if all.iter().any(|one| one.too_large(&queue).is_some()) {
+        if all
+            .iter()
+            .any(|one| one.too_large(&queue).is_some() || one.outlasts(&queue).is_some())
+        {
             // The limit may have been raised since this node last looked.
             queue = queues.remember(router, look_up(router, &name).await?);
         }
@@ -180,7 +197,7 @@ impl Publisher {
         results: &mut Results,
     ) -> Option<(Vec<Incoming>, Fault)> {
         messages.retain(|one| {
-            if let Some(fault) = one.undeliverable() {
+            if let Some(fault) = one.undeliverable().or_else(|| one.outlasts(queue)) {
                 metrics::get()
                     .queues
                     .refused(queue.record.queue, fault.reason.as_str());
