@@ -111,7 +111,7 @@ pub(super) fn encode(settings: QueueSettings, paused: bool) -> pb::QueueSettings
 
 fn lacks_dead_letter_queue(model: &Queues, settings: QueueSettings) -> Option<&'static str> {
     let lacks = settings.has_dead_letter_queue && !model.all.contains_key(&DEAD_LETTERS);
-    lacks.then_some("NO_DEAD_LETTER_QUEUE")
+    missing(lacks)
 }
 
 /// A worker that starts again creates its queue again, so an existing one is asked for as it is, and then otherwise.
