@@ -102,8 +102,8 @@ async def test_a_consumer_that_comes_back_names_what_it_holds() -> None:
 async def test_a_write_says_until_when_it_is_wanted_and_that_it_is_repeated() -> None:
     sent = []
 
-    async def call(_: Any, request: Any, *, limit: float, on_try: Any, on_doubt: Any) -> None:
-        assert limit == 10
+    async def call(_: Any, request: Any, *, limit: float, first: None, on_try: Any, on_doubt: Any) -> None:
+        assert (limit, first) == (10, None)
         for _ in range(2):
             on_try()
             sent.append(cache.Identity.FromString(request.identity.SerializeToString()))

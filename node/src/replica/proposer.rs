@@ -253,12 +253,12 @@ impl Worker {
                 // Consumers with room and messages for them are worth a batch too.
                 tokio::select! {
                     biased;
-                    more = gathered.take_from(&mut self.queued) => more,
-                    () = self.consumers.wanted.notified() => true,
+                    more = gathered.take_from(&mut self.queued) => (more, false),
+                    () = self.consumers.wanted.notified() => (true, true),
                 }
             };
-            let more = tokio::select! {
-                more = next => more,
+            let (more, is_wanted) = tokio::select! {
+                next = next => next,
                 _ = looks.tick(), if !in_flight.is_empty() => {
                     for callers in in_flight.older_than(COMMIT_TIMEOUT) {
                         callers.tell(Err(RequestError::UnknownOutcome));
@@ -274,7 +274,7 @@ impl Worker {
                 self.beat.next().await;
             }
             gathered.top_up(&mut self.queued);
-            if gathered.has_only_acks() && riding.waits() {
+            if !is_wanted && gathered.has_only_acks() && riding.waits() {
                 let ride = timeout(acks::PATIENCE, self.next_ride(&mut gathered));
                 riding.waited(ride.await.is_err());
             }

@@ -69,15 +69,14 @@ pub(crate) enum Reads {
     OwnNode,
 }
 
-/// The routes of a namespace at one moment. Operations on a key that share them take one pipe while that works, and so keep
-/// their order.
+/// The routes of a namespace at one moment. Operations on a key that share them take one pipe, and so keep their order.
 pub(crate) struct Routes<'a> {
     pipes: &'a Pipes,
     namespace: &'a Arc<str>,
     /// None: all go to the client's own node.
     homes: Option<(KeyRouting, Arc<Placement>)>,
-    /// Homes that could not be reached when they were first needed.
-    unreached: Vec<Address>,
+    /// Whether each home could be reached when it was first needed.
+    reached: Vec<(Address, bool)>,
 }
 
 impl Common {
@@ -149,7 +148,7 @@ impl Pipes {
             pipes: self,
             namespace,
             homes,
-            unreached: Vec::new(),
+            reached: Vec::new(),
         }
     }
 }
@@ -168,8 +167,7 @@ impl Routes<'_> {
         let home = self.homes.as_ref().and_then(|(routing, placement)| {
             Some((placement.home_of(*routing, &operation.key)?, placement))
         });
-        let Some((home, placement)) = home.filter(|(home, _)| !self.unreached.contains(home))
-        else {
+        let Some((home, placement)) = home else {
             return own.submit(self.namespace, operation, started, room);
         };
         let mut homes = homes.lock();
@@ -180,10 +178,15 @@ impl Routes<'_> {
             let pipe = Pipe::start(cluster.clone(), Arc::clone(common), Some(home.clone()));
             homes.insert(home.clone(), pipe);
         }
-        let pipe = homes.get(home).filter(|pipe| pipe.reaches_home());
-        if pipe.is_none() {
-            self.unreached.push(home.clone());
-        }
+        let pipe = homes.get(home).filter(|pipe| {
+            let known = self.reached.iter().find(|(address, _)| address == home);
+            let known = known.map(|(_, is_reached)| *is_reached);
+            known.unwrap_or_else(|| {
+                let is_reached = pipe.reaches_home();
+                self.reached.push((home.clone(), is_reached));
+                is_reached
+            })
+        });
         pipe.unwrap_or(own)
             .submit(self.namespace, operation, started, room)
     }

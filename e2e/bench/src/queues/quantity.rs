@@ -175,6 +175,7 @@ mod tests {
             duplicates: 0,
             usage: Usage::default(),
             written: messages as f64 * 3_300.0,
+            counters: None,
         }
     }
 

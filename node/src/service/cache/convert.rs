@@ -524,7 +524,7 @@ impl From<CallError> for Fault {
             CallError::NamespaceGone(namespace) => CacheRefusal::NamespaceGone { namespace }.into(),
             CallError::NoHome(shard) => RouteError::NoLeader { shard }.into(),
             CallError::NoRedis => {
-                let words = "the key is held only in the Redis behind the namespace, which does not answer: `cache ns describe` says why; nothing was done";
+                let words = "only the Redis behind the namespace knows the key, and it does not answer or refuses: `cache ns describe` says why; nothing was done";
                 Self::unavailable(Reason::RedisUnreachable, words)
             }
             CallError::Unknown(shard) => RouteError::UnknownOutcome { shard }.into(),

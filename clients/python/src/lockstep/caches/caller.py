@@ -140,7 +140,7 @@ class Caller:
 
 
 async def _all(calls: Iterable[Awaitable[None]]) -> None:
-    """Wait for all, so that none goes on behind its caller's back. An unknown outcome is the error that matters most."""
+    """Wait for all, so that none goes on behind its caller's back. Of several errors, an unknown outcome counts."""
     errors = [error for error in await asyncio.gather(*calls, return_exceptions=True) if error is not None]
     if errors:
         raise min(errors, key=lambda error: not isinstance(error, UnknownOutcomeError))

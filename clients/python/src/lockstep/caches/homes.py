@@ -22,8 +22,6 @@ __all__ = ["Homes"]
 _WRITING = 1.0
 # After what time a namespace's routing is asked for again: it may have been deleted and created since.
 _LIFE = 30.0
-# How long that answer is waited for.
-_PATIENCE = 0.5
 # Most namespaces that are remembered; beyond, all are learnt anew.
 _MAX_NAMESPACES = 4_096
 
@@ -51,7 +49,9 @@ class Homes:
         if not writes and clock.now() > known.written + _WRITING:
             return None
         routing = known.routing
-        return self._nodes.leader(self._nodes.ring.shard_of_key(routing.namespace_id, b"" if routing.one_shard else key))
+        return self._nodes.leader(
+            self._nodes.ring.shard_of_key(routing.namespace_id, b"" if routing.one_shard else key)
+        )
 
     async def wrote(self, namespace: str, key: bytes) -> None:
         """Note a write. A second one soon after the first makes it worth asking where the keys are."""
@@ -65,5 +65,5 @@ class Homes:
         address = self.of(namespace, key, writes=True) or self._nodes.candidates()[0]
         request = cache.ExecuteRequest(namespace=namespace, operations=[cache.Operation(key=key, get={})])
         with contextlib.suppress(LockstepError):
-            answer = await self._nodes.ask(address, CACHE.Execute, request, _PATIENCE)
-            known.routing = answer.routing if answer.HasField("routing") else None
+            if (answer := await self._nodes.advice(address, CACHE.Execute, request)) is not None:
+                known.routing = answer.routing if answer.HasField("routing") else None

@@ -20,12 +20,15 @@ from lockstep.errors import InvalidArgumentError, RefusedError, UnreachableError
 __all__ = ["Nodes"]
 
 _DEFAULT_PORT = 7400
+_NOBODY = "no node is known"
 # So that each node of a cluster of three is asked once if one is silent.
 _ATTEMPTS_PER_TIMEOUT = 3
 # How long an endpoint is waited for before the next one is tried as well, in seconds: what RFC 8305 recommends.
 _HEAD_START = 0.25
 # For how long a node that has failed is not preferred as a leader, in seconds.
 _SUSPICION = 5.0
+# How long advice is waited for, in seconds.
+_ADVICE_LIMIT = 0.5
 
 
 class Nodes:
@@ -128,7 +131,7 @@ class Nodes:
         """
         limit = limit or self.request_timeout
         deadline = clock.now() + limit
-        last = "no node is known"
+        last = _NOBODY
         limited: RefusedError | None = None
         failures = 0
         while True:
@@ -152,7 +155,9 @@ class Nodes:
                         raise
                     if error.is_in_doubt:
                         on_doubt()
-                    last = f"{address}: {error}"
+                    # A try that the deadline has cut short says less than the refusal before it.
+                    if error.reason or clock.now() < deadline or last == _NOBODY:
+                        last = f"{address}: {error}"
                     if error.reason == "LIMIT_EXCEEDED":
                         # The node is well, and says when to come back.
                         limited, pause = error, max(pause, error.retry_after)
@@ -185,6 +190,19 @@ class Nodes:
             # That is how gRPC ends the calls of a channel that is closed.
             if (task := asyncio.current_task()) is not None and not task.cancelling():
                 self.check()
+            raise
+
+    async def advice(self, address: str, method: Method, request: Any) -> Any:
+        """Ask what only saves time; None without an answer. An old or a slow node is not suspected for that."""
+        channel = self._channels.to(address)
+        call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
+        try:
+            return await call(request, timeout=_ADVICE_LIMIT, metadata=self._channels.metadata())
+        except self._channels.grpc.aio.AioRpcError:
+            return None
+        except asyncio.CancelledError:
+            if (task := asyncio.current_task()) is not None and not task.cancelling():
+                return None  # the channel was closed
             raise
 
     async def stream(

@@ -27,8 +27,6 @@ _ROOM_BYTES = 16 << 20
 _FAILURES_BEFORE_DETOUR = 3
 # How long a node may take to free the place of a producer that has ended, in seconds.
 _LEAVE_LIMIT = 2.0
-# How long a node may take to say where the producer costs least.
-_LOCATE_LIMIT = 0.5
 
 # The last requests of producers that were dropped: the loop itself keeps no task alive.
 _leaving: set[asyncio.Task[None]] = set()
@@ -109,9 +107,10 @@ class Producer:
         request, self._location = self._location, None
         if request is not None:
             with contextlib.suppress(LockstepError):
-                found = await self._nodes.ask(self._nodes.candidates()[0], QUEUES.LocateQueue, request, _LOCATE_LIMIT)
-                self._outbox.rename(found.producer_id)
-                self._shard = found.shard
+                found = await self._nodes.advice(self._nodes.candidates()[0], QUEUES.LocateQueue, request)
+                if found is not None:
+                    self._outbox.rename(found.producer_id)
+                    self._shard = found.shard
 
     async def _send_all(self) -> None:
         """Send until nothing is left."""
@@ -122,10 +121,11 @@ class Producer:
             self._has_room.set()
             if not self._outbox:
                 return
-            leader = None if self._shard is None else self._nodes.leader(self._shard)
-            address = leader or self._nodes.candidates()[0]
+            address = self._nodes.candidates()[0]
             request = self._outbox.request()
             try:
+                if self._shard is not None:
+                    address = self._nodes.leader(self._shard) or address
                 # A node that is gone is noticed by the connection; a slow one would be no faster for being asked again.
                 published = await self._nodes.ask(address, publish, request, self._nodes.request_timeout)
                 pause = self._outbox.answered(published.results)

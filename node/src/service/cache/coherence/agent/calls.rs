@@ -222,6 +222,7 @@ impl Agent {
             let open = segment.open_or_insert(hash, &key, shard, &self.hasher);
             let open = open.ok_or(CallError::Busy)?;
             open.policy = policy;
+            open.was_local |= policy != Policy::Durable;
             // A line that owes its quota something keeps its limit.
             open.limit = limit.or(open.limit);
             open.line.enqueue(now, call);

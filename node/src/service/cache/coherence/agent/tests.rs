@@ -357,3 +357,44 @@ async fn the_states_of_many_lines_add_up_to_their_number() {
     let sampled = agent.segments.iter().map(|it| it.read().sample().count());
     assert!(sampled.sum::<usize>() < LINES as usize / 2);
 }
+
+/// Under `BackLocal` a read sees what is not committed, so no later read may see what was before.
+#[tokio::test]
+async fn a_read_passes_a_write_only_if_nobody_may_have_seen_that() {
+    let (agent, mut outgoing) = agent(1 << 20);
+    let put = Operation::Put {
+        value: CacheValue::of_number(2),
+        ttl: Ttl::Usual,
+        condition: Condition::Always,
+    };
+    let _write = agent.begin(asked(1, put)).unwrap();
+    let ask = outgoing.next().await.unwrap().remove(0);
+    let LineToHome::Ask { request, .. } = ask.message else {
+        panic!("the line is asked for");
+    };
+    let old = Some(CacheValue::of_number(1));
+    agent.receive(Letter {
+        shard: ask.shard,
+        term: ask.term,
+        lease: ask.lease,
+        ttl: None,
+        key: ask.key,
+        message: LineToAgent::Grant {
+            request,
+            grant: GrantNumber(1),
+            mode: Mode::Exclusive,
+            content: Some(Content {
+                value: old.clone(),
+                ..Content::default()
+            }),
+        },
+    });
+    let passing = || agent.hit_applied(&key(1), ask.term, Content::default().version);
+    assert_eq!(passing(), Some(old));
+    let local = Asked {
+        policy: Policy::Local(Millis(100)),
+        ..asked(1, Operation::Get)
+    };
+    agent.begin(local).unwrap().wait().await.unwrap();
+    assert_eq!(passing(), None);
+}

@@ -50,6 +50,8 @@ pub struct OpenLine {
     pub line: Line,
     /// Of its latest call.
     pub policy: Policy,
+    /// True once a call had [`Policy::Local`]: it may have been shown a write that is not committed.
+    pub was_local: bool,
     /// What the limit of its namespace counts, if a call has brought one.
     pub limit: Option<Counted>,
     /// True while it is to be flushed.
@@ -69,6 +71,7 @@ impl Form {
             shard,
             line,
             policy: Policy::default(),
+            was_local: false,
             limit: None,
             is_to_flush: false,
             is_to_reclaim: false,
