@@ -29,11 +29,12 @@ SUITE_LIMIT = 1800
 # How long a suite has to stop its processes after SIGTERM.
 GRACE = 20
 
-# Suites of one lane run in turn, and the lanes run side by side. The first two mostly wait for real clusters; the third
+# Suites of one lane run in turn, and the lanes run side by side. The first three mostly wait for real clusters; the last
 # only computes, at the lowest priority, so that it takes the processor time that the others leave.
 LANES = (
-    ("workspace", "go", "loadtest", "monitoring", "interfaces"),
+    ("workspace",),
     ("console", "python"),
+    ("go", "loadtest", "monitoring", "interfaces"),
     ("check", "operator", "doctests"),
 )
 

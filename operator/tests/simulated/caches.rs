@@ -261,7 +261,7 @@ async fn a_cache_is_created_changed_and_deleted_as_its_object_says() {
 
 #[tokio::test]
 async fn one_shard_is_set_at_creation_and_never_changed() {
-    let (world, client, members) = crate::upkeep::cluster(3, json!({})).await;
+    let (world, client, members) = crate::upkeep::cluster(30, json!({})).await;
     world.lock().plant("synccaches/redis-0", json!({
         "metadata": {"name": "redis-0", "namespace": "default", "uid": "cache", "generation": 1},
         "spec": {"clusterRef": {"name": "demo"}, "oneShard": true},

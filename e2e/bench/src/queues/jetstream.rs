@@ -18,12 +18,15 @@ use async_nats::{
     },
 };
 use bytes::Bytes;
+use lockstep_harness::poll::until;
 
 use self::servers::Cluster;
 pub use self::servers::{knows_sync_interval, program, version};
 use super::peer::{Consumer, PREFETCH, Peer, Publisher};
 use crate::usage::ProcessId;
 
+/// How long the servers may take until they can place a stream.
+const PLACEMENT_LIMIT: Duration = Duration::from_secs(20);
 /// Longer than the client's default, so that a slow confirm is measured and does not end the run.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -93,7 +96,13 @@ impl Peer for JetStream {
             num_replicas: 3,
             ..stream::Config::default()
         };
-        let stream = self.connect(0).await?.create_stream(stream).await?;
+        let context = self.connect(0).await?;
+        // Servers that are ready may not have heard of each other yet.
+        let created = until("JetStream places the stream", PLACEMENT_LIMIT, || async {
+            let created = context.create_stream(stream.clone()).await;
+            created.map_err(|error| error.to_string())
+        });
+        let stream = created.await?;
         let consumer = pull::Config {
             durable_name: Some(queue.to_owned()),
             ack_policy: AckPolicy::Explicit,

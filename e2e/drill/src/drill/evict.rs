@@ -115,7 +115,7 @@ pub async fn evict(options: EvictOptions, cluster: ClusterOptions) -> anyhow::Re
     });
     let (began, mut seen) = (Instant::now(), Seen::default());
     let holding = OptionFuture::from(
-        peer.as_mut()
+        peer.as_ref()
             .map(|peer| peer.hold(fit, options.value_bytes)),
     );
     tokio::select! {

@@ -185,7 +185,7 @@ const DRILL: Crate = Crate {
 const BENCH: Crate = Crate {
     src: "e2e/bench/src/",
     layers: &[
-        &["counters", "load", "program", "report", "usage"],
+        &["counters", "load", "program", "report", "scrape", "usage"],
         &["servers"],
         &["peer"],
         &["scenario"],

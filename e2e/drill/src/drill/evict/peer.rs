@@ -43,31 +43,26 @@ impl Peer {
     }
 
     /// Keeps its memory at what `count` values of this size take, until it is dropped.
-    pub(super) async fn hold(&mut self, count: u64, value_bytes: u64) -> anyhow::Result<()> {
+    pub(super) async fn hold(&self, count: u64, value_bytes: u64) -> anyhow::Result<()> {
+        // Its own: it may be dropped between a command and the reply.
+        let mut admin = self.connect().await?;
         loop {
-            let info = self
-                .admin
-                .ask(&[b"INFO", b"memory"])
-                .await?
-                .context("no INFO")?;
+            let info = admin.ask(&[b"INFO", b"memory"]).await?.context("no INFO")?;
             let info = String::from_utf8(info)?;
             let used = info
                 .lines()
                 .find_map(|line| line.strip_prefix("used_memory:"));
             let used: u64 = used.context("no used_memory")?.parse()?;
-            let (keys, each) = (self.keys().await?, value_bytes + KEY_OVERHEAD);
+            let (keys, each) = (admin.keys().await?, value_bytes + KEY_OVERHEAD);
             let limit = (used + count * each).saturating_sub(keys * each).max(1);
-            self.admin
-                .configure("maxmemory", &limit.to_string())
-                .await?;
+            admin.configure("maxmemory", &limit.to_string()).await?;
             sleep(PAUSE).await;
         }
     }
 
     /// How many keys it has.
     pub(super) async fn keys(&mut self) -> anyhow::Result<u64> {
-        let count = self.admin.ask(&[b"DBSIZE"]).await?.context("no DBSIZE")?;
-        Ok(String::from_utf8(count)?.parse()?)
+        self.admin.keys().await
     }
 }
 
@@ -78,6 +73,11 @@ impl Connection {
         let mut connection = Self(BufReader::new(stream));
         connection.ask(&[b"AUTH", PASSWORD.as_bytes()]).await?;
         Ok(connection)
+    }
+
+    async fn keys(&mut self) -> anyhow::Result<u64> {
+        let count = self.ask(&[b"DBSIZE"]).await?.context("no DBSIZE")?;
+        Ok(String::from_utf8(count)?.parse()?)
     }
 
     async fn configure(&mut self, name: &str, value: &str) -> anyhow::Result<()> {

@@ -221,8 +221,7 @@ impl Agent {
             let mut segment = self.segment(hash).write();
             let open = segment.open_or_insert(hash, &key, shard, &self.hasher);
             let open = open.ok_or(CallError::Busy)?;
-            open.policy = policy;
-            open.was_local |= policy != Policy::Durable;
+            open.set_policy(policy);
             // A line that owes its quota something keeps its limit.
             open.limit = limit.or(open.limit);
             open.line.enqueue(now, call);

@@ -64,6 +64,14 @@ pub struct OpenLine {
     bytes: usize,
 }
 
+impl OpenLine {
+    /// A call comes with this policy.
+    pub fn set_policy(&mut self, policy: Policy) {
+        self.policy = policy;
+        self.was_local |= policy != Policy::Durable;
+    }
+}
+
 impl Form {
     fn open(shard: ShardId, (key, line): (CacheKey, Line), bytes: usize) -> Self {
         Self::Open(Box::new(OpenLine {
