@@ -29,8 +29,8 @@ SUITE_LIMIT = 1800
 # How long a suite has to stop its processes after SIGTERM.
 GRACE = 20
 
-# Suites of one lane run in turn, and the lanes run side by side. The first three mostly wait for real clusters; the last
-# only computes, at the lowest priority, so that it takes the processor time that the others leave.
+# Suites of one lane run in turn, and the lanes run side by side. The first three mostly wait for real clusters;
+# the last only computes, at the lowest priority, so that it takes the processor time that the others leave.
 LANES = (
     ("workspace",),
     ("console", "python"),
