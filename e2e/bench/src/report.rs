@@ -155,6 +155,39 @@ impl<S: Reported> Book<S> {
         }))
     }
 
+    /// For each scenario at a fixed rate: its latency against that of an only client, and the servers' CPU against that at
+    /// their peak. `extremes` names those two scenarios.
+    pub fn add_open_loop(
+        &self,
+        figures: &mut Figures,
+        agreed: &[Agreed],
+        extremes: impl Fn(S) -> Option<(S, S)>,
+        p50: fn(&S::Measured) -> f64,
+        cores: fn(&S::Measured) -> f64,
+    ) {
+        for runs in self.all() {
+            let Some((idle, peak)) = extremes(runs.scenario) else {
+                continue;
+            };
+            let ratios = [
+                ("p50_over_idle_p50", idle, p50),
+                ("server_cpu_over_peak", peak, cores),
+            ];
+            for (ratio, scenario, of) in ratios {
+                if let Some(other) = self.of(runs.peer, scenario) {
+                    let name = format!("{}_{}_{ratio}", runs.peer, runs.scenario.figure());
+                    add(
+                        figures,
+                        &name,
+                        runs.median(of) / other.median(of),
+                        "ratio",
+                        agreed,
+                    );
+                }
+            }
+        }
+    }
+
     /// Adds the figures of all runs, `PEER_SCENARIO_QUANTITY`, and after them those of the comparisons,
     /// `PEER_SCENARIO_QUANTITY_over_PEER`. What was not measured has no figure.
     pub fn add_figures(

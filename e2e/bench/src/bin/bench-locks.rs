@@ -170,26 +170,13 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
 fn add_open_loop(figures: &mut Figures, book: &Book) {
     let p50 = |run: &Measured| bench::ms(&run.pairs, 0.5);
     let cores = |run: &Measured| run.usage.servers / run.seconds;
-    for runs in book.all() {
-        let (Scenario::Paced(clients, _) | Scenario::HalfOfPeak(clients)) = runs.scenario else {
-            continue;
+    let extremes = |scenario| {
+        let (Scenario::Paced(clients, _) | Scenario::HalfOfPeak(clients)) = scenario else {
+            return None;
         };
-        let name = |end| format!("{}_{}_{end}", runs.peer, runs.scenario.figure_prefix());
-        if let Some(idle) = book.of(runs.peer, Scenario::Distinct(1)) {
-            let ratio = runs.median(p50) / idle.median(p50);
-            report::add(figures, &name("p50_over_idle_p50"), ratio, "ratio", &GOALS);
-        }
-        if let Some(peak) = book.of(runs.peer, Scenario::Distinct(clients)) {
-            let ratio = runs.median(cores) / peak.median(cores);
-            report::add(
-                figures,
-                &name("server_cpu_over_peak"),
-                ratio,
-                "ratio",
-                &GOALS,
-            );
-        }
-    }
+        Some((Scenario::Distinct(1), Scenario::Distinct(clients)))
+    };
+    book.add_open_loop(figures, &GOALS, extremes, p50, cores);
 }
 
 /// What Lockstep is compared with.

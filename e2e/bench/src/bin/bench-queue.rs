@@ -234,34 +234,14 @@ async fn measure<P: Peer>(
 fn add_everyday_load(figures: &mut Figures, book: &Book) {
     let p50 = |run: &Measured| ms(&run.confirmed, 0.5);
     let cores = |run: &Measured| run.usage.servers / run.seconds;
-    let all = book.all().iter();
-    for runs in all.filter(|runs| matches!(runs.scenario.load, Load::Rate(_))) {
-        let with = |producers| {
-            let load = Load::Producers(producers);
-            book.of(
-                runs.peer,
-                Scenario {
-                    load,
-                    ..runs.scenario
-                },
-            )
+    let extremes = |scenario: Scenario| {
+        let with = |producers| Scenario {
+            load: Load::Producers(producers),
+            ..scenario
         };
-        let name = |end| format!("{}_{}_{end}", runs.peer, runs.scenario.figure_prefix());
-        if let Some(idle) = with(1) {
-            let ratio = runs.median(p50) / idle.median(p50);
-            report::add(figures, &name("p50_over_idle_p50"), ratio, "ratio", &GOALS);
-        }
-        if let Some(peak) = with(512) {
-            let ratio = runs.median(cores) / peak.median(cores);
-            report::add(
-                figures,
-                &name("server_cpu_over_peak"),
-                ratio,
-                "ratio",
-                &GOALS,
-            );
-        }
-    }
+        matches!(scenario.load, Load::Rate(_)).then(|| (with(1), with(512)))
+    };
+    book.add_open_loop(figures, &GOALS, extremes, p50, cores);
 }
 
 async fn publish(cli: &Cli, book: &Book, services: &[Service]) -> anyhow::Result<()> {
