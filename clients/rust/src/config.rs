@@ -28,9 +28,13 @@ pub const MIN_KEEP_ALIVE_PATIENCE: Duration = Duration::from_millis(500);
 pub const MAX_KEEP_ALIVE_PATIENCE: Duration = Duration::from_secs(5);
 /// HTTP/2 ping interval: with [`PING_TIMEOUT`], how soon a node that vanished without closing its
 /// connections is noticed.
-pub const PING_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a ping may be unanswered.
-pub const PING_TIMEOUT: Duration = Duration::from_secs(2);
+pub const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a ping may be unanswered. A node that is silent for so long loses its shards anyway.
+pub const PING_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// After so long without an answer, producers and consumers leave a node that has lost its shards: it may be cut off
+/// from the other nodes, and still answer pings.
+pub(crate) const OVERDUE: Duration = Duration::from_secs(1);
 /// Has no effect: a node now ends a watch by itself when it stops hearing the shard's leader. Kept for programs that
 /// name it.
 pub const QUIET_WATCH_TIMEOUTS: u32 = 3;

@@ -204,3 +204,28 @@ async fn a_few_producers_share_a_partition_unless_the_queue_has_a_limit() -> any
     )
     .await
 }
+
+/// Clients still reach the node, so no ping fails.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_and_a_consumer_leave_a_node_that_is_cut_off_from_its_peers()
+-> anyhow::Result<()> {
+    let options = ClusterOptions::new("routing-cut").with_links();
+    with_cluster(options.with_shards(1), LIMIT, async |cluster| {
+        cluster.wait_settled("the leaders are placed", 3).await?;
+        let queues = connect(cluster).await?.queues();
+        queues.create(NAME, &QueueSettings::default()).await?;
+        let (producer, mut consumer) = (queues.producer(NAME), queues.consumer(NAME, 1));
+        let mut pass = async |text: &'static str| {
+            producer.publish(Message::new(text)).await?;
+            let delivery = consumer.next().await?;
+            ensure!(delivery.message.data == text, "{delivery:?}");
+            anyhow::Ok(delivery.ack().await?)
+        };
+        pass("before").await?;
+        let leader = cluster.leader_of(1).await.context("no leader")?;
+        cluster.links()?.isolate(leader);
+        // Shorter than the minute after which an idle consumer moves anyway.
+        tokio::time::timeout(LIMIT / 3, pass("during")).await?
+    })
+    .await
+}

@@ -25,9 +25,9 @@ _FILES_AGE = 10.0
 _MAX_ANSWER_BYTES = 32 * 1024 * 1024
 _OPTIONS = [
     # How soon a node that vanished without closing its connections is noticed.
-    ("grpc.keepalive_time_ms", 2_000),
-    ("grpc.keepalive_timeout_ms", 2_000),
-    ("grpc.http2.ping_timeout_ms", 2_000),
+    ("grpc.keepalive_time_ms", 1_000),
+    ("grpc.keepalive_timeout_ms", 1_500),
+    ("grpc.http2.ping_timeout_ms", 1_500),
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
     # This is also how long one attempt to connect may take.

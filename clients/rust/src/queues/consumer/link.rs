@@ -17,7 +17,7 @@ use super::{Shared, leases::Arrival};
 use crate::{
     address::Address,
     backoff,
-    config::ATTEMPTS_PER_TIMEOUT,
+    config::{ATTEMPTS_PER_TIMEOUT, OVERDUE},
     error::{RequestError, ServerError},
     lease_time::LeaseTime,
     queues::{
@@ -108,6 +108,9 @@ impl Task {
     /// Serves the consumer over one node until that fails or there is nothing left to do.
     async fn serve(&mut self, address: &Address) -> End {
         let patience = self.shared.client.request_timeout();
+        let mut placement = self.shared.client.watch_placement();
+        let mut has_led = !placement.borrow_and_update().leads_nothing(address);
+        let mut is_deposed = false;
         let mut link = match self.open(address, patience / ATTEMPTS_PER_TIMEOUT).await {
             Ok(link) => link,
             Err(end) => return end,
@@ -122,7 +125,11 @@ impl Task {
                 }
                 (leases.has_news(now), leases.waiting_since(), due)
             };
-            let silent = waiting.map_or(link.heard + QUIET, |since| since + patience);
+            let silent = match waiting {
+                _ if is_deposed => link.heard + OVERDUE,
+                Some(since) => since + patience,
+                None => link.heard + QUIET,
+            };
             if silent <= now {
                 return End::Failed("no answer".to_owned());
             }
@@ -142,6 +149,11 @@ impl Task {
                     Ok(None) => return End::Failed("the node ended the stream".to_owned()),
                     Err(status) => return refused(&status),
                 },
+                Ok(()) = placement.changed() => {
+                    let leads = !placement.borrow_and_update().leads_nothing(address);
+                    has_led |= leads;
+                    is_deposed = has_led && !leads;
+                }
                 () = self.shared.wake.notified() => {}
                 () = sleep(due.map_or(silent, |due| due.min(silent)).left()) => {}
             }

@@ -21,8 +21,9 @@ use super::Shared;
 use crate::{
     address::Address,
     backoff,
-    config::ATTEMPTS_PER_TIMEOUT,
-    error::{Disposition, ServerError},
+    client::Client,
+    config::{ATTEMPTS_PER_TIMEOUT, OVERDUE},
+    error::{Disposition, Reason, ServerError},
     lease_time::LeaseTime,
     placement::Key,
     queues::locate::locate,
@@ -58,6 +59,13 @@ enum Fate {
     Unanswered(String),
     /// It was not sent.
     Unsent(String),
+}
+
+impl Fate {
+    /// True if the node has reached no leader, as one that is cut off from the others.
+    fn shows_isolation(&self) -> bool {
+        matches!(self, Self::Refused(error) if matches!(error.reason, Reason::NoLeader | Reason::UnknownOutcome))
+    }
 }
 
 pub(super) async fn run(shared: Arc<Shared>) {
@@ -157,8 +165,6 @@ impl Sender {
 
     /// Sends a request, and waits for its answer.
     async fn carry(&mut self, publish: PublishRequest) -> Fate {
-        // A node that is gone is noticed by the connection; one that is slow would be no faster for
-        // being asked again.
         let patience = self.shared.client.request_timeout();
         let link = match self.link.take() {
             Some(link) => link,
@@ -173,19 +179,23 @@ impl Sender {
             request_id: self.last_request,
             publish: Some(publish),
         };
-        match timeout(patience, exchange(link, request)).await {
-            Ok(Ok((link, outcome))) => {
-                self.link = Some(link);
-                self.failed = None;
-                match outcome {
+        match answer_of(&self.shared.client, &address, exchange(link, request)).await {
+            Some(Ok((link, outcome))) => {
+                let fate = match outcome {
                     Some(Outcome::Published(published)) => Fate::Answered(published.results),
                     Some(Outcome::Failure(failure)) => {
                         Fate::Refused(ServerError::from_failure(failure))
                     }
                     None => Fate::Unanswered(format!("{address}: an answer without an outcome")),
+                };
+                if fate.shows_isolation() {
+                    self.fail(address);
+                } else {
+                    (self.link, self.failed) = (Some(link), None);
                 }
+                fate
             }
-            Ok(Err(status)) => {
+            Some(Err(status)) => {
                 let error = ServerError::from_status(&status);
                 self.fail(address.clone());
                 match error.disposition() {
@@ -193,7 +203,7 @@ impl Sender {
                     Disposition::Final | Disposition::SessionOver => Fate::Refused(error),
                 }
             }
-            Err(_) => {
+            None => {
                 self.fail(address.clone());
                 Fate::Unanswered(format!("{address}: no answer"))
             }
@@ -237,6 +247,32 @@ impl Sender {
     fn fail(&mut self, address: Address) {
         self.shared.client.suspect(&address);
         self.failed = Some(address);
+    }
+}
+
+/// A node's answer; none after the request timeout, or once it is overdue and the node has lost its shards. A node that
+/// is merely slow is waited for, because another would be no faster.
+async fn answer_of<T>(
+    client: &Client,
+    address: &Address,
+    answer: impl Future<Output = T>,
+) -> Option<T> {
+    let limit = client.request_timeout();
+    let given_up = async {
+        sleep(OVERDUE.min(limit)).await;
+        let deposed = async {
+            while !client.placement().leads_nothing(address) {
+                // A node that is cut off reports old leaders.
+                client.suspect(address);
+                sleep(OVERDUE / 8).await;
+            }
+        };
+        let _either_way = timeout(limit.saturating_sub(OVERDUE), deposed).await;
+    };
+    tokio::select! {
+        biased;
+        answer = answer => Some(answer),
+        () = given_up => None,
     }
 }
 

@@ -2,17 +2,17 @@
 //!
 //! Invariant: an order that was given for one connection never reaches another: the credit in it went with the first.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use lockstep_model::{
-    ShardId,
+    NodeId, ShardId,
     queue::id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionNumber},
 };
 use lockstep_proto::raft::v1::{
     self as wire, consume_partition_request::Request, consume_partition_response::Response,
 };
 use rand::Rng as _;
-use tokio::{sync::mpsc, time::sleep};
+use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
@@ -23,7 +23,7 @@ use crate::{
     service::queues::{definitions::Queue, partition, propagate},
 };
 
-/// Pause before the leader is looked for again; half of it at least.
+/// Pause before the same leader is tried again; half of it at least.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Requests that wait for the connection: credit, which is rare.
 const REQUESTS_AHEAD: usize = 64;
@@ -74,18 +74,38 @@ pub(super) struct Link {
     pub(super) told: mpsc::Sender<(usize, LinkEvent)>,
 }
 
+type Requests = mpsc::Sender<wire::ConsumePartitionRequest>;
 type Answers = ReceiverStream<Result<wire::ConsumePartitionResponse, Status>>;
 
 impl Link {
     /// Until the consumer is gone.
     pub(super) async fn run(mut self, mut orders: mpsc::UnboundedReceiver<Order>) {
         let shard = self.queue.shard_of(self.partition);
+        let Some(mut leaders) = self.router.directory().watch_leader(shard) else {
+            return;
+        };
         for connection in 1.. {
-            let status = match self.connect(shard).await {
-                Ok((requests, answers)) => {
-                    self.pump(connection, requests, answers, &mut orders).await
+            let leader = *leaders.borrow_and_update();
+            let status = match leader {
+                Some(leader) => {
+                    // A leader that is cut off closes nothing.
+                    let mut follow = leaders.clone();
+                    let deposed = async move {
+                        let other = follow.wait_for(|now| now.is_some_and(|now| now != leader));
+                        drop(other.await);
+                        Status::unavailable("another node leads the shard")
+                    };
+                    let mut deposed = pin!(deposed);
+                    let connected = tokio::select! {
+                        connected = self.connect(shard, leader) => connected,
+                        status = &mut deposed => Err(status),
+                    };
+                    match connected {
+                        Ok(stream) => self.pump(connection, stream, &mut orders, deposed).await,
+                        Err(status) => status,
+                    }
                 }
-                Err(status) => status,
+                None => Status::unavailable("nobody is known to lead the shard"),
             };
             if !self.tell(LinkEvent::Detached).await {
                 return;
@@ -95,7 +115,7 @@ impl Link {
                 return;
             }
             let jitter = rand::rng().random_range(0.5..1.0);
-            sleep(PAUSE.mul_f64(jitter)).await;
+            let _same_leader = timeout(PAUSE.mul_f64(jitter), leaders.changed()).await;
         }
     }
 
@@ -138,13 +158,9 @@ impl Link {
         }
     }
 
-    async fn connect(
-        &self,
-        shard: ShardId,
-    ) -> Result<(mpsc::Sender<wire::ConsumePartitionRequest>, Answers), Status> {
+    async fn connect(&self, shard: ShardId, leader: NodeId) -> Result<(Requests, Answers), Status> {
         let directory = self.router.directory();
         let unknown = || Status::unavailable("nobody is known to lead the shard");
-        let leader = directory.leader(shard).ok_or_else(unknown)?;
         let attach = wire::AttachConsumer {
             to: Some(self.router.peers().addressee(leader, shard)),
             queue_id: self.queue.record.queue.0,
@@ -191,9 +207,9 @@ impl Link {
     async fn pump(
         &mut self,
         connection: u64,
-        requests: mpsc::Sender<wire::ConsumePartitionRequest>,
-        mut answers: Answers,
+        (requests, mut answers): (Requests, Answers),
         orders: &mut mpsc::UnboundedReceiver<Order>,
+        mut deposed: impl Future<Output = Status> + Unpin,
     ) -> Status {
         let ended = || Status::unavailable("the connection has ended");
         loop {
@@ -224,6 +240,7 @@ impl Link {
                         return ended();
                     }
                 }
+                status = &mut deposed => return status,
                 next = next => match next {
                     Some((order, room)) if order.connection == connection => {
                         room.send(wire::ConsumePartitionRequest { request: Some(order.request) });

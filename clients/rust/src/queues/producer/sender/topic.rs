@@ -5,7 +5,7 @@
 use lockstep_proto::queue::v1::{CloseTopicProducerRequest, PublishRequest, PublishToTopicRequest};
 use tokio::time::timeout;
 
-use super::{Fate, LEAVE_LIMIT, Sender};
+use super::{Fate, LEAVE_LIMIT, Sender, answer_of};
 use crate::{
     address::Address,
     error::{Disposition, ServerError},
@@ -25,13 +25,12 @@ impl Sender {
             answered_below: publish.answered_below,
         };
         let mut service = self.shared.client.channels().topics(&address);
-        let limit = self.shared.client.request_timeout();
-        let words = match timeout(limit, service.publish(request)).await {
-            Ok(Ok(published)) => {
+        let words = match answer_of(&self.shared.client, &address, service.publish(request)).await {
+            Some(Ok(published)) => {
                 (self.node, self.failed) = (Some(address), None);
                 return Fate::Answered(published.into_inner().results);
             }
-            Ok(Err(status)) => {
+            Some(Err(status)) => {
                 let error = ServerError::from_status(&status);
                 if !error.reason.as_str().is_empty() || error.disposition() != Disposition::Retry {
                     // This node may be cut off from the others.
@@ -40,7 +39,7 @@ impl Sender {
                 }
                 format!("{address}: {error}")
             }
-            Err(_) => format!("{address}: no answer"),
+            None => format!("{address}: no answer"),
         };
         self.fail(address);
         Fate::Unanswered(words)
