@@ -4,6 +4,7 @@
 //!   they saw of any one object was; [`resource`]: what their locks protect.
 //! - [`load`]: clients that lock and unlock; [`queues`]: producers and consumers; [`caches`]: clients that read and
 //!   write; [`drill`]: faults under load, with a verdict.
+//! - [`gaps`]: how long the SDK's users wait.
 //! - [`model_based`]: random programs, checked against a reference model.
 //! - [`demo`]: the walk that `make run` shows.
 //!
@@ -14,6 +15,7 @@ mod channel;
 pub mod checker;
 pub mod demo;
 pub mod drill;
+pub mod gaps;
 pub mod history;
 pub mod linear;
 pub mod load;

@@ -35,6 +35,8 @@ const OWNER_GOAL: f64 = 2.5;
 /// Longest silence of a key whose home is lost: an election of up to 1.5 s, then 1.05 x (an agent's lease of 2 s and
 /// a leader's of 0.75 s), and 0.3 s.
 const HOME_GOAL: f64 = 4.7;
+/// Longest silence of a key in a roll: a node that stops in order makes nobody wait for a lease.
+const ROLL_GOAL: f64 = 0.2;
 
 /// Most clients of the Redis port: each fault leaves writes of theirs unknown, and judging takes exponential time in those.
 const MAX_REDIS_CLIENTS: usize = 12;
@@ -265,10 +267,10 @@ fn figure_silences(figures: &mut Figures, silences: &[(CacheFault, f64)]) {
             | CacheFault::PauseHome
             | CacheFault::Cut
             | CacheFault::CutOneWay
-            | CacheFault::Roll
             | CacheFault::Scale
             | CacheFault::PowerLoss
             | CacheFault::Any => HOME_GOAL,
+            CacheFault::Roll => ROLL_GOAL,
         };
         figures.note(
             &format!("silence_{name}_p50"),

@@ -30,6 +30,7 @@ use super::{
 use crate::{
     caches::CacheLoad,
     checker::{Expectations, Judge, Verdict, Violation},
+    gaps::Probes,
     history::Moment,
     load::{Arena, Door, Load, LoadOptions},
     queues::QueueLoad,
@@ -51,6 +52,8 @@ pub enum Service {
     Queue,
     /// They read and write a few hot keys.
     Cache,
+    /// One light client of each service measures the longest time in which a shard did not serve it.
+    Gaps,
 }
 
 /// What is asked of a load.
@@ -83,6 +86,7 @@ pub async fn load(options: ForeignOptions) -> anyhow::Result<Outcome> {
         Service::Locks => load_locks(options, terminate).await,
         Service::Queue => load_queue(options, terminate).await,
         Service::Cache => load_cache(options, terminate).await,
+        Service::Gaps => measure_gaps(options, terminate).await,
     }
 }
 
@@ -93,6 +97,27 @@ async fn last(limit: Duration, mut terminate: Signal) {
         () = sleep(limit) => {}
         _ = terminate.recv() => {}
     }
+}
+
+async fn measure_gaps(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
+    let probes = Probes::start(&options.endpoints, &options.name).await?;
+    last(options.limit, terminate).await;
+    let (mut figures, mut verdict) = (Figures::new("load"), Verdict::default());
+    for (service, gap) in probes.finish().await? {
+        match gap {
+            Ok(gap) => figures.note(&format!("{service}_gap"), gap.as_secs_f64(), "s"),
+            Err(error) => verdict.report(Violation::Unmet {
+                what: format!("no request of {service} fails: {error:#}"),
+            }),
+        }
+    }
+    let violations = verdict.violation_count as f64;
+    figures.judge("violations", violations, "count", Goal::exactly(0.0));
+    Ok(Outcome {
+        figures,
+        verdict,
+        kept: None,
+    })
 }
 
 async fn load_queue(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {

@@ -174,7 +174,7 @@ const DRILL: Crate = Crate {
     src: "e2e/drill/src/",
     layers: &[
         &["channel"],
-        &["history", "model_based", "queues"],
+        &["gaps", "history", "model_based", "queues"],
         &["linear", "resource"],
         &["caches", "checker"],
         &["load"],
