@@ -28,7 +28,7 @@ cliImage:
 
 # Nodes and volumes of all machines are read in any case, to know which machine is away.
 # Namespaces whose clusters are kept: none named means all of them, by a ClusterRole. Named ones get a
-# Role each, and nothing beyond them can be touched.
+# Role each, and nothing beyond them can be changed.
 watchNamespaces: []
 
 serviceAccount:

@@ -56,7 +56,14 @@ pub async fn reconcile(namespace: &str, name: &str, context: &Context) -> kube::
     };
     match phase {
         _ if is_deleted && !is_held => Ok(Requeue::await_change()),
-        BackupPhase::Completed if is_deleted && takes_file => Box::pin(run.delete()).await,
+        BackupPhase::Completed if is_deleted && takes_file => match Box::pin(run.delete()).await {
+            Err(error)
+                if finalizer::is_stranded(&context.client, &run.backup.metadata, &error).await =>
+            {
+                run.hold(false).await
+            }
+            done => done,
+        },
         _ if is_deleted => run.hold(false).await,
         _ if is_held != takes_file => run.hold(takes_file).await,
         BackupPhase::Pending | BackupPhase::Running => Box::pin(run.save()).await,

@@ -26,7 +26,7 @@ use crate::{
     controller::pace::retry_after,
     controllers::cluster::{WHILE_WELL, keeper, tenants, validate::Problem},
     crd::v1alpha1::{ClusterRef, DeletionPolicy, ExternalStatus, Services},
-    events,
+    events, finalizer,
 };
 pub use dereference::Member;
 use dereference::{Object, Read, Seen};
@@ -170,16 +170,31 @@ pub async fn reconcile<K: External>(
         context.succeeded(this);
         return Ok(Requeue::await_change());
     };
+    let done = Box::pin(advance(context, this, &object)).await;
+    if let Err(ReconcileError::Kubernetes { source, .. }) = &done
+        && finalizer::is_stranded(&context.client, &object.raw.metadata, source).await
+    {
+        apply::hold(context, &object, false).await?;
+        return Ok(Requeue::await_change());
+    }
+    done
+}
+
+async fn advance<K: External>(
+    context: &Context,
+    this: &ObjectRef<K>,
+    object: &Object<K>,
+) -> Result<Requeue, ReconcileError> {
     let read = match &object.read {
         Read::Whole(read) => read,
-        Read::Broken(why) => return leave(&object, why, context).await,
+        Read::Broken(why) => return leave(object, why, context).await,
     };
     let seen = dereference::cluster(context, read).await?;
     if let Some(other) = keeper::other(context, seen.keeper.as_deref()).await {
         tracing::debug!(object = %this, other, "other operators keep the cluster");
         return Ok(Requeue::requeue(WHILE_KEPT));
     }
-    Box::pin(step(context, this, &object, read, seen)).await
+    Box::pin(step(context, this, object, read, seen)).await
 }
 
 /// Plans one step, and takes it.
