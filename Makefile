@@ -242,7 +242,12 @@ gen-crds: operator ## Generate the CRDs and their reference page from their type
 		'$(BIN)/lockstep-operator' crd $$kind --chart >charts/lockstep-crds/templates/$$kind.yaml; \
 	done
 
-e2e-kube: build operator ## Run the scenarios on $KUBECONFIG, or else on kind (ARGS="install create")
+# Before the build, which takes long.
+.PHONY: kube-tools
+kube-tools:
+	@[ -n "$${KUBECONFIG:-}" ] || command -v "$${KUBE:-kube}" >/dev/null || { source docker/kind.sh && need_kind; }
+
+e2e-kube: kube-tools build operator ## Run the scenarios on $KUBECONFIG, or else on kind (ARGS="install create")
 	@e2e/kube/local '$(BIN)' '$(BIN)/lockstep-operator' $(ARGS)
 
 images: $(if $(filter prebuilt,$(BINARIES)),build operator) ## Build the container images (BINARIES=prebuilt: with the programs of `build` and `operator`)

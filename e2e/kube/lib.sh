@@ -1,11 +1,14 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # what is set here is used there
 # To be sourced by e2e/kube/run: waiting, measuring and judging.
 #
-# Needs KUBECONFIG, kubectl, helm, jq. Scenarios run in one namespace, in order, on clusters that they make.
+# Needs KUBECONFIG, kubectl, helm, jq. The scenarios of a lane run in one namespace, in order, on clusters that they make.
 
-readonly namespace=lockstep-e2e release=lockstep operator_namespace=lockstep-system
+# e2e/kube/stages.sh sets these for the lanes that it starts.
+readonly lane=${LANE:-} own_operator=${OWN_OPERATOR:-}
+readonly namespace=lockstep-e2e${lane:+-$lane} release=lockstep
+readonly crds_namespace=lockstep-system operator_namespace=lockstep-system${own_operator:+-$lane}
 readonly tenant=$namespace-tenant elsewhere=$namespace-elsewhere
-readonly logs=data/e2e-kube
+readonly logs=data/e2e-kube${lane:+/$lane}
 failures=0 skipped=0 short=0
 
 now() { date +%s.%N; }
@@ -171,7 +174,7 @@ readonly bearer='{"LOCKSTEP_CA":"ca.crt","LOCKSTEP_TOKEN_FILE":"token"}'
 client_pod() {
     jq --null-input --compact-output --arg pod "$1" --arg image "$2" --arg endpoint "$3" --arg secret "$4" --argjson files "$5" '{
         apiVersion: "v1", kind: "Pod", metadata: {name: $pod}, spec: {restartPolicy: "Never", containers: [{name: $pod,
-        image: $image, imagePullPolicy: "IfNotPresent", args: $ARGS.positional, resources: {requests: {cpu: "100m"}},
+        image: $image, imagePullPolicy: "IfNotPresent", args: $ARGS.positional, resources: {requests: {cpu: "50m"}},
         env: [{name: "LOCKSTEP_ENDPOINTS", value: $endpoint}, ($files | to_entries[] | {name: .key, value: "/tls/\(.value)"})],
         volumeMounts: [{name: "tls", mountPath: "/tls"}]}],
         volumes: [{name: "tls", projected: {sources: [{secret: {name: $secret}}]}}]}}' --args -- "${@:6}"

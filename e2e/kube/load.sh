@@ -23,7 +23,7 @@ start_load_in() {
     quietly k delete pod "$pod" --ignore-not-found --grace-period 1
     # With a share of the processors like a node's, or its own waiting would count as a gap.
     client_pod "$pod" "$LOAD_IMAGE" "$cluster:7400" "$cluster-admin-tls" "$shown" load --endpoints "$cluster:7400" "$@" |
-        jq --arg machine "${load_machine:-}" '.spec.nodeName = $machine | .spec.containers[0].resources.requests.cpu = "250m"' |
+        jq --arg machine "${load_machine:-}" '.spec.nodeName = $machine | .spec.containers[0].resources.requests.cpu = "100m"' |
         quietly k create --filename -
     await 60 "$pod is served" load_begins "$pod"
 }
@@ -69,5 +69,24 @@ end_load_in() {
     grep --ignore-case '^violation' "$log" | head || true
     [[ $(awk '$1 == "figure" && $2 == "violations" { print $3 }' "$log") == 0 ]]
 }
+
+# start_probes CLUSTER: one light client of each service, which measures how long it is not served.
+start_probes() { start_load_in probes "$1" --service gaps --name "probes-$RANDOM" --seconds 1800; }
+# end_probes NAME [SERVICE=GOAL...]: prints their longest gaps; fails if a request has failed.
+end_probes() {
+    local service goal seconds
+    end_load_in probes | grep --invert-match '^figure' || true
+    for service in locks queue cache; do
+        seconds=$(awk -v name="${service}_gap" '$2 == name { print $3 }' "$logs/probes.log")
+        [[ -n $seconds ]] || return 1
+        goal=$(printf '%s\n' "${@:2}" | sed -n "s/^$service=//p")
+        if [[ -n $goal ]]; then
+            judge "${1}_${service}_gap" "$seconds" s "$goal"
+        else
+            figure "${1}_${service}_gap" "$seconds" s
+        fi
+    done
+}
+
 # Of the last load, in seconds: the longest time that a shard did not grant.
 gap() { awk '$1 == "figure" && $2 == "longest_gap" { print $3 }' "$logs/load.log"; }

@@ -69,6 +69,39 @@ scenario_tenants() {
     patch_cluster demo '{"allowedNamespaces":null}'
 }
 
+# With nothing but a user's Secret, clients of Redis and SQS reach the Service from this machine.
+scenario_protocols() {
+    if ! has_kube; then
+        skip 'protocols: Services of this cluster cannot be reached from here'
+        return
+    fi
+    local url sqs address of='"clusterRef":{"name":"open"}'
+    quietly command -v redis-cli || quietly apt-get install --yes redis-tools
+    apply_single open '"protocols":{"sqs":true,"redis":true}'
+    apply SyncUser app "{$of,"'"permissions":[{"service":"cache","verbs":["use"]},{"service":"queue","verbs":["use"]}]}'
+    apply SyncCache redis-0 "{$of,"'"oneShard":true}'
+    apply SyncQueue invoices "{$of}"
+    apply SyncTopic sales "{$of,"'"subscriptions":[{"queueName":"invoices"}]}'
+    becomes syncuser/app AsWanted
+    becomes synccache/redis-0 AsWanted
+    becomes synctopic/sales AsWanted
+    entry app ca.crt >"$logs/app-ca.crt"
+    url=$(entry app REDIS_URL) sqs=$(entry app AWS_ENDPOINT_URL_SQS) address=$(k get service open --output 'jsonpath={.spec.clusterIP}')
+    # This machine does not resolve the cluster's names.
+    local redis=(redis-cli --cacert "$logs/app-ca.crt" --no-auth-warning -u "${url%@*}@$address:${url##*:}")
+    check 'protocols: a Redis client writes' await 30 'it does' quietly "${redis[@]}" -e set greeting hello
+    check 'protocols: it is the same key natively' test "$(cli open cache get redis-0 greeting)" = hello
+    cli open topic publish sales --file /etc/os-release
+    check 'protocols: an SQS client receives what the topic got' grep --quiet '"Body":"PRETTY_NAME' <(
+        curl --silent --noproxy '*' --cacert "$logs/app-ca.crt" --resolve "${sqs#https://}:$address" "$sqs" \
+            --aws-sigv4 "aws:amz:$(entry app AWS_REGION):sqs" --user "$(entry app AWS_ACCESS_KEY_ID):unused" \
+            --header "X-Amz-Security-Token: $(entry app AWS_SESSION_TOKEN)" --header 'X-Amz-Target: AmazonSQS.ReceiveMessage' \
+            --header 'Content-Type: application/x-amz-json-1.0' --data "{\"QueueUrl\":\"$sqs/000000000000/invoices\",\"WaitTimeSeconds\":10}")
+    check 'protocols: the NetworkPolicy admits both ports' test "$(k get networkpolicy open --output json |
+        jq '[.spec.ingress[].ports[]?.port | select(IN(6379, 9324, "redis", "sqs"))] | length')" = 2
+    k delete synccluster/open syncuser/app synccache/redis-0 synctopic/sales syncqueue/invoices --timeout 60s >/dev/null
+}
+
 # new_keys SECRET
 new_keys() { openssl rand -hex 32 | k create secret generic "$1" --from-file keys=/dev/stdin >/dev/null; }
 # as_account ACCOUNT AUDIENCE: takes a lock of the cluster sealed.

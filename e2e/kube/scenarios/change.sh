@@ -22,7 +22,7 @@ scenario_roll() {
     check 'roll: every pod has the new template' every_pod '.env[] | select(.value == "info,openraft=error")'
 }
 
-# To another name of the same image, and back.
+# To another name of the same image under load, and back on a quiet machine, where gaps are judged.
 scenario_roll_image() {
     if [[ -z $NEXT_IMAGE ]]; then
         skip 'roll_image: NEXT_IMAGE names no second image to roll to'
@@ -31,20 +31,29 @@ scenario_roll_image() {
     roll image "{\"image\":\"$NEXT_IMAGE\"}"
     check 'roll: every pod has the new image' every_pod "select(.image == \"$NEXT_IMAGE\")"
     check 'roll: the status names the new image' test "$(field demo .status.currentImage)" = "$NEXT_IMAGE"
-    roll image_back '{"image":null}'
+    quiet_roll image_back '{"image":null}'
 }
 
 # roll WHAT PATCH: makes every pod of demo anew under load, which no session may notice.
 roll() {
-    local start
     start_load demo --sessions-survive
+    await_roll "$@"
+    check "roll of $1: no violations" end_load
+    figure "roll_$1_longest_gap" "$(gap)" s
+}
+# quiet_roll WHAT PATCH
+quiet_roll() {
+    start_probes demo
+    await_roll "$@"
+    check "roll of $1: no request fails" end_probes "roll_$1" {locks,queue,cache}="$roll_gap_goal"
+}
+await_roll() {
+    local start
     start=$(now)
     patch_cluster demo "$2"
     await "$change_limit" 'the roll begins' unlike demo Progressing 'True *'
     await "$change_limit" 'demo is as wanted' unsettled demo 3
     figure "roll_$1" "$(since "$start")" s
-    check "roll of $1: no violations" end_load
-    judge "roll_$1_longest_gap" "$(gap)" s "$roll_gap_goal"
 }
 # every_pod JQ: true if it finds something in the container of each pod of demo.
 every_pod() {

@@ -67,9 +67,12 @@ idle() {
 per_minute() { awk -v count="$1" -v time="$idle_watch" 'BEGIN { printf "%.1f", count * 60 / time }'; }
 processor_ticks() { awk '{ print $14 + $15 }' "/proc/$1/stat"; }
 
-readonly operator_user=system:serviceaccount:$operator_namespace:$release
-# asked JQ: of every request of the operator.
-asked() { jq --raw-output "select(.user.username == \"$operator_user\") | $1" "$(kube logs audit)"; }
+# asked JQ: of every request of the operator. The main one's name also matches those of the lanes.
+asked() {
+    # The API server rotates its log.
+    cat "$(dirname "$(kube logs audit)")"/audit*.log |
+        grep --fixed-strings "\"username\":\"system:serviceaccount:$operator_namespace" | jq --raw-output "$1"
+}
 # requests SINCE: `verb resource` of each that was begun since then.
 requests() {
     asked "select(.requestReceivedTimestamp >= \"$1\") | \"\(.auditID) \(.verb) \(.objectRef.resource // .requestURI)\"" |
@@ -91,6 +94,10 @@ reconcile_p99() {
 scenario_rbac() {
     if ! has_kube; then
         skip 'rbac: no audit log can be read from here'
+        return
+    fi
+    if [[ -z $is_staged ]]; then
+        skip 'rbac: only a run of all scenarios uses every right'
         return
     fi
     local users=rbac.authorization.k8s.io/aggregate-to

@@ -75,6 +75,25 @@ scenario_partition() {
     check 'partition of two: nothing was made anew' unchanged demo "$before"
 }
 
+# On a quiet machine, each node in turn: so the one that a client is connected to is among them.
+scenario_partition_gaps() {
+    if ! has_kube; then
+        skip 'partition_gaps: pods of this cluster cannot be cut off from here'
+        return
+    fi
+    local pod
+    patch_cluster demo '{"replaceLostNodesAfter":"5m"}'
+    start_probes demo
+    for pod in demo-{0..2}; do
+        await "$change_limit" 'demo is as wanted' unsettled demo 3
+        cut_off "$pod"
+        await 60 'the loss is seen' unlike demo Degraded 'True *'
+        kube heal
+        await "$change_limit" 'demo is whole' unlike demo Degraded 'False *'
+    done
+    check 'partition: no request fails' end_probes partition queue="$partition_gap_goal"
+}
+
 # cut_off POD...: from every other pod, until `kube heal`. Connections that are open have to be cut, too, so the
 # rules of the cut have to stand before those of kube-proxy.
 cut_off() {
@@ -137,7 +156,19 @@ scenario_drain() {
     check 'drain: two nodes are ready all the time' test "$fewest" -ge 2
     check 'drain: no violations' end_load
     figure drain_longest_gap "$(gap)" s
+    plain_drain
     check 'drain: nobody was replaced' test "$before" = "$(field demo '.status.nodes[] | "\(.name) \(.id)"')"
+}
+# As people type it. Without the load, whose pods have no controller and would need --force.
+plain_drain() {
+    local machine uid
+    machine=$(machine_of demo-0) uid=$(k get pod demo-0 --output 'jsonpath={.metadata.uid}')
+    await 60 'the clients are gone' k get pods --selector '!app.kubernetes.io/instance' --field-selector status.phase=Running --output name
+    check 'drain: it needs no flag but --ignore-daemonsets' kubectl drain "$machine" --ignore-daemonsets
+    quietly kubectl uncordon "$machine"
+    await "$change_limit" 'demo-0 is back' pod_unready demo-0
+    check 'drain: the pod was evicted' test "$(k get pod demo-0 --output 'jsonpath={.metadata.uid}')" != "$uid"
+    await "$change_limit" 'demo is as wanted' unsettled demo 3
 }
 machines_of_demo() { for pod in demo-0 demo-1 demo-2; do machine_of "$pod" && echo; done; }
 # drained MACHINE TIMEOUT

@@ -6,17 +6,24 @@ scenario_install() {
     for chart in charts/lockstep-crds charts/lockstep; do
         check "helm lint $chart" helm lint "$chart"
     done
+    if quietly helm status "$release" -n "$operator_namespace"; then
+        clean_up
+    fi
     start=$(now)
     install_charts
     figure install "$(since "$start")" s
     check 'the definition explains itself' explains
+    check 'helm template knows the budget and the policy by the version alone' test "$({
+        helm template "$release" charts/lockstep --kube-version 1.30.0 --set replicas=2
+        helm template "$release-crds" charts/lockstep-crds --kube-version 1.30.0
+    } | grep --count --line-regexp -e 'apiVersion: policy/v1' -e 'kind: ValidatingAdmissionPolicy')" = 2
     check 'helm template renders the definitions as installed' renders_as_installed "$release-crds" charts/lockstep-crds
-    check 'helm template renders the operator as installed' renders_as_installed "$release" charts/lockstep --set "$(helm_images)"
+    check 'helm template renders the operator as installed' renders_as_installed "$release" charts/lockstep --set "$(helm_values)"
 }
 install_charts() {
-    helm install "$release-crds" charts/lockstep-crds -n "$operator_namespace" --create-namespace >/dev/null
-    helm install "$release" charts/lockstep -n "$operator_namespace" --set "$(helm_images)" --wait --timeout 120s >/dev/null
-    quietly kubectl create namespace "$namespace"
+    quietly kubectl create namespace "$namespace" || true
+    [[ -n $lane ]] || helm install "$release-crds" charts/lockstep-crds -n "$crds_namespace" --create-namespace >/dev/null
+    helm install "$release" charts/lockstep -n "$operator_namespace" --create-namespace --set "$(helm_values)" --wait --timeout 120s >/dev/null
 }
 # renders_as_installed RELEASE CHART [OPTION...]: as Argo CD and Flux render it, with no more than the version.
 renders_as_installed() {

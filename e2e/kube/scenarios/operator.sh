@@ -95,7 +95,7 @@ operator_pid() {
     done
 }
 # upgrade [OPTION...]: of the release, with the images of this run.
-upgrade() { helm upgrade "$release" charts/lockstep -n "$operator_namespace" --set "$(helm_images)" --wait --timeout 120s "$@" >/dev/null; }
+upgrade() { helm upgrade "$release" charts/lockstep -n "$operator_namespace" --set "$(helm_values)" --wait --timeout 120s "$@" >/dev/null; }
 operators_missing() {
     local count
     count=$(operators --output json | jq '[.items[] | select(any(.status.containerStatuses[]?; .ready))] | length')
@@ -110,7 +110,7 @@ led_still_by() {
 # Somebody installs a second release: two operators act on the same cluster, by leases of their own.
 scenario_releases() {
     local start before
-    helm install "$release" charts/lockstep -n "$operator_namespace-2" --create-namespace --set "$(helm_images)" --wait --timeout 120s >/dev/null
+    helm install "$release" charts/lockstep -n "$operator_namespace-2" --create-namespace --set "$(helm_values)" --wait --timeout 120s >/dev/null
     await 60 'the second one acts, too' second_idle
     before=$(belongings demo)
     start_load demo --sessions-survive
@@ -137,7 +137,7 @@ scenario_upgrade_nodes() {
     before=$(kept demo)
     start_load demo --sessions-survive
     start=$(now)
-    helm upgrade "$release-crds" charts/lockstep-crds -n "$operator_namespace" >/dev/null
+    helm upgrade "$release-crds" charts/lockstep-crds -n "$crds_namespace" >/dev/null
     upgrade --set "nodeImage.repository=${NEXT_IMAGE%:*},nodeImage.tag=${NEXT_IMAGE##*:}"
     rolls_to "$NEXT_IMAGE"
     figure upgrade_nodes "$(since "$start")" s
@@ -181,14 +181,14 @@ scenario_upgrade() {
         figure rollback "$(since "$start")" s
     fi
     quietly helm uninstall "$release" -n "$operator_namespace"
-    quietly helm uninstall "$release-crds" -n "$operator_namespace"
+    quietly helm uninstall "$release-crds" -n "$crds_namespace"
     await 120 'the operator is gone' operators --output name
     check 'uninstalled: the definition stays' quietly kubectl get crd syncclusters.lockstep.dev
     check 'uninstalled: no violations' end_load
     check 'uninstalled: locks are granted' cli demo lock run orphan -- lockstepctl --endpoints demo:7400 lock show orphan
     start=$(now)
-    helm install "$release-crds" charts/lockstep-crds -n "$operator_namespace" >/dev/null
-    helm install "$release" charts/lockstep -n "$operator_namespace" --set "$(helm_images)" --wait --timeout 120s >/dev/null
+    helm install "$release-crds" charts/lockstep-crds -n "$crds_namespace" >/dev/null
+    helm install "$release" charts/lockstep -n "$operator_namespace" --set "$(helm_values)" --wait --timeout 120s >/dev/null
     patch_cluster demo '{"service":{"annotations":{"e2e":"again"}}}'
     await 60 'demo is kept again' unsettled demo 3
     figure installed_again_to_kept "$(since "$start")" s

@@ -25,6 +25,47 @@ scenario_platform() {
     k delete synccluster fitted --timeout 60s >/dev/null
 }
 
+# As Argo CD and Flux install it, here for one namespace; which is then deleted with all that it holds, while the operator is away.
+scenario_gitops() {
+    local here=$namespace-gone home=$operator_namespace-2 rendered=$logs/rendered.yaml of='"clusterRef":{"name":"dev"},"deletionPolicy":"Delete"'
+    local operator=(--namespace "$home" "deployment/$release") object
+    scale_operator 0
+    kubectl create namespace "$here" >/dev/null
+    kubectl create namespace "$home" >/dev/null
+    helm template "$release" charts/lockstep -n "$home" --set "$(helm_values)" --set "watchNamespaces={$here}" \
+        --kube-version "$(kubectl version --output json | jq --raw-output .serverVersion.gitVersion)" >"$rendered"
+    kubectl apply --server-side --filename "$rendered" >/dev/null
+    apply_single dev
+    apply SyncQueue jobs "{$of}"
+    apply SyncCache pages "{$of}"
+    apply SyncUser web "{$of}"
+    sed 's/name: demo/name: dev/' examples/kubernetes/backup.yaml | k apply -f - >/dev/null
+    k patch syncbackup first --type merge --patch '{"spec":{"deletionPolicy":"Delete"}}' >/dev/null
+    for object in synccluster/dev syncqueue/jobs synccache/pages syncuser/web; do
+        becomes "$object" AsWanted
+    done
+    becomes syncbackup/first Completed
+    check 'gitops: nothing has drifted' kubectl diff --server-side --filename "$rendered"
+    if at_least 30; then
+        within "$namespace" apply SyncQueue others '{"clusterRef":{"name":"none"}}'
+        check 'gitops: the operator can change nothing in other namespaces' refuses watchNamespaces \
+            within "$namespace" k patch syncqueue others --type merge --patch '{"spec":{"deletionPolicy":"Delete"}}' --as "system:serviceaccount:$home:$release"
+        within "$namespace" k delete syncqueue others >/dev/null
+        quietly kubectl scale "${operator[@]}" --replicas 0
+        await 60 'the operator is gone' kubectl -n "$home" get pods --output name
+        kubectl delete namespace "$here" --wait=false >/dev/null
+        await 60 'its Role is gone' k get roles --output name
+        quietly kubectl scale "${operator[@]}" --replicas 1
+        check 'gitops: the namespace goes' await 120 'it is gone' kubectl get namespace "$here" --ignore-not-found --output name
+    else
+        skip 'gitops: before 1.30 the operator has no rights that outlast a namespace'
+        k delete syncqueues,synccaches,syncusers,syncbackups --all --timeout 120s >/dev/null
+    fi
+    quietly kubectl delete --filename "$rendered" --ignore-not-found
+    quietly kubectl delete namespace "$here" "$home" --ignore-not-found --timeout 120s
+    scale_operator 1
+}
+
 # What tools that deploy make of the status.
 scenario_health() {
     local chart=$logs/chart

@@ -1,25 +1,36 @@
 # shellcheck shell=bash disable=SC2154 # what is not set here is set in e2e/kube/run or lib.sh
 # Clusters of earlier releases are upgraded to this build.
 
-# A roll that can be taken back until the cluster version is raised, all under load.
+# The charts, the operator and the nodes of that release are upgraded as the manual says, rolled back before the cluster
+# version is raised, and upgraded again; all under load. It needs a Kubernetes without Lockstep, and leaves this build installed.
 scenario_from_d300cc9() {
-    if [[ -z $NODE_IMAGE_D300CC9 ]]; then
-        skip 'from_d300cc9: NODE_IMAGE_D300CC9 names no image of that release'
+    if [[ -z $NODE_IMAGE_D300CC9 || -z $OPERATOR_IMAGE_D300CC9 ]]; then
+        skip 'from_d300cc9: NODE_IMAGE_D300CC9 and OPERATOR_IMAGE_D300CC9 name no images of that release'
         return
     fi
     local old=$NODE_IMAGE_D300CC9 before
-    apply_cluster aged "{\"image\":\"$old\",\"upgrade\":{\"holdClusterVersion\":true},$small}"
+    install_d300cc9
+    apply_cluster aged "{$small}"
+    apply SyncQueue aged '{"clusterRef":{"name":"aged"}}'
     await "$create_limit" 'aged is as wanted' unsettled aged 3
-    check 'd300cc9: it is at version 2' versions_are aged '2 null'
+    becomes syncqueue/aged AsWanted
+    cli aged queue publish aged --file /etc/os-release
+    before=$(kept aged)
     start_load aged --sessions-survive
-    move_image aged "$NODE_IMAGE" held
+    helm upgrade "$release-crds" charts/lockstep-crds -n "$crds_namespace" >/dev/null
+    patch_cluster aged '{"upgrade":{"holdClusterVersion":true}}'
+    move_release "$NODE_IMAGE" held upgrade
     check 'd300cc9: the version is held' versions_are aged '2 3'
-    move_image aged "$old" back
-    check 'd300cc9: it is rolled back' versions_are aged '2 null'
-    patch_cluster aged "{\"image\":\"$NODE_IMAGE\",\"upgrade\":null}"
+    move_release "$old" back helm rollback "$release" -n "$operator_namespace" --wait --timeout 120s
+    check 'd300cc9: its operator is back' test "$(operator_image)" = "$OPERATOR_IMAGE_D300CC9"
+    upgrade
+    patch_cluster aged '{"upgrade":null}'
     check 'd300cc9: the version is raised after the roll' versions_are aged '3 null'
     check 'd300cc9: an event says so' await 30 'there is an event' no_event ClusterVersionRaised
     await "$change_limit" 'aged is as wanted' unsettled aged 3
+    check 'd300cc9: no volume goes, no node leaves' same_kept aged "$before"
+    check 'd300cc9: its SyncQueue is kept' becomes syncqueue/aged AsWanted
+    check 'd300cc9: with its message' grep PRETTY_NAME <(cli aged queue consume aged --count 1 --wait 20s)
     before=$(belongings aged)
     patch_cluster aged "{\"image\":\"$old\"}"
     check 'd300cc9: a rollback is refused' await 60 'it is' unlike aged Degraded 'True IncompatibleImage *version 3*'
@@ -27,8 +38,21 @@ scenario_from_d300cc9() {
     check 'd300cc9: no violations, no lost sessions' end_load
     recreate_pod aged-1
     check 'd300cc9: a deleted pod comes back with the new image' images_are aged "$NODE_IMAGE"
-    k delete synccluster aged --timeout 60s >/dev/null
+    k delete syncqueue/aged synccluster/aged --timeout 60s >/dev/null
 }
+install_d300cc9() {
+    local charts=$logs/d300cc9
+    if quietly kubectl get crd syncclusters.lockstep.dev; then
+        clean_up
+    fi
+    mkdir -p "$charts"
+    git archive d300cc9 charts | tar --extract --directory "$charts"
+    helm install "$release-crds" "$charts/charts/lockstep-crds" -n "$crds_namespace" --create-namespace >/dev/null
+    helm install "$release" "$charts/charts/lockstep" -n "$operator_namespace" --wait --timeout 120s \
+        --set "$(helm_values "$OPERATOR_IMAGE_D300CC9" "$NODE_IMAGE_D300CC9")" >/dev/null
+    quietly kubectl create namespace "$namespace"
+}
+operator_image() { kubectl -n "$operator_namespace" get deployment "$release" --output 'jsonpath={.spec.template.spec.containers[0].image}'; }
 
 # The cluster keeps its image until a full stop is allowed, and a lock is held throughout.
 scenario_from_7544b96() {
@@ -115,14 +139,14 @@ stop_and_upgrade() {
 plain_pod() { client_pod "$1" "$2" "$3:7400" none '{}' "${@:4}" | jq 'del(.spec.volumes, .spec.containers[0].volumeMounts)'; }
 old_cli() { plain_pod "cli-$RANDOM" "$CLI_IMAGE_7544B96" "$@" | run_pod; }
 
-# move_image CLUSTER IMAGE FIGURE
-move_image() {
+# move_release IMAGE FIGURE COMMAND...: the command changes the operator's release, which rolls aged to this image.
+move_release() {
     local start
     start=$(now)
-    patch_cluster "$1" "{\"image\":\"$2\"}"
-    images_are "$1" "$2"
-    await "$change_limit" "$1 is as wanted" unsettled "$1" 3
-    figure "roll_$3" "$(since "$start")" s
+    "${@:3}"
+    images_are aged "$1"
+    await "$change_limit" 'aged is as wanted' unsettled aged 3
+    figure "roll_$2" "$(since "$start")" s
 }
 images_are() { await "$change_limit" "every pod of $1 runs $2" other_images "$@"; }
 other_images() {

@@ -2,7 +2,8 @@
 # What is wrong is refused by the API server, or by the operator, which says so and touches nothing.
 
 scenario_bad_specs() {
-    local name patch before
+    local name patch before size
+    size=$(field demo .spec.storage.size)
     before=$(k get statefulset demo --output 'jsonpath={.metadata.uid} {.metadata.generation}')
     while read -r name patch; do
         if ! patch_cluster demo "$patch" 2>/dev/null; then
@@ -11,7 +12,7 @@ scenario_bad_specs() {
         fi
         check "bad spec: $name: condition" await 30 "$name is reported" unlike demo Degraded 'True InvalidSpec *'
         check "bad spec: $name: event" await 15 "$name has an event" eventless demo
-        patch_cluster demo '{"nodes":3,"shards":8,"replicationFactor":3,"storage":{"size":"2Gi","storageClassName":null},"podTemplate":null,"raft":{"heartbeatMs":250}}'
+        patch_cluster demo '{"nodes":3,"shards":8,"replicationFactor":3,"storage":{"size":"'"$size"'","storageClassName":null},"podTemplate":null,"raft":{"heartbeatMs":250}}'
         await 60 'demo is well again' unlike demo Degraded 'False *'
     done <<'SPECS'
 shards {"shards":16}
@@ -20,7 +21,7 @@ even-replication-factor {"replicationFactor":2}
 too-few-nodes {"nodes":2}
 too-many-nodes {"nodes":1000}
 no-nodes {"nodes":0}
-shrinking-storage {"storage":{"size":"1Gi"}}
+shrinking-storage {"storage":{"size":"512Mi"}}
 storage-class {"storage":{"storageClassName":"other"}}
 no-size {"storage":{"size":"much"}}
 heartbeat {"raft":{"heartbeatMs":1000}}

@@ -119,6 +119,7 @@ pods_with() { k get pods --selector app.kubernetes.io/instance=demo --output jso
 scenario_denied_policy() {
     local before
     before=$(field demo '.status.nodes[] | select(.name == "demo-2") | .id')
+    quietly kubectl label namespace "$namespace" --overwrite "lockstep-e2e=$namespace"
     kubectl apply -f - <<WEBHOOK >/dev/null
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
@@ -129,6 +130,7 @@ webhooks:
     sideEffects: None
     timeoutSeconds: 1
     failurePolicy: Fail
+    namespaceSelector: {matchExpressions: [{key: lockstep-e2e, operator: In, values: [$namespace]}]}
     clientConfig: {service: {name: nobody, namespace: $namespace}}
     rules: [{apiGroups: [networking.k8s.io], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [networkpolicies]}]
 WEBHOOK

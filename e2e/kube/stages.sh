@@ -1,0 +1,59 @@
+# shellcheck shell=bash disable=SC2034,SC2154 # what is not set here is set in e2e/kube/run or lib.sh
+# To be sourced by e2e/kube/run: all scenarios, and which of them run at the same time.
+#
+# Scenarios mostly wait. So those that cannot disturb each other run in lanes, side by side, each lane in a namespace of its own.
+
+# These leave the operator, the API server and the machines alone.
+readonly sharing_the_operator=(
+    'authority'
+    'plugin roles queue cache grow user tenants redis accounts backup_volume bad_specs namespace backup'
+    'scale roll services kill volume stop'
+    'missing_secret scaled_by_hand sidecar denied_policy quota bad_image deleted_objects foreign foreign_objects'
+    'tls issuer given to_tls manifests report recover protection platform'
+    'node_addresses autogrow full_disk protocols'
+)
+# These stop, change or watch the operator, so each lane has its own, with `watchNamespaces`.
+readonly with_own_operators=(
+    'operators keys operator_killed'
+    'upgrade_nodes upgrade health gitops'
+    'from_7544b96 stranded'
+    'idle'
+)
+# These need all of Kubernetes, or a quiet machine. The first two begin without Lockstep installed.
+readonly first_stage='pages from_d300cc9 install create lock roll_image partition_gaps'
+readonly last_stage='partition zones releases stale_crd foreign_monitor api_server drain machine_back drain_replacing operator_machine machine delete rbac'
+
+run_stages() {
+    is_staged=1
+    # shellcheck disable=SC2206 # they are words
+    scenarios=($first_stage ${sharing_the_operator[*]} ${with_own_operators[*]} $last_stage)
+    # shellcheck disable=SC2086
+    run_in_turn $first_stage
+    ensure_installed
+    run_lanes shared "${sharing_the_operator[@]}"
+    scale_operator 0
+    OWN_OPERATOR=1 run_lanes own "${with_own_operators[@]}"
+    scale_operator 1
+    # shellcheck disable=SC2086
+    run_in_turn $last_stage
+    judge suite "$SECONDS" s "$suite_goal"
+}
+
+# run_lanes NAME LANE...: runs this script once for each lane, and adds up their counts.
+run_lanes() {
+    local name words names=() at=0 p f
+    for words in "${@:2}"; do
+        name=$1-$((at += 1))
+        names+=("$name")
+        echo "=== the lane $name ($SECONDS s): $words"
+        # Its looks at the API server must not starve the pods.
+        # shellcheck disable=SC2086 # they are words
+        LANE=$name KEEP='' nice -n 10 e2e/kube/run $words 2>&1 | tee "$logs/$name.log" | sed --unbuffered "s/^/$name | /" &
+    done
+    wait
+    for name in "${names[@]}"; do
+        read -r p f < <(sed -nE 's/^([0-9]+) passed, ([0-9]+) failed, .*/\1 \2/p' "$logs/$name.log") || p=0 f=1
+        passed=$((passed + p)) failed=$((failed + f))
+        short=$((short + $(grep --count '^figure .* short$' "$logs/$name.log" || true)))
+    done
+}
