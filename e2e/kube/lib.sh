@@ -150,6 +150,16 @@ end_count() {
 
 # Only where the machines and the API server can be stopped from here.
 has_kube() { command -v kube >/dev/null; }
+# favour_pods: on a machine of its own, a pod does not share two cores with the control plane and three kubelets. Here it
+# gets them first instead, until the scenario ends.
+readonly pod_shares=/sys/fs/cgroup/cpu/k8s.io/cpu.shares
+favour_pods() {
+    if has_kube && [[ -w $pod_shares ]]; then
+        shares_before=$(<"$pod_shares")
+        echo 16384 >"$pod_shares"
+    fi
+}
+restore_shares() { [[ -z ${shares_before:-} ]] || echo "$shares_before" >"$pod_shares"; }
 machine_of() { k get pod "$1" --output 'jsonpath={.spec.nodeName}'; }
 api_silent() { [[ $(kubectl get --raw /readyz) == ok ]] || echo 'not ready'; }
 

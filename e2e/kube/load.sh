@@ -71,7 +71,10 @@ end_load_in() {
 }
 
 # start_probes CLUSTER: one light client of each service, which measures how long it is not served.
-start_probes() { start_load_in probes "$1" --service gaps --name "probes-$RANDOM" --seconds 1800; }
+start_probes() {
+    favour_pods
+    start_load_in probes "$1" --service gaps --name "probes-$RANDOM" --seconds 1800
+}
 # end_probes NAME [SERVICE=GOAL...]: prints their longest gaps; fails if a request has failed.
 end_probes() {
     local service goal seconds

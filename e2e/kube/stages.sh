@@ -1,7 +1,11 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # what is not set here is set in e2e/kube/run or lib.sh
 # To be sourced by e2e/kube/run: all scenarios, and which of them run at the same time.
 #
-# Scenarios mostly wait. So those that cannot disturb each other run in lanes, side by side, each lane in a namespace of its own.
+# Scenarios that cannot disturb each other run in lanes, each in a namespace of its own. The first lane of a stage only waits,
+# and always runs beside the others.
+
+# How many other lanes run at a time. One that is under load takes about two cores, and starved nodes lose their majority.
+: "${LANES:=$((($(nproc) + 1) / 2))}"
 
 # These leave the operator, the API server and the machines alone.
 readonly sharing_the_operator=(
@@ -14,10 +18,10 @@ readonly sharing_the_operator=(
 )
 # These stop, change or watch the operator, so each lane has its own, with `watchNamespaces`.
 readonly with_own_operators=(
+    'idle'
     'operators keys operator_killed'
     'upgrade_nodes upgrade health gitops'
     'from_7544b96 stranded'
-    'idle'
 )
 # These need all of Kubernetes, or a quiet machine. The first two begin without Lockstep installed.
 readonly first_stage='pages from_d300cc9 install create lock roll_image partition_gaps'
@@ -41,14 +45,17 @@ run_stages() {
 
 # run_lanes NAME LANE...: runs this script once for each lane, and adds up their counts.
 run_lanes() {
-    local name words names=() at=0 p f
+    local name words names=() running=() at=0 p f
     for words in "${@:2}"; do
+        while (($(ps -o pid= -p "${running[*]:-0}" 2>/dev/null | wc --lines) >= LANES)); do
+            sleep 0.5
+        done
         name=$1-$((at += 1))
         names+=("$name")
         echo "=== the lane $name ($SECONDS s): $words"
-        # Its looks at the API server must not starve the pods.
         # shellcheck disable=SC2086 # they are words
-        LANE=$name KEEP='' nice -n 10 e2e/kube/run $words 2>&1 | tee "$logs/$name.log" | sed --unbuffered "s/^/$name | /" &
+        LANE=$name KEEP='' e2e/kube/run $words 2>&1 | tee "$logs/$name.log" | sed --unbuffered "s/^/$name | /" &
+        ((at == 1)) || running+=($!)
     done
     wait
     for name in "${names[@]}"; do

@@ -52,6 +52,8 @@ await_roll() {
     start=$(now)
     patch_cluster demo "$2"
     await "$change_limit" 'the roll begins' unlike demo Progressing 'True *'
+    # A watch, because polling would take a good part of a small machine.
+    quietly k wait --for condition=Progressing=False synccluster/demo --timeout "${change_limit}s"
     await "$change_limit" 'demo is as wanted' unsettled demo 3
     figure "roll_$1" "$(since "$start")" s
 }
