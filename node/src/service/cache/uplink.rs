@@ -168,14 +168,16 @@ impl Uplink {
             }
         });
         let requests = tokio_stream::once(first).chain(requests);
-        let mut client = apart()?;
+        let (mut client, mut for_leases) = (apart()?, apart()?);
         let opening = async {
             let mut answers = client.exchange_cache_lines(requests).await?.into_inner();
             // The homes reach the agent from now on.
             answers.message().await?;
             Ok::<_, Status>(answers)
         };
-        let answers = timeout(OPEN_TIMEOUT, opening).await;
+        // Both connections open at once: a new home serves nobody until every agent has asked it for a lease.
+        let both = async { tokio::join!(opening, for_leases.probe(pb::ProbeRequest::default())).0 };
+        let answers = timeout(OPEN_TIMEOUT, both).await;
         let answers = answers.map_err(|_| Status::unavailable("no answer in time"))??;
         let letters = answers.map(|answer| {
             let messages = answer.ok()?.messages;
@@ -189,7 +191,7 @@ impl Uplink {
             letters: letters.boxed(),
             leases: Leases::There {
                 node: self.node,
-                client: apart()?,
+                client: for_leases,
             },
         })
     }
