@@ -1,22 +1,22 @@
 //! One light client of each service, which uses the SDK as an application would and measures how long it is not served.
 //!
-//! A round uses every shard at once: it takes and releases a lock, writes and reads a key, or publishes a message and
+//! A round uses every shard at once: it takes or releases a lock, writes and reads a key, or publishes a message and
 //! waits for its delivery. A gap runs from the end of one round to the end of the next.
 //!
 //! Invariant: a gap is never measured shorter than it was, so it includes the pause between rounds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use anyhow::ensure;
 use futures::future::try_join_all;
 use lockstep_client::{
-    Cache, Client, Consumer, Message, NamespaceSettings, Producer, Published, QueueSettings,
-    Session, SessionOptions,
+    Cache, Client, Consumer, LockGuard, Message, NamespaceSettings, Producer, Published,
+    QueueSettings, Session, SessionOptions,
 };
-use lockstep_harness::credentials::client_config;
+use lockstep_harness::{console::say, credentials::client_config};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -24,7 +24,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// Between rounds, so that the probes leave the machine quiet.
-const PAUSE: Duration = Duration::from_millis(25);
+const PAUSE: Duration = Duration::from_millis(40);
+/// Longer gaps are printed with their time, to be looked up in the nodes' logs.
+const NOTABLE: Duration = Duration::from_millis(100);
 /// A round that takes longer has failed.
 const ROUND_LIMIT: Duration = Duration::from_secs(60);
 /// Names that are tried to find one on every shard. Of 8 shards, they miss one in fewer than one of a million runs.
@@ -54,7 +56,7 @@ impl Probes {
         let (stop, mut tasks) = (CancellationToken::new(), JoinSet::new());
         for (service, probe) in probes {
             let stop = stop.clone();
-            tasks.spawn(async move { (service, probe.run(stop).await) });
+            tasks.spawn(async move { (service, probe.run(service, stop).await) });
         }
         Ok(Self { stop, tasks })
     }
@@ -83,7 +85,7 @@ struct Probe {
 }
 
 enum Service {
-    Locks(Session),
+    Locks(Session, Vec<LockGuard>),
     Queue(Producer, Consumer),
     Cache(Cache),
 }
@@ -104,7 +106,12 @@ impl Probe {
         let shard = async |lock: String| Ok(client.get_lock(&lock).await?.shard);
         let keys = spread(name, shard).await?;
         let session = client.open_session(SessionOptions::default()).await?;
-        Ok(Self::new(client, name, keys, Service::Locks(session)))
+        Ok(Self::new(
+            client,
+            name,
+            keys,
+            Service::Locks(session, Vec::new()),
+        ))
     }
 
     async fn queue(client: Client, name: &str) -> anyhow::Result<Self> {
@@ -143,18 +150,24 @@ impl Probe {
         }
     }
 
-    async fn run(mut self, stop: CancellationToken) -> anyhow::Result<Duration> {
+    async fn run(mut self, service: &str, stop: CancellationToken) -> anyhow::Result<Duration> {
         // The first round opens the connections.
         self.round(0).await?;
         let (mut served, mut longest) = (Instant::now(), Duration::ZERO);
         for number in (1..).take_while(|_| !stop.is_cancelled()) {
             sleep(PAUSE).await;
             timeout(ROUND_LIMIT, self.round(number)).await??;
-            let now = Instant::now();
-            (longest, served) = (longest.max(now - served), now);
+            let gap = std::mem::replace(&mut served, Instant::now()).elapsed();
+            longest = longest.max(gap);
+            if gap > NOTABLE {
+                let ended = UNIX_EPOCH.elapsed()?.as_secs_f64();
+                say(format_args!(
+                    "{service}: a gap of {gap:.0?} ended at {ended:.3}"
+                ));
+            }
         }
         match self.service {
-            Service::Locks(session) => session.close().await?,
+            Service::Locks(session, _) => session.close().await?,
             Service::Queue(..) => self.client.queues().delete(&self.name).await?,
             Service::Cache(_) => self.client.namespaces().delete(&self.name).await?,
         }
@@ -164,8 +177,11 @@ impl Probe {
     async fn round(&mut self, number: u64) -> anyhow::Result<()> {
         let (keys, text) = (self.keys.iter(), number.to_string());
         match &mut self.service {
-            Service::Locks(session) => {
-                try_join_all(keys.map(|key| lock(session, key))).await?;
+            Service::Locks(session, held) if held.is_empty() => {
+                *held = try_join_all(keys.map(|key| session.lock(key).acquire())).await?;
+            }
+            Service::Locks(_, held) => {
+                try_join_all(held.drain(..).map(LockGuard::release)).await?;
             }
             Service::Cache(cache) => {
                 try_join_all(keys.map(|key| write(cache, key, &text))).await?;
@@ -186,11 +202,6 @@ impl Probe {
         }
         Ok(())
     }
-}
-
-async fn lock(session: &Session, name: &str) -> anyhow::Result<()> {
-    session.lock(name).acquire().await?.release().await?;
-    Ok(())
 }
 
 async fn write(cache: &Cache, key: &str, value: &str) -> anyhow::Result<()> {

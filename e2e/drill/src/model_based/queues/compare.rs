@@ -84,8 +84,12 @@ pub(in crate::model_based) async fn observe(node: &Node) -> Result<Observed, Sto
         );
     }
     let request = pb::ListTopicsRequest::default();
-    let topics = node.topics().list_topics(request).await?;
-    Ok(Observed(all, topics.into_inner().topics))
+    let topics = match node.topics().list_topics(request).await {
+        // Nodes of d300cc9, on which programs without topics can still run.
+        Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
+        listed => listed?.into_inner().topics,
+    };
+    Ok(Observed(all, topics))
 }
 
 /// Lets the messages arrive that have moved, and then compares.

@@ -297,7 +297,10 @@ impl Queues {
         let mut count = own.len() as u64;
         for message in &mut queue.messages {
             if let Some(origin) = message.origin.filter(|origin| exists.contains(origin))
-                && matches!(message.state, State::Ready | State::Dead)
+                && matches!(
+                    message.state,
+                    State::Ready | State::Dead | State::Redriving(_)
+                )
             {
                 message.state = State::Redriving(origin);
                 count += 1;
