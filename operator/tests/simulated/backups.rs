@@ -161,3 +161,36 @@ async fn a_cluster_that_exists_is_not_restored_over() {
     assert!(world.lock().list("jobs").is_empty());
     members.abort();
 }
+
+/// A mesh's sidecar would keep the Job from ending, and temporary credentials have a third part.
+#[tokio::test]
+async fn a_job_has_its_stores_annotations_and_session_token() {
+    let (world, client, members) = cluster(13, json!({})).await;
+    let annotations = json!({"sidecar.istio.io/inject": "false"});
+    let backup = json!({
+        "metadata": {"name": "once", "namespace": "default", "uid": "once"},
+        "spec": {
+            "clusterRef": {"name": "demo"},
+            "store": {"s3": {"bucket": "b", "secretName": "s3"}, "podAnnotations": annotations},
+        },
+    });
+    world.lock().plant("syncbackups/once", backup);
+    let context = operator(&client, &world);
+    for _ in 0..4 {
+        Box::pin(backup::reconcile("default", "once", &context))
+            .await
+            .unwrap();
+    }
+    let pod = world.lock().list("jobs")[0]["spec"]["template"].clone();
+    assert_eq!(pod["metadata"]["annotations"], annotations);
+    let mut variables = pod["spec"]["containers"][0]["env"]
+        .as_array()
+        .unwrap()
+        .iter();
+    let token = variables.find(|it| it["name"] == "AWS_SESSION_TOKEN");
+    assert_eq!(
+        token.unwrap()["valueFrom"]["secretKeyRef"],
+        json!({"name": "s3", "key": "AWS_SESSION_TOKEN", "optional": true})
+    );
+    members.abort();
+}

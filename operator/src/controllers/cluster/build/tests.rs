@@ -508,3 +508,63 @@ fn an_image_is_checked_where_a_node_could_run_but_without_its_data() {
         "lockstep-node:1"
     );
 }
+
+#[test]
+fn a_pod_that_is_not_ready_can_be_evicted_where_kubernetes_knows_the_field() {
+    let policy = |evicts_unhealthy_pods| {
+        let served = Served {
+            evicts_unhealthy_pods,
+            ..Served::default()
+        };
+        let budget = super::budget::budget(&valid(json!({})), served, 0);
+        budget.data["spec"]["unhealthyPodEvictionPolicy"].clone()
+    };
+    assert_eq!(policy(true), "AlwaysAllow");
+    assert_eq!(policy(false), Value::Null);
+}
+
+#[test]
+fn nodes_trust_the_ca_of_an_identity_provider() {
+    let oidc = json!({"issuer": "i", "audience": "a", "jwksUrl": "https://i/keys", "caSecretName": "corporate"});
+    let objects = objects(json!({"tls": {}, "auth": {"oidc": oidc}})).unwrap();
+    let pod = &pod(&objects)["spec"];
+    let mut volumes = pod["volumes"].as_array().unwrap().iter();
+    let volume = volumes.find(|it| it["secret"]["secretName"] == "corporate");
+    let mut mounts = pod["containers"][0]["volumeMounts"]
+        .as_array()
+        .unwrap()
+        .iter();
+    let mount = mounts.find(|it| it["name"] == volume.unwrap()["name"]);
+    let file = format!("{}/ca.crt", mount.unwrap()["mountPath"].as_str().unwrap());
+    assert_eq!(environment(&objects, "SSL_CERT_FILE"), file);
+}
+
+proptest::proptest! {
+    /// Kubernetes admits any DNS subdomain as an object's name, but only a DNS label for a Service or a label's value.
+    #[test]
+    fn a_name_that_kubernetes_admits_fits_everywhere_or_is_refused(
+        name in r"[a-z0-9]([-a-z0-9]{0,64}[a-z0-9])?(\.[a-z0-9]{1,3})?",
+    ) {
+        let cluster: SyncCluster = serde_json::from_value(json!({
+            "apiVersion": "lockstep.dev/v1alpha1", "kind": "SyncCluster",
+            "metadata": {"name": name, "namespace": "apps", "uid": "u-1"},
+            "spec": {"nodes": 11, "service": {"nodeDomain": "example.com"}},
+        }))
+        .unwrap();
+        let valid = match validate(&cluster, None, "lockstep-node:1") {
+            Ok(valid) => valid,
+            Err(problems) => {
+                assert!(problems.iter().all(|it| it.field == "metadata.name"), "{problems:?}");
+                return Ok(());
+            }
+        };
+        let objects = build(&valid, &plan(11), Served::default(), 1, "default/operator", None).unwrap();
+        let services = objects.node_services.iter().chain([&objects.peers, &objects.clients]);
+        let names = services.map(|it| &it.metadata).chain([&objects.image_check.metadata]);
+        // The StatefulSet's controller labels its pods with its name and a hash of ten characters.
+        for label in names.filter_map(|it| it.name.clone()).chain([format!("{name}-0123456789")]) {
+            assert!(label.len() <= 63 && !label.contains('.'), "{label}");
+            assert!(label.starts_with(|first: char| first.is_ascii_lowercase()), "{label}");
+        }
+    }
+}
