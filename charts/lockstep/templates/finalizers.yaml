@@ -1,12 +1,11 @@
 {{- if and .Values.watchNamespaces (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}
-{{- $name := printf "%s-%s-finalizers" (include "lockstep.name" .) .Release.Namespace }}
 {{- $resources := "[syncqueues, synctopics, synccaches, syncusers, syncbackups]" }}
 # A namespace that is deleted takes the operator's Role with it, and then waits for the operator's finalizers. These
 # rights outlast it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ $name }}
+  name: {{ include "lockstep.name" . }}-{{ .Release.Namespace }}-finalizers
   labels: {{- include "lockstep.labels" . | nindent 4 }}
 rules:
   - apiGroups: [lockstep.dev]
@@ -16,12 +15,12 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ $name }}
+  name: {{ include "lockstep.name" . }}-{{ .Release.Namespace }}-finalizers
   labels: {{- include "lockstep.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: {{ $name }}
+  name: {{ include "lockstep.name" . }}-{{ .Release.Namespace }}-finalizers
 subjects:
   - kind: ServiceAccount
     name: {{ include "lockstep.serviceAccount" . }}
@@ -31,7 +30,7 @@ subjects:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
-  name: {{ $name }}
+  name: {{ include "lockstep.name" . }}-{{ .Release.Namespace }}-finalizers
   labels: {{- include "lockstep.labels" . | nindent 4 }}
 spec:
   matchConstraints:
@@ -51,9 +50,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: {{ $name }}
+  name: {{ include "lockstep.name" . }}-{{ .Release.Namespace }}-finalizers
   labels: {{- include "lockstep.labels" . | nindent 4 }}
 spec:
-  policyName: {{ $name }}
+  policyName: {{ include "lockstep.name" . }}-{{ .Release.Namespace }}-finalizers
   validationActions: [Deny]
 {{- end }}
