@@ -5,7 +5,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use lockstep_model::{
     Answer, ClusterVersion, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply,
     body::BodyRef,
@@ -73,9 +73,14 @@ pub(super) fn check_version(router: &Router) -> Result<(), Fault> {
 /// Does something with all dead letters of a queue.
 pub(super) async fn all(router: &Router, queue: &Queue, action: Action) -> Result<Tally, Fault> {
     check_version(router)?;
-    let parts = queue
+    let jobs: Vec<_> = queue
         .partitions()
-        .map(|number| Job::new(router, queue, number, action).all());
+        .map(|number| Job::new(router, queue, number, action))
+        .collect();
+    // All ends are read first: the room that one partition makes lets dead letters into the others.
+    let views = try_join_all(jobs.iter().map(Job::view)).await?;
+    let ends = views.into_iter().map(|view| Some(view?.last_sequence));
+    let parts = jobs.into_iter().zip(ends).map(|(job, end)| job.up_to(end));
     let mut sum = Tally::default();
     for part in join_all(parts).await {
         let part = part?;
@@ -145,8 +150,7 @@ impl<'a> Job<'a> {
         }
     }
 
-    async fn all(mut self) -> Result<Tally, Fault> {
-        let last = self.view().await?.map(|view| view.last_sequence);
+    async fn up_to(mut self, last: Option<Sequence>) -> Result<Tally, Fault> {
         let mut after = Sequence(0);
         while let Some(last) = last.filter(|last| after < *last) {
             let mut page = self.page(after, MAX_PAGE).await?;
