@@ -297,10 +297,7 @@ impl Queues {
         let mut count = own.len() as u64;
         for message in &mut queue.messages {
             if let Some(origin) = message.origin.filter(|origin| exists.contains(origin))
-                && matches!(
-                    message.state,
-                    State::Ready | State::Dead | State::Redriving(_)
-                )
+                && !matches!(message.state, State::InFlight(_))
             {
                 message.state = State::Redriving(origin);
                 count += 1;
