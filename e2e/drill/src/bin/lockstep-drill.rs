@@ -156,6 +156,9 @@ struct AskedModel {
     /// Most runs that are spent on shrinking each kind of finding.
     #[arg(long, default_value_t = 40)]
     shrink_runs: usize,
+    /// What no program uses, separated by commas: for nodes of a release that lacks it.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    without: Vec<lockstep_drill::model_based::Feature>,
     /// Of the first program; each of the others has the next number [default: random].
     #[arg(long)]
     seed: Option<u64>,
@@ -196,6 +199,7 @@ impl AskedModel {
             steps: self.steps,
             jobs: self.jobs,
             shrink_runs: self.shrink_runs,
+            without: self.without.clone(),
             seed: self.seed.unwrap_or_else(rand::random),
         }
     }

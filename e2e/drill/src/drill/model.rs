@@ -16,7 +16,7 @@ use lockstep_harness::{
 use super::Outcome;
 use crate::{
     checker::{Verdict, Violation},
-    model_based::{Ending, Finding, Step, Stop, generate, run, shrink},
+    model_based::{Ending, Feature, Finding, Step, Stop, generate, run, shrink},
 };
 
 /// What the model-based test is asked to do.
@@ -34,6 +34,14 @@ pub struct ModelOptions {
     pub shrink_runs: usize,
     /// Of the first program. Each of the others has the next number.
     pub seed: u64,
+    /// What no program uses.
+    pub without: Vec<Feature>,
+}
+
+impl ModelOptions {
+    fn program(&self, seed: u64) -> Vec<Step> {
+        generate(seed, self.steps, &self.without)
+    }
 }
 
 /// Runs programs, and reports each one that finds something. The first finding of each kind is shrunk.
@@ -46,7 +54,7 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
     let seeds = stream::iter(0..options.programs).map(|nth| options.seed.wrapping_add(nth));
     let seeds =
         seeds.take_while(|_| ready(options.limit.is_none_or(|limit| began.elapsed() < limit)));
-    let one = async |seed| (seed, run(&generate(seed, options.steps), &cluster).await);
+    let one = async |seed| (seed, run(&options.program(seed), &cluster).await);
     let mut endings = std::pin::pin!(seeds.map(one).buffer_unordered(options.jobs.max(1)));
     let (mut programs, mut steps, mut inconclusive) = (0_u32, 0, 0_u32);
     let (mut found, mut kept) = (Vec::new(), None);
@@ -67,7 +75,7 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
                 ));
             }
             Some(Stop::Finding(finding)) => {
-                let step = generate(seed, options.steps).into_iter().nth(checked);
+                let step = options.program(seed).into_iter().nth(checked);
                 say(format_args!(
                     "seed {seed}: after {checked} steps, at {step:?}: {finding}"
                 ));
@@ -95,7 +103,7 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
             options.steps
         );
         if options.shrink_runs > 0 && rules.insert(finding.rule) {
-            let mut program = generate(seed, options.steps);
+            let mut program = options.program(seed);
             program.truncate(checked + 1);
             for step in shortest(program, &finding, &options, &cluster).await {
                 write!(what, "\n    {step:?}")?;
