@@ -27,7 +27,8 @@ judge() {
 }
 at_most() { awk -v value="$1" -v goal="$2" 'BEGIN { exit !(value + 0 == value && value <= goal) }'; }
 quietly() { "$@" >/dev/null 2>&1; }
-k() { kubectl --namespace "${here:-$namespace}" "$@"; }
+# Collecting garbage is a third of the CPU time of so short a process.
+k() { GOGC=off kubectl --namespace "${here:-$namespace}" "$@"; }
 # within NAMESPACE COMMAND...
 within() { here=$1 "${@:2}"; }
 # refuses WORDS COMMAND...: it fails, and says so.
@@ -60,15 +61,15 @@ skip() {
 # await SECONDS WHAT COMMAND...: until the command succeeds and prints nothing; at last fails, with what it
 # printed.
 await() {
-    local limit=$((SECONDS + $1)) what=$2 left
+    local begun=$SECONDS limit=$((SECONDS + $1)) what=$2 left
     shift 2
     until left=$("$@" 2>/dev/null) && [[ -z $left ]]; do
         if ((SECONDS >= limit)); then
             printf 'timed out waiting until %s; last seen: %s\n' "$what" "${left:-nothing}" >&2
             return 1
         fi
-        # Each look is a process or two, which what is measured has to share its processors with.
-        sleep 0.5
+        # Each look takes a tenth of a second of the processors that the clusters use, so a long wait looks less often.
+        if ((SECONDS - begun < 10)); then sleep 0.5; elif ((SECONDS - begun < 60)); then sleep 1; else sleep 3; fi
     done
 }
 

@@ -4,8 +4,10 @@
 # Scenarios that cannot disturb each other run in lanes, each in a namespace of its own. The first lane of a stage only waits,
 # and always runs beside the others.
 
-# How many other lanes run at a time. One that is under load takes about two cores, and starved nodes lose their majority.
-: "${LANES:=$((($(nproc) + 1) / 2))}"
+# How many other lanes run at a time. One with this many clients of each service takes about a core, and starved nodes lose
+# their majority.
+: "${LANES:=$(nproc)}"
+readonly lane_clients=4
 
 # These leave the operator, the API server and the machines alone.
 readonly sharing_the_operator=(
@@ -54,7 +56,7 @@ run_lanes() {
         names+=("$name")
         echo "=== the lane $name ($SECONDS s): $words"
         # shellcheck disable=SC2086 # they are words
-        LANE=$name KEEP='' e2e/kube/run $words 2>&1 | tee "$logs/$name.log" | sed --unbuffered "s/^/$name | /" &
+        LANE=$name KEEP='' LOAD_CLIENTS=${LOAD_CLIENTS:-$lane_clients} e2e/kube/run $words 2>&1 | tee "$logs/$name.log" | sed --unbuffered "s/^/$name | /" &
         ((at == 1)) || running+=($!)
     done
     wait

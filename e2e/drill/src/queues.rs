@@ -107,6 +107,20 @@ impl QueueLoad {
         clients: usize,
         seed: u64,
     ) -> anyhow::Result<Self> {
+        Self::start_paced(endpoints, queue, clients, seed, Duration::ZERO).await
+    }
+
+    /// The same, with producers that pause for up to `think` after each batch.
+    ///
+    /// # Errors
+    /// If the queue cannot be made.
+    pub async fn start_paced(
+        endpoints: &[String],
+        queue: &str,
+        clients: usize,
+        seed: u64,
+        think: Duration,
+    ) -> anyhow::Result<Self> {
         let nodes = Nodes::new(endpoints, queue)?;
         let mut rng = StdRng::seed_from_u64(seed);
         let request = pb::CreateQueueRequest {
@@ -123,7 +137,8 @@ impl QueueLoad {
         }
         let mut load = Self::without_clients(nodes, rng);
         for _ in 0..clients.div_ceil(2).max(1) {
-            let producer = producer::Producer::new(&load.nodes, &load.ledger, &mut load.rng);
+            let mut producer = producer::Producer::new(&load.nodes, &load.ledger, &mut load.rng);
+            producer.think = think;
             load.producers.spawn(producer.run(load.publishing.clone()));
             let consumer =
                 consumer::Consumer::new(&load.nodes, &load.ledger, &load.publishing, &mut load.rng);

@@ -40,6 +40,8 @@ use crate::{
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// How long the same keys of the cache are hot: longer histories take too long to judge.
 const KEYS_LAST: Duration = Duration::from_secs(5);
+/// Producers pause like the clients of locks, or they would take all the cores that several clusters share.
+const THINK: Duration = Duration::from_millis(40);
 /// Whoever breaks the cluster waits for this line.
 const SERVING: &str = "every shard grants";
 
@@ -121,8 +123,8 @@ async fn measure_gaps(options: ForeignOptions, terminate: Signal) -> anyhow::Res
 }
 
 async fn load_queue(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
-    let (endpoints, name) = (&options.endpoints, &options.name);
-    let load = QueueLoad::start(endpoints, name, options.clients, options.seed).await?;
+    let (endpoints, name, seed) = (&options.endpoints, &options.name, options.seed);
+    let load = QueueLoad::start_paced(endpoints, name, options.clients, seed, THINK).await?;
     load.serving().await?;
     last(options.limit, terminate).await;
     load.serving().await?;

@@ -27,6 +27,8 @@ pub(super) struct Producer {
     ledger: Arc<Ledger>,
     rng: StdRng,
     next: u64,
+    /// Longest pause after a batch.
+    pub(super) think: Duration,
 }
 
 impl Producer {
@@ -37,6 +39,7 @@ impl Producer {
             ledger: Arc::clone(ledger),
             rng: StdRng::seed_from_u64(rng.random()),
             next: 1,
+            think: Duration::ZERO,
         }
     }
 
@@ -52,6 +55,9 @@ impl Producer {
             let begun = Instant::now();
             self.send(batch).await?;
             self.ledger.waited(begun.elapsed());
+            if !self.think.is_zero() {
+                sleep(self.rng.random_range(Duration::ZERO..self.think)).await;
+            }
         }
         Ok(())
     }
