@@ -52,7 +52,7 @@ end_load() {
 end_service() {
     local kind=(queue)
     [[ $1 == queue ]] || kind=(cache ns)
-    end_load_in "load-$1" && quietly cli "$loaded_cluster" "${kind[@]}" rm "$loaded_name"
+    end_load_in "load-$1" && cli "$loaded_cluster" "${kind[@]}" rm "$loaded_name"
 }
 # end_load_in POD: ends a load and prints what it found; fails if that is a violation, or nothing.
 end_load_in() {

@@ -20,11 +20,12 @@ readonly sharing_the_operator=(
 )
 # These stop, change or watch the operator, so each lane has its own, with `watchNamespaces`.
 readonly with_own_operators=(
-    'idle'
+    'from_7544b96 stranded'
     'operators keys operator_killed'
     'upgrade_nodes upgrade health gitops'
-    'from_7544b96 stranded'
 )
+# So does this one, and its twenty clusters would starve those of any other lane.
+readonly alone=idle
 # These need all of Kubernetes, or a quiet machine. The first two begin without Lockstep installed.
 readonly first_stage='pages from_d300cc9 install create lock roll_image partition_gaps'
 readonly last_stage='partition zones releases stale_crd foreign_monitor api_server drain machine_back drain_replacing operator_machine machine delete rbac'
@@ -32,13 +33,14 @@ readonly last_stage='partition zones releases stale_crd foreign_monitor api_serv
 run_stages() {
     is_staged=1
     # shellcheck disable=SC2206 # they are words
-    scenarios=($first_stage ${sharing_the_operator[*]} ${with_own_operators[*]} $last_stage)
+    scenarios=($first_stage ${sharing_the_operator[*]} ${with_own_operators[*]} $alone $last_stage)
     # shellcheck disable=SC2086
     run_in_turn $first_stage
     ensure_installed
     run_lanes shared "${sharing_the_operator[@]}"
     scale_operator 0
     OWN_OPERATOR=1 run_lanes own "${with_own_operators[@]}"
+    OWN_OPERATOR=1 run_lanes alone "$alone"
     scale_operator 1
     # shellcheck disable=SC2086
     run_in_turn $last_stage
