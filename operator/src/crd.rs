@@ -71,5 +71,28 @@ pub fn chart_template(crd: &CustomResourceDefinition) -> Result<String, Manifest
     let head = "metadata:\n";
     let kept = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
     // Descriptions may have braces, which Helm would take for its own.
-    Ok(made.replace("{{", "{{`{{`}}").replacen(head, kept, 1))
+    let template = made.replace("{{", "{{`{{`}}").replacen(head, kept, 1);
+    Ok(with_conditional_rules(&template))
+}
+
+/// Leaves the CEL rules out before Kubernetes 1.23, where their field is unknown and Helm refuses the whole CRD.
+fn with_conditional_rules(template: &str) -> String {
+    let mut lines = Vec::new();
+    // The indentation of the list that is being copied.
+    let mut rules = None;
+    for line in template.lines() {
+        let text = line.trim_start();
+        let depth = line.len() - text.len();
+        if rules.is_some_and(|list| depth < list || (depth == list && !text.starts_with("- "))) {
+            lines.push("{{- end }}");
+            rules = None;
+        }
+        if text == "x-kubernetes-validations:" {
+            lines.push(r#"{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}"#);
+            rules = Some(depth);
+        }
+        lines.push(line);
+    }
+    lines.extend(rules.map(|_| "{{- end }}"));
+    lines.join("\n") + "\n"
 }

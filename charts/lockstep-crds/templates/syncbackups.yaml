@@ -48,9 +48,11 @@ spec:
                 required:
                 - name
                 type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: clusterRef is fixed when the backup is created
                   rule: self == oldSelf
+{{- end }}
               deletionPolicy:
                 default: Retain
                 description: |-
@@ -156,11 +158,13 @@ spec:
                     - claimName
                     type: object
                 type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: set either s3 or volume
                   rule: has(self.s3) != has(self.volume)
                 - message: store is fixed when the backup is created
                   rule: self == oldSelf
+{{- end }}
               timeoutSeconds:
                 description: How long the backup may take, in seconds. Default 3,600.
                 format: uint32

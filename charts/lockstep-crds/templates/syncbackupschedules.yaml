@@ -172,9 +172,11 @@ spec:
                     - claimName
                     type: object
                 type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: set either s3 or volume
                   rule: has(self.s3) != has(self.volume)
+{{- end }}
               suspend:
                 default: false
                 description: While `true`, no backup is started or deleted. Default `false`.

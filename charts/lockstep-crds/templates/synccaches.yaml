@@ -96,9 +96,11 @@ spec:
                 required:
                 - name
                 type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: clusterRef is fixed when the cache is created
                   rule: self == oldSelf
+{{- end }}
               defaultTtl:
                 description: "TTL of values that are written without one, such as `1h`: up to a year, `8760h`. Default: for ever."
                 nullable: true

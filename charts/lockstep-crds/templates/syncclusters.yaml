@@ -1129,17 +1129,21 @@ spec:
                                 - claimName
                                 type: object
                             type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                             x-kubernetes-validations:
                             - message: set either s3 or volume
                               rule: has(self.s3) != has(self.volume)
+{{- end }}
                         required:
                         - file
                         - store
                         type: object
                     type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                     x-kubernetes-validations:
                     - message: set either backupRef or source
                       rule: has(self.backupRef) != has(self.source)
+{{- end }}
                 required:
                 - recovery
                 type: object
@@ -1651,11 +1655,13 @@ spec:
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: replicationFactor is fixed when the cluster is created
                   rule: self == oldSelf
                 - message: replicationFactor must be 1, 3 or 5
                   rule: self in [1, 3, 5]
+{{- end }}
               resources:
                 default:
                   requests:
@@ -1755,9 +1761,11 @@ spec:
                 maximum: 1024.0
                 minimum: 1.0
                 type: integer
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: shards are fixed when the cluster is created
                   rule: self == oldSelf
+{{- end }}
               state:
                 default: Running
                 description: |-
@@ -1809,11 +1817,13 @@ spec:
                     nullable: true
                     type: string
                 type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: storageClassName is fixed when the cluster is created
                   rule: >-
                     has(self.storageClassName) == has(oldSelf.storageClassName) &&
                     (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
+{{- end }}
               tls:
                 description: "Certificates for nodes and clients. Default: as the cluster was created; a new one has TLS."
                 nullable: true
@@ -2042,9 +2052,11 @@ spec:
                     type: boolean
                 type: object
             type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
             x-kubernetes-validations:
             - message: "nodes must be at least replicationFactor; a cluster of one node needs replicationFactor: 1"
               rule: self.nodes >= self.replicationFactor
+{{- end }}
           status:
             default:
               observedGeneration: 0

@@ -66,9 +66,11 @@ spec:
                 required:
                 - name
                 type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: clusterRef is fixed when the queue is created
                   rule: self == oldSelf
+{{- end }}
               deadLetter:
                 default: {}
                 description: What becomes of messages that nobody can handle.
@@ -163,9 +165,11 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: partitions are fixed when the queue is created
                   rule: self == oldSelf
+{{- end }}
               paused:
                 default: false
                 description: Messages are taken, and none is delivered. Default `false`.

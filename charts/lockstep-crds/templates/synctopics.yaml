@@ -62,9 +62,11 @@ spec:
                 required:
                 - name
                 type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: clusterRef is fixed when the topic is created
                   rule: self == oldSelf
+{{- end }}
               deletionPolicy:
                 default: Retain
                 description: |-

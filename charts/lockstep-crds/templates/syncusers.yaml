@@ -74,9 +74,11 @@ spec:
                     - serviceAccount
                     type: string
                 type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: authentication is fixed when the user is created
                   rule: self == oldSelf
+{{- end }}
               clusterRef:
                 description: The cluster that the user calls. Cannot be changed later.
                 properties:
@@ -96,9 +98,11 @@ spec:
                 required:
                 - name
                 type: object
+{{- if semverCompare ">=1.23.0-0" .Capabilities.KubeVersion.Version }}
                 x-kubernetes-validations:
                 - message: clusterRef is fixed when the user is created
                   rule: self == oldSelf
+{{- end }}
               deletionPolicy:
                 default: Retain
                 description: |-

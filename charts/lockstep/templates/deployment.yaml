@@ -64,6 +64,7 @@ spec:
           ports:
             - name: http
               containerPort: 7403
+              protocol: TCP
           livenessProbe:
             httpGet:
               path: /healthz

@@ -10,5 +10,6 @@ spec:
   ports:
     - name: http
       port: 7403
+      protocol: TCP
       targetPort: http
 {{- end }}
