@@ -81,7 +81,7 @@ scenario_protocols() {
     apply SyncUser app "{$of,"'"permissions":[{"service":"cache","verbs":["use"]},{"service":"queue","verbs":["use"]}]}'
     apply SyncCache redis-0 "{$of,"'"oneShard":true}'
     apply SyncQueue invoices "{$of}"
-    apply SyncTopic sales "{$of,"'"subscriptions":[{"queueName":"invoices"}]}'
+    apply SyncTopic sales "{$of,"'"deletionPolicy":"Delete","subscriptions":[{"queueName":"invoices"}]}'
     becomes syncuser/app AsWanted
     becomes synccache/redis-0 AsWanted
     becomes synctopic/sales AsWanted
@@ -99,7 +99,9 @@ scenario_protocols() {
             --header 'Content-Type: application/x-amz-json-1.0' --data "{\"QueueUrl\":\"$sqs/000000000000/invoices\",\"WaitTimeSeconds\":10}")
     check 'protocols: the NetworkPolicy admits both ports' test "$(k get networkpolicy open --output json |
         jq '[.spec.ingress[].ports[]?.port | select(IN(6379, 9324, "redis", "sqs"))] | length')" = 2
-    k delete synccluster/open syncuser/app synccache/redis-0 synctopic/sales syncqueue/invoices --timeout 60s >/dev/null
+    k delete synctopic/sales --timeout 60s >/dev/null
+    check 'protocols: the topic goes with its SyncTopic' refuses 'there is no topic' cli open topic describe sales
+    k delete synccluster/open syncuser/app synccache/redis-0 syncqueue/invoices --timeout 60s >/dev/null
 }
 
 # new_keys SECRET
