@@ -1635,7 +1635,7 @@ spec:
                 default: 5m
                 description: |-
                   How long a machine may be away (its Node object gone, unreachable or not ready) before its node is
-                  declared lost and rebuilt on an empty volume, such as `30s`, `5m` (default) or `1h30m`. `0`: never.
+                  declared lost and rebuilt on an empty volume, such as `30s`, `5m` (default) or `1h30m`. `"0"`: never.
                   The time counts from when the running operator first noticed. A node is replaced only if every shard
                   keeps a majority without it.
                 pattern: ^(0|([0-9]{1,6}(s|m|h))+)$

@@ -201,8 +201,7 @@ async fn control(
         .for_each(|result| {
             // What a reconcile says is known already.
             if let Err(controller::Error::QueueError(error)) = &result {
-                tracing::warn!(%error, "a watch failed, and is begun anew");
-                health.watch_failed(error.to_string());
+                health.watch_ended(error);
             }
             if let Err(controller::Error::ObjectNotFound(gone)) = &result {
                 let namespace = gone.namespace.as_deref().unwrap_or_default();

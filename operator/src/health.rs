@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use kube::runtime::watcher;
 use parking_lot::Mutex;
 
 /// So long a failed watch counts: one that goes on failing fails again within half a minute, which is the longest
@@ -19,6 +20,21 @@ pub struct Health {
 }
 
 impl Health {
+    /// Logs a watch's error, and counts it unless the API server only asks for a pause, as it does while it fills its
+    /// cache for a new CRD.
+    pub fn watch_ended(&self, error: &watcher::Error) {
+        tracing::warn!(%error, "a watch failed, and is begun anew");
+        let is_throttled = matches!(
+            error,
+            watcher::Error::InitialListFailed(kube::Error::Api(status))
+            | watcher::Error::WatchStartFailed(kube::Error::Api(status))
+            | watcher::Error::WatchError(status) if status.code == 429
+        );
+        if !is_throttled {
+            self.watch_failed(error.to_string());
+        }
+    }
+
     /// A watch has failed, and is begun anew.
     pub fn watch_failed(&self, why: String) {
         *self.failed.lock() = Some((Instant::now(), why));
@@ -39,6 +55,23 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn answer(code: u16) -> kube::Error {
+        kube::Error::Api(Box::new(kube::core::Status {
+            code,
+            message: "not now".to_owned(),
+            ..kube::core::Status::default()
+        }))
+    }
+
+    #[test]
+    fn a_throttled_watch_does_not_count() {
+        let health = Health::default();
+        health.watch_ended(&watcher::Error::InitialListFailed(answer(429)));
+        assert_eq!(health.unready(), None);
+        health.watch_ended(&watcher::Error::InitialListFailed(answer(403)));
+        assert!(health.unready().is_some());
+    }
 
     #[test]
     fn a_failed_watch_counts_for_some_time() {

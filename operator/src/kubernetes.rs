@@ -18,6 +18,15 @@ pub fn client(mut config: Config) -> kube::Result<Client> {
     Client::try_from(config)
 }
 
+/// An error for conditions and events. kube would add the API server's whole answer in Rust's debug format.
+#[must_use]
+pub fn describe(error: &kube::Error) -> String {
+    if let kube::Error::Api(status) = error {
+        return status.message.clone();
+    }
+    error.to_string()
+}
+
 /// Decides about the proxy as kubectl does. kube compares `NO_PROXY` with the proxy's address instead of the server's.
 #[must_use]
 pub fn with_proxy_of_environment(mut config: Config) -> Config {

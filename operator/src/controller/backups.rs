@@ -88,8 +88,7 @@ async fn drive(
         )
         .for_each(|result| {
             if let Err(controller::Error::QueueError(error)) = &result {
-                tracing::warn!(%error, "a watch failed, and is begun anew");
-                health.watch_failed(error.to_string());
+                health.watch_ended(error);
             }
             async {}
         })

@@ -119,7 +119,7 @@ pub trait External:
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
     /// The API server did not do as asked.
-    #[error("Kubernetes refused to {what}: {source}")]
+    #[error("Kubernetes refused to {what}: {}", crate::kubernetes::describe(.source))]
     Kubernetes {
         /// What was asked for.
         what: &'static str,

@@ -209,7 +209,7 @@ pub struct SyncClusterSpec {
     #[serde(default)]
     pub state: DesiredState,
     /// How long a machine may be away (its Node object gone, unreachable or not ready) before its node is
-    /// declared lost and rebuilt on an empty volume, such as `30s`, `5m` (default) or `1h30m`. `0`: never.
+    /// declared lost and rebuilt on an empty volume, such as `30s`, `5m` (default) or `1h30m`. `"0"`: never.
     /// The time counts from when the running operator first noticed. A node is replaced only if every shard
     /// keeps a majority without it.
     #[serde(default = "default::replace_lost_nodes_after")]

@@ -30,7 +30,7 @@ pub(crate) enum FindError {
     Several { namespace: String, names: String },
     #[error("no pod of {cluster} is ready: look at `kubectl describe synccluster {cluster}`")]
     NoReadyPod { cluster: String },
-    #[error("cannot list {what}: {source}")]
+    #[error("cannot list {what}: {}", lockstep_operator::kubernetes::describe(.source))]
     Refused {
         what: &'static str,
         source: Box<kube::Error>,

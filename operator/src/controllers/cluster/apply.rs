@@ -55,7 +55,7 @@ const VOLUME_MANAGER: &str = "lockstep-operator-volumes";
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
     /// The API server, or what it asks, refuses it.
-    #[error("cannot apply the {what}: {source}")]
+    #[error("cannot apply the {what}: {}", crate::kubernetes::describe(.source))]
     Refused {
         /// What was refused.
         what: &'static str,
@@ -73,13 +73,21 @@ pub enum ApplyError {
         name: String,
     },
     /// There is nobody who could issue certificates, so those that there are stay.
-    #[error("certificates cannot be made or renewed: {0}")]
+    #[error("{consequence}{0}", consequence = consequence(.0))]
     Uncertified(#[from] CertificateError),
     /// The administrator's token is not the given one.
     #[error(
         "spec.auth.adminSecretName: the token stays as it is until there is a Secret {0} whose entry `token` is `admin.` and 64 hexadecimal digits"
     )]
     Tokenless(String),
+}
+
+/// A CA that ends soon still issues.
+const fn consequence(error: &CertificateError) -> &'static str {
+    if matches!(error, CertificateError::CaEnds { .. }) {
+        return "";
+    }
+    "certificates cannot be made or renewed: "
 }
 
 /// By what cause the API server refuses to make anything in a namespace that is being deleted.

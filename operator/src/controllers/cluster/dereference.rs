@@ -83,7 +83,7 @@ pub struct Dereferenced {
 #[derive(Debug, thiserror::Error)]
 pub enum DereferenceError {
     /// The API server did not answer as it should.
-    #[error("cannot read {what}: {source}")]
+    #[error("cannot read {what}: {}", crate::kubernetes::describe(.source))]
     Unreadable {
         /// What was asked for.
         what: &'static str,

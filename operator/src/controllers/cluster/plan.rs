@@ -357,19 +357,22 @@ impl Situation<'_> {
             .iter()
             .filter(|shard| !self.members.has_majority(shard));
         let shards: Vec<u32> = lost.map(|shard| shard.id).collect();
-        if shards.is_empty() {
-            return None;
-        }
-        let named = |is_reachable: bool| {
+        let first = *shards.first()?;
+        let named = |is_reachable: bool| -> Vec<String> {
             let members = self.members.nodes.values();
             members
                 .filter(|member| member.is_reachable == is_reachable)
                 .map(|member| member.name.clone())
                 .collect()
         };
+        let nodes = named(false);
+        // Everybody answers, so the shard's voters are not known yet, as at the first start.
+        if nodes.is_empty() {
+            return Some(Step::Wait(Waiting::CatchingUp(first)));
+        }
         Some(Step::Refuse(Refusal::QuorumLost {
             shards,
-            nodes: named(false),
+            nodes,
             left: named(true),
         }))
     }

@@ -442,7 +442,7 @@ fn degraded(
         .map(|member| member.name.as_str())
         .collect();
     if !away.is_empty() {
-        let message = format!("{} do not answer", away.join(", "));
+        let message = format!("no answer from {}", away.join(", "));
         return Verdict {
             kind,
             status: Truth::True,

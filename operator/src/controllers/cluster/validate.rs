@@ -151,6 +151,7 @@ pub fn validate(
     checker.raft(spec);
     checker.queue(&spec.queue);
     checker.cache(spec);
+    checker.resources(&spec.resources);
     let storage_bytes = checker.storage(spec);
     checker.service(&spec.service);
     let replace_after = checker.replace_after(spec);

@@ -5,7 +5,6 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    fmt::Display,
     sync::Arc,
     time::Instant,
 };
@@ -52,7 +51,7 @@ pub async fn run<K: External>(
     let changes = clusters.map(move |event| match event {
         Ok(event) => concerned(&known, &mut defaults, &event),
         Err(error) => {
-            watch_failed(&told, &error);
+            told.watch_ended(&error);
             Vec::new()
         }
     });
@@ -64,7 +63,7 @@ pub async fn run<K: External>(
         .for_each(|result| {
             // What a reconcile says is known already.
             if let Err(controller::Error::QueueError(error)) = &result {
-                watch_failed(&health, error);
+                health.watch_ended(error);
             }
             if let Err(controller::Error::ObjectNotFound(gone)) = &result {
                 context.succeeded(gone);
@@ -72,11 +71,6 @@ pub async fn run<K: External>(
             async {}
         })
         .await;
-}
-
-fn watch_failed(health: &Health, error: &impl Display) {
-    tracing::warn!(%error, "a watch failed, and is begun anew");
-    health.watch_failed(error.to_string());
 }
 
 /// Objects that a change of their cluster concerns: those that are not as wanted yet, and may be now; and all, if it has

@@ -31,7 +31,7 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 pub enum ActionError {
     /// The API server refuses.
-    #[error("Kubernetes refused to {what}: {source}")]
+    #[error("Kubernetes refused to {what}: {}", crate::kubernetes::describe(.source))]
     Refused {
         /// What was asked for.
         what: &'static str,

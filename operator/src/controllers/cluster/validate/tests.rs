@@ -49,6 +49,24 @@ fn each_bad_field_is_named() {
 }
 
 #[test]
+fn a_resource_that_is_no_quantity_is_named() {
+    let good = serde_json::json!({"cpu": "0.5", "memory": "1.1Gi", "example.com/disks": 0});
+    let of = |requests, limits| {
+        let resources = serde_json::json!({"requests": requests, "limits": limits});
+        fields(serde_json::json!({"resources": resources}), None)
+    };
+    assert!(of(&good, &good).is_empty());
+    let (negative, typo) = (
+        serde_json::json!({"cpu": -1}),
+        serde_json::json!({"memory": "1GB"}),
+    );
+    assert_eq!(
+        of(&negative, &typo),
+        ["spec.resources.requests", "spec.resources.limits"]
+    );
+}
+
+#[test]
 fn what_is_for_ever_cannot_change() {
     let founded = Founded {
         shards: Some(8),

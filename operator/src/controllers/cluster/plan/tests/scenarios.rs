@@ -267,6 +267,15 @@ fn a_lost_machine_is_waited_for_as_long_as_the_user_says() {
 }
 
 #[test]
+fn a_shard_with_unknown_voters_is_waited_for() {
+    let mut observed = World::running(3).observe();
+    let shard = &mut observed.members.as_mut().unwrap().shards[1];
+    shard.replicas.clear();
+    let waits = Step::Wait(Waiting::CatchingUp(shard.id));
+    assert_eq!(plan(&World::running(3).desired, &observed).step, waits);
+}
+
+#[test]
 fn a_shard_without_a_majority_is_left_to_people() {
     let mut observed = World::running(3).observe();
     let members = observed.members.as_mut().unwrap();
