@@ -83,9 +83,13 @@ pub async fn tend(
                 storage.allow_trimming();
             }
             let replicas = router.replicas().len();
-            replica
-                .keeper
-                .look(&replica.raft, &replica.machine, &storage.space(), replicas);
+            replica.keeper.look(
+                &replica.raft,
+                &replica.machine,
+                &storage.space(),
+                &replica.memory,
+                replicas,
+            );
         }
         if lead.is_over(leads) {
             tracing::info!(shard = %replica.shard, "lost leadership");
