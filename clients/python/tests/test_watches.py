@@ -12,6 +12,8 @@ from lockstep.events import Began, Change, Current, Interrupted, OtherCluster, P
 from lockstep.locks.progress import Progress
 
 LIMIT = 60
+# Less than a session's TTL, after which it would end anyway.
+RESIGNATION = 5
 
 
 def told(progress: Progress, revision: int, kind: str, *revisions: int, cluster: str = "a") -> list[Any]:
@@ -71,4 +73,7 @@ async def test_a_candidate_outlives_its_session(client: aio.Client, name: str) -
         await client.close_session((await client.get_lock(name)).holders[0].session, at_once=True)
         await first.wait_lost()
         assert (await candidate.lead("here")).token > first.token
-    assert await client.leader(name) is None
+    # The session's home ends it, and the election's shard hears of that a moment later.
+    async with asyncio.timeout(RESIGNATION):
+        while await client.leader(name) is not None:
+            await asyncio.sleep(0.01)
