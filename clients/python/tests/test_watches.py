@@ -76,4 +76,4 @@ async def test_a_candidate_outlives_its_session(client: aio.Client, name: str) -
     # The session's home ends it, and the election's shard hears of that a moment later.
     async with asyncio.timeout(RESIGNATION):
         while await client.leader(name) is not None:
-            await asyncio.sleep(0.01)
+            pass
