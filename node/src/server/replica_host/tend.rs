@@ -79,17 +79,7 @@ pub async fn tend(
             follow_tables(&replica, directory);
         }
         if wake == Wake::Tick {
-            if directory.version() >= ClusterVersion::V3 {
-                storage.allow_trimming();
-            }
-            let replicas = router.replicas().len();
-            replica.keeper.look(
-                &replica.raft,
-                &replica.machine,
-                &storage.space(),
-                &replica.memory,
-                replicas,
-            );
+            keep_log(&replica, &router, &storage);
         }
         if lead.is_over(leads) {
             tracing::info!(shard = %replica.shard, "lost leadership");
@@ -108,6 +98,21 @@ pub async fn tend(
             (Lead::Leads(_) | Lead::Follows, None) => Lead::Follows,
         };
     }
+}
+
+/// Has the log snapshotted and purged, as far as that is due.
+fn keep_log(replica: &Replica, router: &Router, storage: &Storage) {
+    if router.directory().version() >= ClusterVersion::V3 {
+        storage.allow_trimming();
+    }
+    let replicas = router.replicas().len();
+    replica.keeper.look(
+        &replica.raft,
+        &replica.machine,
+        &storage.space(),
+        &replica.memory,
+        replicas,
+    );
 }
 
 /// What a leader has to do when it wakes.
