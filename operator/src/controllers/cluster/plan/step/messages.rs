@@ -109,7 +109,7 @@ impl fmt::Display for Refusal {
             ),
             Self::PodStuck { ordinal, why } => write!(
                 out,
-                "pod {ordinal} does not start: {why}. Correct the spec, or undo the change; to correct a field that is fixed, create the cluster again"
+                "pod {ordinal} does not start: {why}. Correct the spec, or undo the change"
             ),
             Self::PodNotCreated { ordinal, why } => write!(
                 out,
