@@ -13,9 +13,12 @@ pub(crate) mod name_error;
 mod primitives;
 mod reader;
 pub mod sections;
+mod sink;
 
 use name_error::NameError;
 pub use reader::Reader;
+pub use sink::Sink;
+pub(crate) use sink::{Discard, Summed};
 
 /// The version of every top-level encoding, and its first byte. Raise it when a layout changes, and
 /// keep the decoders of all older versions.
@@ -97,7 +100,7 @@ pub enum DecodeError {
 /// Something that has an encoding.
 pub trait Encode {
     /// Appends the encoding.
-    fn encode_into(&self, out: &mut Vec<u8>);
+    fn encode_into(&self, out: &mut dyn Sink);
 }
 
 /// Something that can be read from its encoding.
@@ -136,7 +139,7 @@ pub fn decode_versioned<T: Decode>(bytes: &[u8]) -> Result<T, DecodeError> {
 macro_rules! fields {
     ($name:ident $(<$parameter:ident>)? { $($field:ident),* }) => {
         impl$(<$parameter: Encode>)? Encode for $name$(<$parameter>)? {
-            fn encode_into(&self, out: &mut Vec<u8>) {
+            fn encode_into(&self, out: &mut dyn $crate::codec::Sink) {
                 let Self { $($field),* } = self;
                 $($field.encode_into(out);)*
             }
@@ -158,7 +161,7 @@ macro_rules! tagged {
         $($tag:literal => $variant:ident $({ $($field:ident),* })? $(($inner:ident))?,)*
     }) => {
         impl Encode for $name {
-            fn encode_into(&self, out: &mut Vec<u8>) {
+            fn encode_into(&self, out: &mut dyn $crate::codec::Sink) {
                 match self {
                     $(Self::$variant $({ $($field),* })? $(($inner))? => {
                         out.push($tag);
@@ -231,7 +234,7 @@ pub fn check_count(
 }
 
 /// Appends a varint.
-pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+pub fn put_varint(out: &mut dyn Sink, mut value: u64) {
     while value >= 0x80 {
         // The low seven bits and the continuation bit; the cast keeps exactly these.
         out.push(((value & 0x7f) | 0x80) as u8);
@@ -241,18 +244,18 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Appends a length or count. Lengths in memory always fit 64 bits.
-pub fn put_count(out: &mut Vec<u8>, count: usize) {
+pub fn put_count(out: &mut dyn Sink, count: usize) {
     put_varint(out, count as u64);
 }
 
 /// Appends a text: its length in bytes, and its bytes.
-pub fn put_text(out: &mut Vec<u8>, text: &str) {
+pub fn put_text(out: &mut dyn Sink, text: &str) {
     put_count(out, text.len());
     out.extend_from_slice(text.as_bytes());
 }
 
 /// Appends a tag and fields.
-pub(crate) fn put(out: &mut Vec<u8>, tag: u8, fields: &[&dyn Encode]) {
+pub(crate) fn put(out: &mut dyn Sink, tag: u8, fields: &[&dyn Encode]) {
     out.push(tag);
     for field in fields {
         field.encode_into(out);

@@ -17,7 +17,7 @@ mod view;
 
 use crate::{
     cache::{Memory, memory::Place},
-    codec::{Decode, DecodeError, Encode, Reader, sections},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, sections},
     collections::rows::{Scope, last},
     locks::{Locks, reply::Kernel},
     meta::backup::Progress,
@@ -219,7 +219,7 @@ impl Shard {
 }
 
 impl Encode for Shard {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.encode_link(Scope::All, out);
     }
 }
@@ -241,7 +241,7 @@ impl Shard {
         (point, is_large)
     }
 
-    pub(crate) fn encode_link(&self, scope: Scope, out: &mut Vec<u8>) {
+    pub(crate) fn encode_link(&self, scope: Scope, out: &mut dyn Sink) {
         let Self {
             kernel,
             locks,

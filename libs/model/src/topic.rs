@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, tagged},
     queue::id::QueueName,
     types::{name::Name, page::Page},
 };
@@ -290,7 +290,7 @@ impl Topics {
 }
 
 impl Encode for Filter {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.0.encode_into(out);
     }
 }
@@ -304,7 +304,7 @@ impl Decode for Filter {
 }
 
 impl Encode for Topics {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.0.encode_into(out);
     }
 }

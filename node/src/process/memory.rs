@@ -32,9 +32,9 @@ pub use self::share::Share;
 /// How often it is looked at: little is taken on in that time beside what is left above the mark.
 const LOOK: Duration = Duration::from_millis(100);
 /// Above this share of what there is, nothing is taken on that grows, in percent. The rest is for snapshots,
-/// which are encoded in memory, and for what is under way.
+/// which are received in memory, and for what is under way.
 const HIGH: u64 = 75;
-/// For so many looks in a row. A snapshot of a full cache passes the mark for a moment, and must stop no lock.
+/// For so many looks in a row. A received snapshot of a full cache passes the mark for a moment, and must stop no lock.
 const HIGH_LOOKS: u64 = 20;
 /// Above this share nothing is taken on from the first look, in percent.
 const CRITICAL: u64 = 85;

@@ -23,7 +23,7 @@ pub trait Stored: fmt::Debug + Send + Sync {
 /// An encoded [`lockstep_model::Machine`].
 #[derive(Debug)]
 pub enum SnapshotContent {
-    /// In memory: it was just made, or has just come.
+    /// In memory: it has just come.
     Held(Bytes),
     /// On disk: to be sent.
     Stored(Box<dyn Stored>),

@@ -26,7 +26,6 @@ use parking_lot::{Mutex, RwLock};
 
 use super::Group;
 use crate::{
-    process::memory::Memory,
     raft::log_floor::LogFloor,
     storage::{Level, LogUse, SnapshotUse, Space, migration::first_entries},
 };
@@ -177,15 +176,7 @@ impl LogKeeper {
     }
 
     /// Looks at the log, and asks Raft for what is to be done. `replicas` share what the node's logs may have.
-    /// While `memory` is short, only the bounds call for a snapshot: encoding one takes what is left for locks and queues.
-    pub fn look(
-        &self,
-        raft: &Group,
-        machine: &RwLock<Machine>,
-        space: &Space,
-        memory: &Memory,
-        replicas: usize,
-    ) {
+    pub fn look(&self, raft: &Group, machine: &RwLock<Machine>, space: &Space, replicas: usize) {
         let limits = Limits {
             share: self.share(space, replicas),
             entries: self.snapshot_entries,
@@ -196,7 +187,6 @@ impl LogKeeper {
             seen.dead_bodies = kept.saturating_sub(machine.read().live_bytes());
         }
         seen.excess = self.excess(raft, machine, &seen).unwrap_or_default();
-        seen.excess.snapshot &= !memory.is_short();
         let mut steps = decide(limits, seen);
         if steps.snapshot {
             steps.snapshot = self.may_try(seen.snapshot);

@@ -116,12 +116,14 @@ impl Storage {
         let write = move || -> Result<(), EngineError> {
             let first = entries.first().map_or(0, |entry| entry.log_id.index);
             let table = shared.scratch.join(format!("bodies-{shard}-{first}.sst"));
-            let records = entries.iter().map(|entry| {
-                let key = log_entry::key(shard, entry.log_id.index);
-                (key.to_vec(), log_entry::encode(&key, entry))
+            let written = Engine::write_table(&table, &shared.records.cipher, |put| {
+                entries.iter().try_for_each(|entry| {
+                    let key = log_entry::key(shard, entry.log_id.index);
+                    put(&key, log_entry::encode(&key, entry))
+                })
             });
-            let adopted = Engine::write_table(&table, &shared.records.cipher, records, || {})
-                .and_then(|()| shared.records.engine.adopt_table(Family::Body, &table));
+            let adopted =
+                written.and_then(|()| shared.records.engine.adopt_table(Family::Body, &table));
             match &adopted {
                 Ok(()) => crash::point(Point::SnapshotInstallBodies),
                 Err(_) => {

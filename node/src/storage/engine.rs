@@ -354,27 +354,25 @@ impl Engine {
     }
 }
 
+/// Adds a key and its value to a table file.
+pub(crate) type PutRecord<'a> = &'a mut dyn FnMut(&[u8], Vec<u8>) -> Result<(), EngineError>;
+
 /// Adding files of sorted records, and dropping them again: how snapshots are kept, without passing
 /// through the journal and the memtables that the logs live in.
 impl Engine {
-    /// Makes a table file of records in the order of their keys, and puts it on the device. Calls
-    /// `wrote` after each.
+    /// Makes a table file of the records that `fill` puts in the order of their keys, and puts it on the device.
     ///
     /// # Errors
     /// Where the file cannot be written; it is then of no use.
     pub(crate) fn write_table(
         path: &Path,
         cipher: &Cipher,
-        records: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
-        wrote: impl Fn(),
+        fill: impl FnOnce(PutRecord<'_>) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let options = table_file_options();
         let mut file = SstFileWriter::create(&options);
         file.open(path)?;
-        for (key, value) in records {
-            file.put(&key, cipher.seal(&key, value)?)?;
-            wrote();
-        }
+        fill(&mut |key, value| Ok(file.put(key, cipher.seal(key, value)?)?))?;
         Ok(file.finish()?)
     }
 
@@ -442,8 +440,13 @@ fn database_options() -> Options {
 
 fn family_options(family: Family, log_buffer: usize, cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(cache);
-    table.set_cache_index_and_filter_blocks(true);
+    if family == Family::Snapshot {
+        // Chunks are read once, at a start or to be sent. They would fill the cache on a node that has no room left.
+        table.disable_cache();
+    } else {
+        table.set_block_cache(cache);
+        table.set_cache_index_and_filter_blocks(true);
+    }
     let mut options = table_file_options();
     options.set_block_based_table_factory(&table);
     options.set_target_file_size_base(TABLE_BUFFERS * log_buffer as u64);

@@ -11,9 +11,12 @@
 //! whole. Chunks that no head names are removed when the next snapshot is written, unless they are
 //! being sent.
 
+mod chunks;
+mod worker;
+
 use std::{
-    fs, io,
-    path::{Path, PathBuf},
+    io,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -24,11 +27,12 @@ use bytes::Bytes;
 use lockstep_model::{DecodeError, ShardId};
 use tokio::{sync::Mutex, task::spawn_blocking};
 
+pub(crate) use self::chunks::Content;
+use self::chunks::add_chunks;
 use super::{
     Shared,
     claim::Claim,
     corrupt::RecordId,
-    engine::Engine,
     family::Family,
     log_entry,
     op::Op,
@@ -37,8 +41,8 @@ use super::{
     records::{ReadError, Records, shard_range},
     sending::Sending,
     snapshot_record::{
-        CHUNK_BYTES, Generation, SnapshotHead, chunk_key, decode_chunk, decode_head, encode_chunk,
-        encode_head, generation_key, head_key, parse_chunk_key,
+        Generation, SnapshotHead, chunk_key, decode_chunk, decode_head, encode_head,
+        generation_key, head_key, parse_chunk_key,
     },
     space::Level,
     stored_snapshot::StoredSnapshot,
@@ -135,11 +139,11 @@ impl SnapshotStore {
     pub(crate) async fn save(
         &self,
         meta: SnapshotMeta,
-        bytes: Bytes,
+        content: impl Content,
         origin: Origin,
     ) -> Result<Kept, io::Error> {
         let _alone = self.writing.lock().await;
-        let saved = self.save_alone(meta, bytes, origin).await;
+        let saved = self.save_alone(meta, content, origin).await;
         self.failed.store(saved.is_err(), Ordering::Relaxed);
         saved
     }
@@ -147,21 +151,21 @@ impl SnapshotStore {
     async fn save_alone(
         &self,
         meta: SnapshotMeta,
-        bytes: Bytes,
+        content: impl Content,
         origin: Origin,
     ) -> Result<Kept, io::Error> {
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
-        let stored = spawn_blocking(move || {
+        let stored = worker::run(move || {
             store_chunks(
                 &shared.records,
                 shard,
                 meta,
-                &bytes,
+                &content,
                 &shared.scratch,
                 origin,
             )
         });
-        let Some(head) = stored.await.map_err(io::Error::other)?? else {
+        let Some(head) = stored.await?? else {
             return Ok(Kept::LaterOneExists);
         };
         self.switch(&head, origin).await
@@ -175,11 +179,11 @@ impl SnapshotStore {
         &self,
         after: Option<LogId>,
         meta: SnapshotMeta,
-        link: Bytes,
+        link: impl Content,
     ) -> Result<Kept, io::Error> {
         let _alone = self.writing.lock().await;
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
-        let stored = spawn_blocking(move || {
+        let stored = worker::run(move || {
             let current =
                 current_head(&shared.records, shard)?.filter(|head| head.meta.last_log_id == after);
             current
@@ -195,7 +199,7 @@ impl SnapshotStore {
                 })
                 .transpose()
         });
-        let saved = match stored.await.map_err(io::Error::other)? {
+        let saved = match stored.await? {
             Ok(Some(head)) => self.switch(&head, Origin::Built).await,
             Ok(None) => Ok(Kept::LaterOneExists),
             Err(error) => Err(error.into()),
@@ -382,7 +386,7 @@ pub(crate) fn store_chunks(
     records: &Records,
     shard: ShardId,
     meta: SnapshotMeta,
-    bytes: &Bytes,
+    content: &impl Content,
     scratch: &Path,
     origin: Origin,
 ) -> Result<Option<SnapshotHead>, ReadError> {
@@ -403,48 +407,7 @@ pub(crate) fn store_chunks(
         bytes: 0,
         meta,
     };
-    add_chunks(records, shard, empty, bytes, scratch, origin).map(Some)
-}
-
-/// Stores chunks behind those that a head names, which must be full, and gives the head that names all.
-fn add_chunks(
-    records: &Records,
-    shard: ShardId,
-    head: SnapshotHead,
-    bytes: &Bytes,
-    scratch: &Path,
-    origin: Origin,
-) -> Result<SnapshotHead, ReadError> {
-    let generation = head.generation;
-    let chunks = bytes
-        .chunks(CHUNK_BYTES)
-        .zip(head.chunks..)
-        .map(|(chunk, number)| {
-            let key = chunk_key(shard, generation, number);
-            let value = encode_chunk(&key, chunk);
-            (key, value)
-        });
-    if !bytes.is_empty() {
-        let table = table_path(scratch, shard, generation);
-        let wrote = || crash::point(origin.chunk_written());
-        let adopted = Engine::write_table(&table, &records.cipher, chunks, wrote)
-            .and_then(|()| records.engine.adopt_table(Family::Snapshot, &table));
-        if let Err(error) = adopted {
-            // What there is of it must not take the room that it lacked. It may not be there at all.
-            let _ = fs::remove_file(&table);
-            return Err(error.into());
-        }
-    }
-    let chunks = u32::try_from(bytes.len().div_ceil(CHUNK_BYTES)).unwrap_or(u32::MAX);
-    Ok(SnapshotHead {
-        chunks: head.chunks.saturating_add(chunks),
-        bytes: head.bytes + bytes.len() as u64,
-        ..head
-    })
-}
-
-fn table_path(scratch: &Path, shard: ShardId, generation: Generation) -> PathBuf {
-    scratch.join(format!("snapshot-{shard}-{}.sst", generation.0))
+    add_chunks(records, shard, empty, content, scratch, origin).map(Some)
 }
 
 pub(crate) fn current_head(

@@ -368,3 +368,65 @@ async fn keys_that_fill_the_memory_stop_the_cache_and_no_lock() -> anyhow::Resul
     })
     .await
 }
+
+/// A snapshot is as large as the keys, for which a full node has no room a second time.
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_and_a_restart_of_a_full_cache_leave_memory_to_locks() -> anyhow::Result<()> {
+    const MEMORY_MIB: u32 = 256;
+    const SHARDS: u32 = 4;
+    let options = ClusterOptions {
+        nodes: 1,
+        founders: 1,
+        ..ClusterOptions::new("cache-snapshots")
+    };
+    let options = options
+        .with_shards(SHARDS)
+        .with_env("LOCKSTEP_MEMORY_MIB", MEMORY_MIB)
+        .with_env("LOCKSTEP_SNAPSHOT_ENTRIES", 300);
+    with_cluster(options, LIMIT, async |cluster| {
+        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        client
+            .namespaces()
+            .create("n", &NamespaceSettings::default())
+            .await?;
+        let (cache, long) = (client.cache("n"), |nth: usize| format!("{nth:01000}"));
+        let mut written = 0;
+        while cache
+            .put_many((written..written + 200).map(|nth| (long(nth), "v")))
+            .await
+            .is_ok()
+        {
+            written += 200;
+        }
+        let has_room = async |cluster: &Cluster| {
+            until("locks have memory", SOON, || async {
+                let metrics = cluster
+                    .metrics(0)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                let share = metrics.sum("lockstep_memory_used_bytes") / f64::from(MEMORY_MIB << 20);
+                (share < 0.75)
+                    .then_some(())
+                    .ok_or(format!("{share} is used"))
+            })
+            .await
+        };
+        let builds = "lockstep_snapshot_builds_total";
+        let enough = cluster.metrics(0).await?.sum(builds) + f64::from(2 * SHARDS);
+        let session = client.open_session(SessionOptions::default()).await?;
+        while cluster.metrics(0).await?.sum(builds) < enough {
+            for nth in 0..100 {
+                session.lock(key(nth)).acquire().await?.release().await?;
+            }
+        }
+        has_room(cluster).await?;
+        cluster.kill(0).await?;
+        cluster.restart(0).await?;
+        ensure!(cache.get(long(written - 1)).await?.is_some());
+        has_room(cluster).await?;
+        let session = client.open_session(SessionOptions::default()).await?;
+        session.lock("l").acquire().await?.release().await?;
+        Ok(())
+    })
+    .await
+}

@@ -8,7 +8,7 @@ use super::{
     operation::{Change, Store, Ttl},
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_count, fields, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_count, fields, tagged},
     types::id::Serial,
 };
 
@@ -251,7 +251,7 @@ fields!(Write {
 fields!(Dropped { client, serial });
 
 impl Encode for Answers {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.kept.encode_into(out);
         self.dropped.encode_into(out);
         self.crowded_out.encode_into(out);

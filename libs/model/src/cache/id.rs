@@ -8,7 +8,8 @@ pub use crate::types::name::Name as NamespaceName;
 
 use crate::{
     codec::{
-        Decode, DecodeError, Encode, Reader, check_bounds, fields, put_count, put_varint, tagged,
+        Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put_count, put_varint,
+        tagged,
     },
     types::{
         id::{Millis, NodeId},
@@ -230,7 +231,7 @@ impl fmt::Debug for CacheKey {
 }
 
 impl Encode for CacheKey {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.namespace.encode_into(out);
         put_count(out, self.name.len());
         out.extend_from_slice(&self.name);
@@ -322,7 +323,7 @@ impl AsRef<[u8]> for CacheValue {
 }
 
 impl Encode for CacheValue {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let mark = match self.1 {
             Kind::Bytes => 0,
             Kind::Hash => HASH_MARK,

@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use super::{Decode, DecodeError, Encode, Reader, put_count, put_text, put_varint};
+use super::{Decode, DecodeError, Encode, Reader, Sink, put_count, put_text, put_varint};
 
 /// Most elements for which a list is given room before they were read. What lies beyond grows as it
 /// is read, so that a length field alone cannot claim memory.
 const MAX_PREALLOCATED: usize = 256;
 
 impl Encode for u8 {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.push(*self);
     }
 }
@@ -25,7 +25,7 @@ impl Decode for u8 {
 macro_rules! varint {
     ($($number:ty),*) => {$(
         impl Encode for $number {
-            fn encode_into(&self, out: &mut Vec<u8>) {
+            fn encode_into(&self, out: &mut dyn Sink) {
                 put_varint(out, u64::from(*self));
             }
         }
@@ -41,7 +41,7 @@ varint!(u16, u32, u64);
 
 /// Lengths and counts; in memory they always fit 64 bits.
 impl Encode for usize {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_count(out, *self);
     }
 }
@@ -55,7 +55,7 @@ impl Decode for usize {
 macro_rules! zigzag {
     ($($signed:ty as $unsigned:ty),*) => {$(
         impl Encode for $signed {
-            fn encode_into(&self, out: &mut Vec<u8>) {
+            fn encode_into(&self, out: &mut dyn Sink) {
                 let zigzag = (*self << 1) ^ (*self >> (<$signed>::BITS - 1));
                 zigzag.cast_unsigned().encode_into(out);
             }
@@ -72,7 +72,7 @@ macro_rules! zigzag {
 zigzag!(i32 as u32, i64 as u64);
 
 impl Encode for bool {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.push(u8::from(*self));
     }
 }
@@ -88,7 +88,7 @@ impl Decode for bool {
 }
 
 impl Encode for String {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_text(out, self);
     }
 }
@@ -100,13 +100,13 @@ impl Decode for String {
 }
 
 impl<T: Encode> Encode for &T {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         T::encode_into(self, out);
     }
 }
 
 impl<T: Encode> Encode for [T] {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_count(out, self.len());
         for element in self {
             element.encode_into(out);
@@ -115,7 +115,7 @@ impl<T: Encode> Encode for [T] {
 }
 
 impl<T: Encode> Encode for Vec<T> {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.as_slice().encode_into(out);
     }
 }
@@ -133,7 +133,7 @@ impl<T: Decode> Decode for Vec<T> {
 }
 
 impl<T: Encode> Encode for Option<T> {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             None => out.push(0),
             Some(value) => {
@@ -158,7 +158,7 @@ impl<T: Decode> Decode for Option<T> {
 }
 
 impl<A: Encode, B: Encode> Encode for (A, B) {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.0.encode_into(out);
         self.1.encode_into(out);
     }
@@ -171,7 +171,7 @@ impl<A: Decode, B: Decode> Decode for (A, B) {
 }
 
 impl<K: Encode, V: Encode> Encode for BTreeMap<K, V> {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_count(out, self.len());
         for (key, value) in self {
             key.encode_into(out);

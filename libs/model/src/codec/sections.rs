@@ -3,10 +3,10 @@
 //! Invariant: a section is written only if it holds something, and sections come in ascending order of their tags. So
 //! a state that uses nothing new keeps its old bytes, and equal states have equal bytes. No tag is 0, which is padding.
 
-use super::{Decode, DecodeError, Encode, Reader};
+use super::{Decode, DecodeError, Encode, Reader, Sink};
 
 /// Appends a section, unless its value is the default.
-pub fn encode<T: Encode + Default + PartialEq>(tag: u8, value: &T, out: &mut Vec<u8>) {
+pub fn encode<T: Encode + Default + PartialEq>(tag: u8, value: &T, out: &mut dyn Sink) {
     if *value != T::default() {
         out.push(tag);
         value.encode_into(out);

@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, put_count};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, put_count};
 
 /// How many entries of the delta each change merges into the base. A change adds at most one entry,
 /// so with two or more this finishes; few, so that no change takes much longer than usual.
@@ -262,7 +262,7 @@ impl<'a, K: Ord + Clone, V: Clone> IntoIterator for &'a CowMap<K, V> {
 
 /// As of a [`BTreeMap`].
 impl<K: Encode + Ord + Clone, V: Encode + Clone> Encode for CowMap<K, V> {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_count(out, self.len());
         for (key, value) in self {
             key.encode_into(out);

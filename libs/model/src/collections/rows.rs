@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, put_count},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, put_count},
     collections::cow_map::CowMap,
 };
 
@@ -115,7 +115,7 @@ impl<K: Ord + Clone, V: Clone> Rows<K, V> {
         &'a self,
         scope: Scope,
         stored: impl Fn(&'a V) -> Option<S>,
-        out: &mut Vec<u8>,
+        out: &mut dyn Sink,
     ) where
         K: Encode,
     {

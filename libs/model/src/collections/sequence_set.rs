@@ -10,7 +10,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds, put_count, put_varint};
+use crate::codec::{
+    Decode, DecodeError, Encode, Reader, Sink, check_bounds, put_count, put_varint,
+};
 
 /// Numbers in a chunk.
 const CHUNK: u64 = 1 << 16;
@@ -335,7 +337,7 @@ const RUNS: u8 = 1;
 const BITS: u8 = 2;
 
 impl Encode for SequenceSet {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_count(out, self.chunks.len());
         for (at, chunk) in &self.chunks {
             put_varint(out, *at);
@@ -357,8 +359,9 @@ impl Encode for SequenceSet {
                         }
                     }
                 }
-                let bytes = words.iter().flat_map(|word| word.to_le_bytes());
-                out.extend(bytes);
+                for word in words {
+                    out.extend_from_slice(&word.to_le_bytes());
+                }
             }
         }
     }

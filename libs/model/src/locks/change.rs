@@ -4,7 +4,9 @@
 //! order, numbered without a gap within its shard. Every replica produces the same ones.
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, decode_versioned, encode_versioned, fields},
+    codec::{
+        Decode, DecodeError, Encode, Reader, Sink, decode_versioned, encode_versioned, fields,
+    },
     locks::mode::Mode,
     types::{
         id::{FencingToken, LockName, Owner, Revision, SessionId, Timestamp},
@@ -79,7 +81,7 @@ fields!(Change {
 });
 
 impl Encode for ChangeKind {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.push(match self {
             Self::Present => 1,
             Self::Acquired => 2,

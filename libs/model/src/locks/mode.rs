@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds};
 
 /// Most permits of a semaphore, and most parties of a barrier: as many as may wait for one lock.
 pub const MAX_PERMITS: u32 = 65_536;
@@ -77,7 +77,7 @@ impl fmt::Display for Usage {
 }
 
 impl Encode for Mode {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Shared => out.push(1),
             Self::Exclusive => out.push(2),
@@ -116,7 +116,7 @@ impl Decode for Mode {
 }
 
 impl Encode for Usage {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Lock => out.push(1),
             Self::Semaphore { of } => {

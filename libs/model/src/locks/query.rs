@@ -7,7 +7,9 @@ use super::{
     mode::Mode,
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields, put, tagged},
+    codec::{
+        Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, fields, put, tagged,
+    },
     types::{
         id::{
             FencingToken, LockName, MAX_LOCK_NAME_BYTES, Owner, Party, Revision, SessionId,
@@ -148,7 +150,7 @@ pub struct WaiterView {
 }
 
 impl Encode for LockQuery {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Lock { name } => put(out, 1, &[name]),
             Self::Locks {

@@ -17,7 +17,7 @@ use super::{
     wait::{Acquisition, Goal, WaitingRequest},
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, put_count},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, put_count},
     collections::rows::{Scope, decode_rows, last},
     session::kernel::LAST_COUNT,
     types::id::{FencingToken, LockName, Serial, SessionId, Timestamp},
@@ -38,7 +38,7 @@ impl Locks {
         self.table.hand_marks_to(&mut point.table, goes_on);
     }
 
-    pub(crate) fn encode_into(&self, scope: Scope, out: &mut Vec<u8>) {
+    pub(crate) fn encode_into(&self, scope: Scope, out: &mut dyn Sink) {
         self.last_token.encode_into(out);
         self.last_wait.encode_into(out);
         self.revision.encode_into(out);
@@ -59,7 +59,7 @@ impl Locks {
 struct HoldsOf<'a>(&'a Lock);
 
 impl Encode for HoldsOf<'_> {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         mode_of_first(self.0).encode_into(out);
         put_count(out, self.0.held.iter().count());
         self.0.held.iter().for_each(|hold| hold.encode_into(out));

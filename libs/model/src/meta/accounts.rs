@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 pub use self::change::{AccountChange, AccountRefusal};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, fields},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, fields},
     types::{id::Timestamp, name::Name, rule::Rule},
 };
 
@@ -164,7 +164,7 @@ impl Accounts {
 }
 
 impl Encode for TokenHash {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.extend_from_slice(&self.0);
     }
 }

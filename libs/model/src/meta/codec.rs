@@ -4,7 +4,7 @@
 
 use super::{Founded, Meta};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, put, sections},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put, sections},
     meta::accounts::Accounts,
     types::cluster_version::ClusterVersion,
 };
@@ -17,7 +17,7 @@ const RESTORE_SECTION: u8 = 8;
 const TOPICS_SECTION: u8 = 30;
 
 impl Encode for Meta {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match &self.founded {
             None => out.push(NOT_FOUNDED),
             Some(founded) if founded.version == ClusterVersion::V2 => put(out, FOUNDED, &[founded]),
@@ -45,7 +45,7 @@ impl Decode for Meta {
 }
 
 impl Encode for Founded {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.cluster.encode_into(out);
         self.settings.encode_into(out);
         self.nodes.encode_into(out);

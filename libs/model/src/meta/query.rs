@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     cache::id::NamespaceName,
-    codec::{Decode, DecodeError, Encode, Reader, put},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, put},
     meta::accounts::Accounts,
     queue::id::{QueueId, QueueName},
     topic::Topic,
@@ -150,7 +150,7 @@ impl ClusterView {
 }
 
 impl Encode for MetaQuery {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Cluster => put(out, 1, &[]),
             Self::Queue { name } => put(out, 2, &[name]),
@@ -219,7 +219,7 @@ impl Decode for MetaQuery {
 }
 
 impl Encode for MetaAnswer {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Cluster(Some(view)) if view.version != ClusterVersion::V2 => {
                 put(out, 10, &[&view.version, &Tables(view.clone())]);
@@ -272,7 +272,7 @@ impl Decode for MetaAnswer {
 struct Tables(ClusterView);
 
 impl Encode for Tables {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self(view) = self;
         view.cluster.encode_into(out);
         view.settings.encode_into(out);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use crate::types::ring::{MAX_SHARDS, MIN_SHARDS};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds},
     types::id::{NodeId, ShardId},
 };
 
@@ -193,7 +193,7 @@ fn check_length(what: &'static str, text: &str, min: usize, max: usize) -> Resul
 }
 
 impl Encode for Settings {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.shards.encode_into(out);
         self.replication_factor.encode_into(out);
         self.ring_version.encode_into(out);
@@ -214,7 +214,7 @@ impl Decode for Settings {
 
 impl NodeRecord {
     /// The encoding of all but the id.
-    pub(crate) fn encode_description_into(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode_description_into(&self, out: &mut dyn Sink) {
         self.name.encode_into(out);
         self.client_address.encode_into(out);
         self.peer_address.encode_into(out);
@@ -241,7 +241,7 @@ impl NodeRecord {
 }
 
 impl Encode for NodeRecord {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.node.encode_into(out);
         self.encode_description_into(out);
     }
@@ -257,7 +257,7 @@ impl Decode for NodeRecord {
 }
 
 impl Encode for Lifecycle {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.push(match self {
             Self::Active => 1,
             Self::Draining => 2,
@@ -281,7 +281,7 @@ impl Decode for Lifecycle {
 }
 
 impl Encode for Placement {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.revision.encode_into(out);
         self.shards.encode_into(out);
         self.learners.encode_into(out);

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, ops::Bound};
 
 use super::reply::{MetaRefusal, MetaReply};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds},
     types::{
         name::Name,
         number::LAST_COUNT,
@@ -371,7 +371,7 @@ pub(super) fn check_manager<R: Defined>(record: &R, manager: &str) -> Result<(),
 }
 
 impl<R: Defined> Encode for Register<R> {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.records.encode_into(out);
         self.last.encode_into(out);
         self.revision.encode_into(out);

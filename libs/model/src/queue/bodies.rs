@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::id::Sequence;
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, put_count, put_varint},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put_count, put_varint},
     types::{
         body::BodyRef,
         id::{LogIndex, ShardTime},
@@ -256,7 +256,7 @@ impl Span {
     }
 
     /// Appends it, as the one after `before`.
-    fn put(&self, before: &Self, out: &mut Vec<u8>) {
+    fn put(&self, before: &Self, out: &mut dyn Sink) {
         let gap = self.offset - (before.offset + before.count);
         let is_other = self.index != before.index || self.since != before.since;
         let ordinal = if is_other { 0 } else { before.next_ordinal() };
@@ -351,7 +351,7 @@ impl Lengths {
 }
 
 impl Encode for Bodies {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_count(out, self.blocks().count());
         for (at, block) in self.blocks() {
             put_varint(out, at);

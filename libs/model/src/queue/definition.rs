@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{
     codec::{
-        Decode, DecodeError, Encode, Reader, check_bounds, check_count, fields, put_count, tagged,
+        Decode, DecodeError, Encode, Reader, Sink, check_bounds, check_count, fields, put_count,
+        tagged,
     },
     types::{cluster_version::ClusterVersion, id::Millis},
 };
@@ -199,7 +200,7 @@ tagged!(Overflow, "overflow", {
 });
 
 impl Encode for Definition {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             partitions,
             hosted,

@@ -12,7 +12,7 @@ use super::{
     suspect::{Oldest, Suspect},
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, put_text, sections},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put_text, sections},
     collections::cow_map::CowMap,
 };
 
@@ -51,7 +51,7 @@ impl ErrorText {
 }
 
 impl Encode for ErrorText {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_text(out, &self.0);
     }
 }
@@ -149,7 +149,7 @@ impl Queues {
     }
 
     /// Appends the optional section of a shard's snapshot that holds the failures.
-    pub fn encode_failures(&self, out: &mut Vec<u8>) {
+    pub fn encode_failures(&self, out: &mut dyn Sink) {
         sections::encode(SECTION, &self.failures, out);
     }
 

@@ -8,7 +8,7 @@ use std::{cmp::Ordering, fmt, sync::Arc};
 pub use crate::types::name::Name as QueueName;
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, put_text},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put_text},
     types::{
         number::number,
         ring::{Kind, hash},
@@ -160,7 +160,7 @@ impl PartialOrd for OrderingKey {
 }
 
 impl Encode for OrderingKey {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_text(out, &self.text);
     }
 }
@@ -200,7 +200,7 @@ impl MessageId {
 }
 
 impl Encode for MessageId {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_text(out, &self.0);
     }
 }
@@ -249,7 +249,7 @@ impl MessagePriority {
 }
 
 impl Encode for MessagePriority {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.push(self.0);
     }
 }
@@ -272,7 +272,7 @@ impl Rank {
 }
 
 impl Encode for Rank {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.push(self.0);
     }
 }

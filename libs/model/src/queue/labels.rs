@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds, put_count, put_text};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put_count, put_text};
 
 /// Most labels of a queue: the 50 tags that Amazon SQS allows, and the attributes that are kept beside them.
 pub const MAX_LABELS: usize = 80;
@@ -59,7 +59,7 @@ impl Labels {
 }
 
 impl Encode for Labels {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_count(out, self.0.len());
         for (key, value) in self.iter() {
             put_text(out, key);

@@ -5,7 +5,7 @@
 
 use super::id::{ConsumerEpoch, ConsumerId, DeliveryNumber, OfferNumber};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, fields},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, fields},
     types::id::{Millis, ShardTime},
 };
 
@@ -44,7 +44,7 @@ pub(crate) struct Consumer {
 }
 
 impl Encode for Consumer {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.id.encode_into(out);
         self.next.encode_into(out);
         self.last_offer.encode_into(out);

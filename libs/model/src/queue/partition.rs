@@ -11,7 +11,7 @@ use super::{
     row::State,
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields},
     collections::sequence_set::SequenceSet,
     types::number::LAST_COUNT,
 };
@@ -147,7 +147,7 @@ impl Counts {
 }
 
 impl Encode for Partition {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             last_sequence,
             last_consumer,

@@ -15,7 +15,7 @@ use super::{
     window::Numberer,
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, sections},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, sections},
     types::{id::ShardTime, number::LAST_COUNT},
 };
 
@@ -23,7 +23,7 @@ use crate::{
 const ID_SEQUENCES_SECTION: u8 = 20;
 
 impl Encode for Known {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.revision.encode_into(out);
         self.definition.encode_into(out);
     }
@@ -39,7 +39,7 @@ impl Decode for Known {
 }
 
 impl Encode for Queues {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.definitions.encode_into(out);
         self.gone.encode_into(out);
         self.partitions.encode_into(out);
@@ -99,7 +99,7 @@ impl Queues {
     }
 
     /// Appends the optional section of a shard's snapshot that holds the sequences of remembered ids, in their order.
-    pub fn encode_id_sequences(&self, out: &mut Vec<u8>) {
+    pub fn encode_id_sequences(&self, out: &mut dyn Sink) {
         let all: Vec<_> = self.ids.values().map(|id| id.sequence).collect();
         if all.iter().any(Option::is_some) {
             sections::encode(ID_SEQUENCES_SECTION, &all, out);

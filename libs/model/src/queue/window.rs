@@ -9,7 +9,7 @@
 
 use super::id::{PartitionId, ProducerEpoch, ProducerId, Sequence};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, tagged},
     collections::sequence_set::SequenceSet,
     types::id::{Millis, ShardTime},
 };
@@ -92,7 +92,7 @@ impl Window {
 }
 
 impl Encode for Window {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.id.encode_into(out);
         self.until.encode_into(out);
         self.floor.encode_into(out);
@@ -136,7 +136,7 @@ pub(crate) struct RememberedId {
 }
 
 impl Encode for RememberedId {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.until.encode_into(out);
     }
 }

@@ -1,6 +1,6 @@
 //! Why a session ended.
 
-use crate::codec::{Decode, DecodeError, Encode, Reader};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink};
 
 /// Why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -12,7 +12,7 @@ pub enum EndReason {
 }
 
 impl Encode for EndReason {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.push(match self {
             Self::Closed => 1,
             Self::Expired => 2,

@@ -43,7 +43,7 @@ pub(crate) use requests::Abandoned;
 pub use requests::{MAX_ABANDONED, MAX_IN_FLIGHT, MAX_NOTED};
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds},
     collections::rows::{Rows, Scope, decode_rows},
     session::{SessionCommand, reply::Reply},
     types::id::{Millis, Priority, SessionId, ShardId, ShardTime, Timestamp, TouchNumber},
@@ -276,7 +276,7 @@ impl<R: Stored> Kernel<R> {
         self.sessions.hand_marks_to(&mut point.sessions, goes_on);
     }
 
-    pub(crate) fn encode_into(&self, scope: Scope, out: &mut Vec<u8>) {
+    pub(crate) fn encode_into(&self, scope: Scope, out: &mut dyn Sink) {
         self.id.encode_into(out);
         self.now.encode_into(out);
         self.last_touch.encode_into(out);

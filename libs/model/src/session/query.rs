@@ -4,7 +4,7 @@
 
 use super::Labels;
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, fields, put, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, fields, put, tagged},
     types::{
         id::{Millis, Priority, SessionEpoch, SessionId, ShardId, Timestamp},
         page::{Page, decode_limit},
@@ -62,7 +62,7 @@ pub struct SessionView {
 }
 
 impl Encode for SessionQuery {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Sessions { after, limit } => put(out, 1, &[after, limit]),
             Self::Touched { sessions } => put(out, 2, &[sessions]),

@@ -10,7 +10,7 @@ mod chain;
 
 pub use self::chain::{Chain, Checkpoint, Written};
 use crate::{
-    codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader},
+    codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, Sink, Summed},
     collections::live_bodies::LiveBodies,
     meta::Meta,
     shard::{Shard, machine::Machine},
@@ -97,20 +97,26 @@ impl Machine {
     /// The whole state. Equal for all replicas that applied the same batches.
     #[must_use]
     pub fn snapshot(&self) -> Vec<u8> {
-        let mut out = vec![FORMAT_VERSION];
+        let mut out = Vec::new();
+        self.write_snapshot(&mut out);
+        out
+    }
+
+    fn write_snapshot(&self, out: &mut dyn Sink) {
+        let mut state = Summed::new(out);
+        state.push(FORMAT_VERSION);
         match self {
             Self::Meta(meta) => {
-                out.push(META);
-                meta.encode_into(&mut out);
+                state.push(META);
+                meta.encode_into(&mut state);
             }
             Self::Data(shard) => {
-                out.push(DATA);
-                shard.encode_into(&mut out);
+                state.push(DATA);
+                shard.encode_into(&mut state);
             }
         }
-        let checksum = crc32fast::hash(&out);
+        let checksum = state.finish().finalize();
         out.extend_from_slice(&checksum.to_le_bytes());
-        out
     }
 
     /// The machine of which this is the [`Machine::snapshot`], or the chain of its checkpoints.

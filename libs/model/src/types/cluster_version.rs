@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds};
 
 /// A set of formats, on disk and between nodes. A release that adds to them adds a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -76,7 +76,7 @@ impl fmt::Display for VersionRange {
 }
 
 impl Encode for ClusterVersion {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.0.encode_into(out);
     }
 }

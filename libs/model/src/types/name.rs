@@ -4,7 +4,7 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds, put_text};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put_text};
 
 /// Longest name in bytes: it stands in listings, metrics and names of Kubernetes objects.
 pub const MAX_NAME_BYTES: usize = 255;
@@ -60,7 +60,7 @@ impl fmt::Display for Name {
 }
 
 impl Encode for Name {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_text(out, &self.0);
     }
 }

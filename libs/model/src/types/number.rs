@@ -28,7 +28,7 @@ macro_rules! number {
         }
 
         impl $crate::codec::Encode for $name {
-            fn encode_into(&self, out: &mut Vec<u8>) {
+            fn encode_into(&self, out: &mut dyn $crate::codec::Sink) {
                 self.0.encode_into(out);
             }
         }

@@ -4,7 +4,7 @@
 //! [`MAX_PAGE_BYTES`] bytes; and what follows the last row of a page that is not the last is on the
 //! next one, also where pages of several shards are merged.
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds};
 
 /// Most rows in one answer: bounds the work for one.
 pub const MAX_PAGE: u32 = 1_000;
@@ -89,7 +89,7 @@ fn weight(row: &impl Encode) -> usize {
 }
 
 impl<T: Encode> Encode for Page<T> {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.rows.encode_into(out);
         self.more.encode_into(out);
     }

@@ -5,7 +5,7 @@
 
 use std::fmt::{self, Display};
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, put_text};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, put_text};
 
 /// Longest pattern in bytes: the longest name of a lock, and a `*`.
 pub const MAX_PATTERN_BYTES: usize = 513;
@@ -202,7 +202,7 @@ impl What<'_> {
 }
 
 impl Encode for Rule {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         for word in self.words() {
             put_text(out, word);
         }

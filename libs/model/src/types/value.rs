@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds, put_count};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put_count};
 
 /// Longest value in bytes: an address or a small document. It is kept in memory, in every snapshot
 /// and in the history of changes.
@@ -52,7 +52,7 @@ impl Default for Value {
 }
 
 impl Encode for Value {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_count(out, self.as_bytes().len());
         out.extend_from_slice(self.as_bytes());
     }

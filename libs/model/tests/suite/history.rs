@@ -10,6 +10,7 @@ use lockstep_model::{
     Applied, Batch, Command, Effect, FencingToken, LockAnswer, LockCommand, LockName, LockQuery,
     LockRefusal, LockReply, LogIndex, Machine, Millis, Outcome, Owner, Refusal, Reply, Revision,
     Serial, SessionCommand, SessionId, ShardId, ShardTime, TouchNumber, Value,
+    codec::Encode as _,
     locks::{
         change::{Change, ChangeKind},
         command::{GiveBack, LockSpec},
@@ -20,7 +21,7 @@ use lockstep_model::{
     request::{AckedRanges, RequestId, SerialRange, Wait},
     session::{EndReason, Touch},
     shard::{Counts, Shard},
-    snapshot::{Chain, Point, Written},
+    snapshot::{Chain, Point},
 };
 use proptest::{collection::vec, prelude::*, test_runner::TestCaseResult};
 
@@ -486,13 +487,16 @@ impl Run {
         if snapshot.len().is_multiple_of(4) {
             return Ok(());
         }
-        let (written, chain) = self.plain.checkpoint(2).encode(self.chain, 8);
+        let (written, chain) = self.plain.checkpoint(2).plan(self.chain, 8);
         self.chain = chain;
-        match written {
-            Written::Whole(bytes) => self.disk = bytes,
-            Written::Changes(link) => {
-                prop_assert!(Machine::restore(&link).is_err());
-                self.disk.extend(link);
+        let mut bytes = Vec::new();
+        written.encode_into(&mut bytes);
+        match written.appended_bytes() {
+            None => self.disk = bytes,
+            Some(size) => {
+                prop_assert_eq!(bytes.len(), size);
+                prop_assert!(Machine::restore(&bytes).is_err());
+                self.disk.extend(bytes);
             }
         }
         prop_assert_eq!(Machine::restore(&self.disk).unwrap().snapshot(), snapshot);

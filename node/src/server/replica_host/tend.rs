@@ -106,13 +106,9 @@ fn keep_log(replica: &Replica, router: &Router, storage: &Storage) {
         storage.allow_trimming();
     }
     let replicas = router.replicas().len();
-    replica.keeper.look(
-        &replica.raft,
-        &replica.machine,
-        &storage.space(),
-        &replica.memory,
-        replicas,
-    );
+    replica
+        .keeper
+        .look(&replica.raft, &replica.machine, &storage.space(), replicas);
 }
 
 /// What a leader has to do when it wakes.

@@ -42,7 +42,7 @@ pub(super) struct Written {
 }
 
 /// One that is yet to be written.
-struct Encoded {
+struct Planned {
     meta: SnapshotMeta,
     before: Option<Written>,
     content: snapshot::Written,
@@ -68,19 +68,20 @@ fn none_yet() -> Snapshot {
 
 impl Core {
     /// The machine is locked only until its state is set aside.
-    fn encode(&self) -> Encoded {
+    fn plan(&self) -> Planned {
         let mut machine = self.machine.write();
         let (meta, before) = (self.applied.lock().meta(), self.written.lock().take());
         self.grown.store(0, Ordering::Relaxed);
         let (live_bytes, checkpoint) = (machine.live_bytes(), machine.checkpoint(MIN_ROWS));
         drop(machine);
-        let (content, chain) = checkpoint.encode(before.map(|before| before.chain), CHUNK_BYTES);
-        Encoded {
+        let alive = checkpoint.point.live_bodies();
+        let (content, chain) = checkpoint.plan(before.map(|before| before.chain), CHUNK_BYTES);
+        Planned {
             meta,
             before,
             content,
             chain,
-            alive: checkpoint.point.live_bodies(),
+            alive,
             live_bytes,
         }
     }
@@ -90,50 +91,39 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotContent;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let (core, encoding) = (&self.core, Arc::clone(&self.core));
-        let encoded = spawn_blocking(move || encoding.encode())
+        let (core, planning) = (&self.core, Arc::clone(&self.core));
+        let planned = spawn_blocking(move || planning.plan())
             .await
             .map_err(io::Error::other)?;
-        let Encoded { meta, before, .. } = encoded;
-        let mut last_link = before.and_then(|before| before.last_link);
-        // Raft reads only the description of what is built, and asks for the current snapshot to send one.
-        let mut whole = Bytes::new();
-        let saved = match encoded.content {
-            snapshot::Written::Whole(bytes) => {
-                whole = bytes.into();
-                // The changes may have been too many for a link.
-                last_link = last_link.map(|size| size.saturating_mul(4).min(whole.len() as u64));
-                core.snapshots
-                    .save(meta.clone(), whole.clone(), Origin::Built)
-                    .await
-            }
-            snapshot::Written::Changes(link) => {
-                last_link = Some(link.len() as u64);
-                core.snapshots
-                    .extend(
-                        before.and_then(|before| before.covers),
-                        meta.clone(),
-                        link.into(),
-                    )
-                    .await
-            }
+        let Planned { meta, before, .. } = planned;
+        let appended = planned.content.appended_bytes().map(|size| size as u64);
+        let saved = if appended.is_some() {
+            let after = before.and_then(|before| before.covers);
+            core.snapshots
+                .extend(after, meta.clone(), planned.content)
+                .await
+        } else {
+            core.snapshots
+                .save(meta.clone(), planned.content, Origin::Built)
+                .await
         };
         let counted = &metrics::get().snapshots;
         match saved {
             Ok(Kept::Yes) => {
-                *core.written.lock() = encoded.chain.map(|chain| Written {
+                let size = core.snapshots.usage().bytes();
+                // After a whole one: the changes may have been too many for a link.
+                let guess = before.and_then(|before| before.last_link);
+                let last_link = appended.or(guess.map(|last| last.saturating_mul(4).min(size)));
+                *core.written.lock() = planned.chain.map(|chain| Written {
                     covers: meta.last_log_id,
                     chain,
                     last_link,
                 });
                 counted.built();
-                counted.kept(
-                    core.shard,
-                    usize::try_from(core.snapshots.usage().bytes()).unwrap_or(usize::MAX),
-                );
-                core.snapshots.refers_to(encoded.live_bytes);
+                counted.kept(core.shard, usize::try_from(size).unwrap_or(usize::MAX));
+                core.snapshots.refers_to(planned.live_bytes);
                 let covers = meta.last_log_id.map(|last| last.index);
-                let dead = core.kept.snapshot(core.shard, covers, encoded.alive);
+                let dead = core.kept.snapshot(core.shard, covers, planned.alive);
                 core.snapshots.delete(dead).await?;
             }
             // One that was received meanwhile stays the current one. Raft must purge nothing for this one.
@@ -144,9 +134,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 return Ok(none_yet());
             }
         }
-        Ok(Snapshot {
+        let stored = core.snapshots.current().await?;
+        let stored = stored.filter(|stored| stored.head().meta.last_log_id == meta.last_log_id);
+        Ok(stored.map_or_else(none_yet, |stored| Snapshot {
             meta,
-            snapshot: SnapshotContent::Held(whole),
-        })
+            snapshot: SnapshotContent::Stored(Box::new(stored)),
+        }))
     }
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     cache::id::{CacheKey, Kind, NamespaceId, Term, Version},
-    codec::{Decode, DecodeError, Encode, Reader},
+    codec::{Decode, DecodeError, Encode, Reader, Sink},
     types::{body::BodyRef, id::ShardTime, page::MAX_PAGE_BYTES},
 };
 
@@ -34,7 +34,7 @@ pub struct SavedValue {
 }
 
 impl Encode for SavedValue {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.key.encode_into(out);
         self.version.encode_into(out);
         put_body(out, self.body, self.kind);

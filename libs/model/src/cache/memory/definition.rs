@@ -6,7 +6,7 @@
 use super::{command::MAX_TTL, redis::Redis};
 use crate::{
     cache::id::MAX_VALUE_BYTES,
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, put},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put},
     types::{cluster_version::ClusterVersion, id::Millis},
 };
 
@@ -104,7 +104,7 @@ impl Definition {
 }
 
 impl Encode for WritePolicy {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Back => out.push(1),
             Self::BackLocal(delay) => put(out, 2, &[delay]),
@@ -132,7 +132,7 @@ impl Decode for WritePolicy {
 }
 
 impl Encode for Definition {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             write_policy,
             default_ttl,

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds, put, put_text};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put, put_text};
 
 /// Longest URL, password, prefix, identity or list of authorities in bytes: some certificates.
 pub const MAX_REDIS_TEXT: usize = 16 << 10;
@@ -48,7 +48,7 @@ impl Redis {
     }
 
     /// Writes an optional one. Without an identity, these are the bytes of cluster version 2.
-    pub(super) fn encode_optional(redis: Option<&Self>, out: &mut Vec<u8>) {
+    pub(super) fn encode_optional(redis: Option<&Self>, out: &mut dyn Sink) {
         let Some(Self {
             url,
             password,
@@ -138,7 +138,7 @@ impl fmt::Debug for Password {
 }
 
 impl Encode for Text {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_text(out, &self.0);
     }
 }
@@ -153,7 +153,7 @@ impl Decode for Text {
 }
 
 impl Encode for Password {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.0.encode_into(out);
     }
 }

@@ -9,7 +9,7 @@ use crate::{
         content::Answers,
         id::{CacheKey, Kind, Version},
     },
-    codec::{Decode, DecodeError, Encode, Reader, fields, put},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, fields, put},
     types::{body::BodyRef, id::ShardTime},
 };
 
@@ -124,7 +124,7 @@ impl Index {
 fields!(Remembered { answers, until });
 
 /// Appends where a value is, and its kind. Unless it is a hash, that is the encoding of the option alone.
-pub(super) fn put_body(out: &mut Vec<u8>, body: Option<BodyRef>, kind: Kind) {
+pub(super) fn put_body(out: &mut dyn Sink, body: Option<BodyRef>, kind: Kind) {
     match (body, kind) {
         (None, _) => out.push(0),
         (Some(body), Kind::Bytes) => put(out, 1, &[&body]),
@@ -147,7 +147,7 @@ pub(super) fn take_body(input: &mut Reader<'_>) -> Result<(Option<BodyRef>, Kind
 }
 
 impl Encode for Row {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             version,
             body,

@@ -6,7 +6,7 @@
 use super::{Due, Eviction, Known, Memory, define::AT_ONCE};
 use crate::{
     cache::id::{AgentId, Version},
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields},
     types::number::LAST_COUNT,
 };
 
@@ -16,7 +16,7 @@ fields!(Known {
 });
 
 impl Encode for Memory {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             namespaces,
             gone,

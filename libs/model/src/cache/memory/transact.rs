@@ -15,7 +15,7 @@ use crate::{
         content::Answers,
         id::{CacheKey, Kind, Version},
     },
-    codec::{Decode, DecodeError, Encode, Reader, check_count, fields},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_count, fields},
     types::{
         body::{Body, BodyRef},
         id::ShardTime,
@@ -147,7 +147,7 @@ fields!(KeyWrite {
 });
 
 impl Encode for Transaction {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.0.encode_into(out);
     }
 }

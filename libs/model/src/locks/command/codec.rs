@@ -4,7 +4,7 @@
 
 use super::{GiveBack, LAST_START, LockCommand, LockSpec, MAX_LOCKS_PER_ACQUIRE};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields, put},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, fields, put},
     locks::deadlock::MAX_CYCLE,
     types::id::{FencingToken, LockName},
 };
@@ -24,7 +24,7 @@ mod tag {
 }
 
 impl Encode for LockCommand {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Acquire {
                 request,

@@ -4,7 +4,7 @@
 //! derived state (what waiting acquisitions have taken) is not written.
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields},
     locks::{
         command::LockSpec,
         lock::{Arrival, Hold, MAX_HOLDS},
@@ -23,7 +23,7 @@ fields!(WaitingRequest {
 });
 
 impl Encode for Goal {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Acquire {
                 acquisition,
@@ -87,7 +87,7 @@ fn acquisition(input: &mut Reader<'_>) -> Result<Acquisition, DecodeError> {
 }
 
 impl Encode for Hold {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             session,
             owner,

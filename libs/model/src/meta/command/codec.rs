@@ -4,7 +4,7 @@
 
 use super::MetaCommand;
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, put},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, put},
     meta::{
         record::{MAX_NODES, MAX_VOTERS, NodeRecord},
         register::MAX_MANAGER_BYTES,
@@ -35,7 +35,7 @@ mod tag {
 }
 
 impl Encode for MetaCommand {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Found {
                 cluster,
@@ -107,7 +107,7 @@ impl Encode for MetaCommand {
     }
 }
 
-fn put_found(out: &mut Vec<u8>, version: ClusterVersion, plan: [&dyn Encode; 4]) {
+fn put_found(out: &mut dyn Sink, version: ClusterVersion, plan: [&dyn Encode; 4]) {
     if version == ClusterVersion::V2 {
         put(out, tag::FOUND, &plan);
     } else {

@@ -8,7 +8,9 @@ use super::{
     Settlement, Verdict,
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields, put, tagged},
+    codec::{
+        Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, fields, put, tagged,
+    },
     queue::definition::decode_visibility,
     types::id::Millis,
 };
@@ -42,7 +44,7 @@ mod tag {
 impl Encode for QueueCommand {
     // A table: rustfmt would give every field a line.
     #[rustfmt::skip]
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Set { queue, revision, definition } => put(out, tag::SET, &[queue, revision, definition]),
             Self::Remove { queue } => put(out, tag::REMOVE, &[queue]),
@@ -236,7 +238,7 @@ fields!(MovedMessage {
 });
 
 impl Encode for NewMessage {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             body,
             key,
@@ -281,7 +283,7 @@ fn decode_delay(input: &mut Reader<'_>) -> Result<Millis, DecodeError> {
 }
 
 impl Encode for Verdict {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             from,
             to,
@@ -307,7 +309,7 @@ impl Decode for Verdict {
 }
 
 impl Encode for Settlement {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Ack => out.push(1),
             Self::Nack { delay } => put(out, 2, &[delay]),

@@ -4,12 +4,12 @@ use super::{
     ConsumerView, MessageState, MessageView, PartitionView, QueueAnswer, QueueQuery, QueueView,
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, fields, put, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, fields, put, tagged},
     types::page::decode_limit,
 };
 
 impl Encode for QueueQuery {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Describe { queue } => put(out, 1, &[queue]),
             Self::List { after, limit } => put(out, 2, &[after, limit]),

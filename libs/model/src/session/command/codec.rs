@@ -4,7 +4,7 @@
 
 use super::{MAX_SESSION_TTL, MIN_SESSION_TTL, SessionCommand};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, put},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put},
     session::labels::decode_labels,
     types::id::Millis,
 };
@@ -23,7 +23,7 @@ mod tag {
 }
 
 impl Encode for SessionCommand {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Open {
                 session,

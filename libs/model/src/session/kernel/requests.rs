@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 
 use super::{Stored, acked::Acked};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, fields},
     session::SessionRefusal,
     types::{
         id::{FencingToken, Serial},
@@ -210,7 +210,7 @@ impl<R: Stored> Requests<R> {
 fields!(Answered<R> { fingerprint, reply });
 
 impl<R: Encode> Encode for Requests<R> {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.acked.below.encode_into(out);
         self.acked.ranges().encode_into(out);
         self.pending.encode_into(out);

@@ -5,7 +5,8 @@
 
 use super::{Batch, Command, MAX_COMMANDS_PER_BATCH};
 use crate::codec::{
-    Decode, DecodeError, Encode, Reader, bounded_list, decode_versioned, encode_versioned, tagged,
+    Decode, DecodeError, Encode, Reader, Sink, bounded_list, decode_versioned, encode_versioned,
+    tagged,
 };
 
 impl Batch {
@@ -41,7 +42,7 @@ impl Command {
 }
 
 impl Encode for Batch {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.at.encode_into(out);
         self.wall.encode_into(out);
         self.commands.encode_into(out);

@@ -10,7 +10,7 @@
 
 use super::{CHECKSUM_BYTES, Point};
 use crate::{
-    codec::{DecodeError, FORMAT_VERSION, Reader},
+    codec::{DecodeError, Discard, Encode, FORMAT_VERSION, Reader, Sink, Summed},
     collections::rows::{Scope, last},
     shard::{Shard, machine::Machine},
 };
@@ -30,13 +30,12 @@ pub struct Chain {
     checksum: u32,
 }
 
-/// What a checkpoint writes.
+/// What a checkpoint writes: its encoding.
 #[derive(Debug)]
-pub enum Written {
-    /// Replaces what was written before.
-    Whole(Vec<u8>),
-    /// Is appended to it.
-    Changes(Vec<u8>),
+pub struct Written {
+    point: Point,
+    /// None: a plain snapshot.
+    link: Option<Link>,
 }
 
 /// The state at one moment, and which rows have changed since the checkpoint before.
@@ -69,34 +68,91 @@ impl Checkpoint {
     /// What to write, in links of whole `block`s, and the chain that results. `chain` is that of this machine's previous
     /// checkpoint; none if that was not written.
     #[must_use]
-    pub fn encode(&self, chain: Option<Chain>, block: usize) -> (Written, Option<Chain>) {
-        let (Machine::Data(shard), true) = (&self.point.0, self.is_large) else {
-            return (Written::Whole(self.point.snapshot()), None);
+    pub fn plan(self, chain: Option<Chain>, block: usize) -> (Written, Option<Chain>) {
+        let point = self.point;
+        let (Machine::Data(shard), true) = (&point.0, self.is_large) else {
+            return (Written { point, link: None }, None);
         };
-        if let Some(chain) = chain {
-            let (bytes, checksum) = link(shard, Scope::Changed, chain.checksum, block);
-            if let Some(room) = chain.room.checked_sub(bytes.len()) {
-                return (Written::Changes(bytes), Some(Chain { room, checksum }));
-            }
-        }
-        let (bytes, checksum) = link(shard, Scope::All, 0, block);
-        let room = bytes.len().min(MAX_BYTES.saturating_sub(bytes.len()));
-        (Written::Whole(bytes), Some(Chain { room, checksum }))
+        let changes = chain.and_then(|chain| {
+            let link = Link::measure(shard, Scope::Changed, chain.checksum, block);
+            Some((link, chain.room.checked_sub(link.bytes())?))
+        });
+        let (link, room) = changes.unwrap_or_else(|| {
+            let link = Link::measure(shard, Scope::All, 0, block);
+            (
+                link,
+                link.bytes().min(MAX_BYTES.saturating_sub(link.bytes())),
+            )
+        });
+        let (link, checksum) = (Some(link), link.checksum);
+        (Written { point, link }, Some(Chain { room, checksum }))
     }
 }
 
-fn link(shard: &Shard, scope: Scope, before: u32, block: usize) -> (Vec<u8>, u32) {
-    let mut out = vec![0; HEAD_BYTES];
-    shard.encode_link(scope, &mut out);
-    let length = (out.len() + CHECKSUM_BYTES).next_multiple_of(block.max(1)) - CHECKSUM_BYTES;
-    out.resize(length, 0);
-    let head = [MARK, FORMAT_VERSION]
-        .into_iter()
-        .chain((length as u64).to_le_bytes());
-    out.splice(..HEAD_BYTES, head);
-    let checksum = continued(before, &out);
-    out.extend_from_slice(&checksum.to_le_bytes());
-    (out, checksum)
+impl Written {
+    /// The size of the link of changes that is appended to what was written before. None: it replaces that.
+    #[must_use]
+    pub fn appended_bytes(&self) -> Option<usize> {
+        let changes = self.link.filter(|link| link.scope == Scope::Changed);
+        changes.map(Link::bytes)
+    }
+}
+
+impl Encode for Written {
+    fn encode_into(&self, out: &mut dyn Sink) {
+        let (Machine::Data(shard), Some(link)) = (&self.point.0, self.link) else {
+            return self.point.0.write_snapshot(out);
+        };
+        out.extend_from_slice(&head(link.length));
+        shard.encode_link(link.scope, out);
+        pad(link.padding, out);
+        out.extend_from_slice(&link.checksum.to_le_bytes());
+    }
+}
+
+/// What is known of a link before it is written.
+#[derive(Clone, Copy, Debug)]
+struct Link {
+    scope: Scope,
+    /// Of all before its checksum.
+    length: usize,
+    padding: usize,
+    checksum: u32,
+}
+
+impl Link {
+    /// Encodes it without keeping it: its length comes before its content.
+    fn measure(shard: &Shard, scope: Scope, before: u32, block: usize) -> Self {
+        let mut nowhere = Discard;
+        let mut content = Summed::new(&mut nowhere);
+        shard.encode_link(scope, &mut content);
+        let unpadded = HEAD_BYTES + content.count();
+        let length = (unpadded + CHECKSUM_BYTES).next_multiple_of(block.max(1)) - CHECKSUM_BYTES;
+        let padding = length - unpadded;
+        pad(padding, &mut content);
+        let mut hasher = crc32fast::Hasher::new_with_initial(continued(before, &head(length)));
+        hasher.combine(&content.finish());
+        Self {
+            scope,
+            length,
+            padding,
+            checksum: hasher.finalize(),
+        }
+    }
+
+    const fn bytes(self) -> usize {
+        self.length + CHECKSUM_BYTES
+    }
+}
+
+fn head(length: usize) -> Vec<u8> {
+    [&[MARK, FORMAT_VERSION][..], &(length as u64).to_le_bytes()].concat()
+}
+
+fn pad(count: usize, out: &mut dyn Sink) {
+    const ZEROS: [u8; 256] = [0; 256];
+    (0..count / ZEROS.len()).for_each(|_| out.extend_from_slice(&ZEROS));
+    (0..count % ZEROS.len()).for_each(|_| out.push(0));
 }
 
 fn continued(before: u32, bytes: &[u8]) -> u32 {

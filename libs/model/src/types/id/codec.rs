@@ -6,12 +6,12 @@ use super::{
     ClusterId, FencingToken, LockName, LogIndex, Millis, NodeId, Owner, Party, Priority, Revision,
     Serial, SessionEpoch, SessionId, ShardId, ShardTime, Timestamp, TouchNumber, WaitEpoch,
 };
-use crate::codec::{Decode, DecodeError, Encode, Reader, put_text};
+use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, put_text};
 
 macro_rules! as_inner {
     ($($name:ident),*) => {$(
         impl Encode for $name {
-            fn encode_into(&self, out: &mut Vec<u8>) {
+            fn encode_into(&self, out: &mut dyn Sink) {
                 self.0.encode_into(out);
             }
         }
@@ -40,7 +40,7 @@ as_inner!(
 );
 
 impl Encode for Party {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.session.encode_into(out);
         self.owner.encode_into(out);
     }
@@ -56,7 +56,7 @@ impl Decode for Party {
 }
 
 impl Encode for SessionId {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.extend_from_slice(&self.0.to_le_bytes());
     }
 }
@@ -68,7 +68,7 @@ impl Decode for SessionId {
 }
 
 impl Encode for ClusterId {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         out.extend_from_slice(&self.0);
     }
 }
@@ -80,7 +80,7 @@ impl Decode for ClusterId {
 }
 
 impl Encode for LockName {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_text(out, self.as_str());
     }
 }
@@ -92,7 +92,7 @@ impl Decode for LockName {
 }
 
 impl Encode for Owner {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put_text(out, self.as_str());
     }
 }

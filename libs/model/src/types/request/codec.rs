@@ -4,12 +4,12 @@
 
 use super::{AckedRanges, MAX_RANGES_PER_REQUEST, MAX_WAIT, RequestId, SerialRange, Wait};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, check_bounds, fields},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, fields},
     types::id::{Millis, Serial},
 };
 
 impl Encode for RequestId {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.session.encode_into(out);
         self.serial.encode_into(out);
         self.acked_below.encode_into(out);
@@ -39,7 +39,7 @@ impl Decode for RequestId {
 fields!(SerialRange { from, below });
 
 impl Encode for Wait {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Try => out.push(1),
             Self::AtMost(span) => {

@@ -4,7 +4,7 @@
 
 use lockstep_model::{
     Machine, Serial, SessionId, ShardId, TouchNumber,
-    codec::{Encode, put_count},
+    codec::{Encode, Sink, put_count},
     session::Touch,
     snapshot::CHECKSUM_BYTES,
 };
@@ -20,7 +20,7 @@ pub(in crate::storage::migration) fn frame(kind: u8, content: &[&[u8]]) -> Vec<u
     out
 }
 
-fn put(out: &mut Vec<u8>, fields: &[&dyn Encode]) {
+fn put(out: &mut dyn Sink, fields: &[&dyn Encode]) {
     fields.iter().for_each(|field| field.encode_into(out));
 }
 
@@ -51,7 +51,7 @@ impl State {
         bytes
     }
 
-    fn put_session(&self, session: SessionId, presence: &Presence, out: &mut Vec<u8>) {
+    fn put_session(&self, session: SessionId, presence: &Presence, out: &mut dyn Sink) {
         let touch = Touch {
             home: self.shard,
             number: TouchNumber(0),
@@ -81,7 +81,7 @@ impl State {
 }
 
 impl Encode for Role {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Home(home) => put(out, &[&1_u8, home]),
             Self::Attached(priority, opened) => put(out, &[&2_u8, priority, opened]),
@@ -90,7 +90,7 @@ impl Encode for Role {
 }
 
 impl Encode for Home {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let (checkpoint, revoked) = (None::<u64>, false);
         put(out, &[&self.ttl, &self.epoch, &self.priority, &self.labels]);
         put(out, &[&self.opened, &checkpoint, &revoked, &self.touched]);
@@ -98,20 +98,20 @@ impl Encode for Home {
 }
 
 impl Encode for Lock {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put(out, &[&Some(self.mode), &self.holds]);
     }
 }
 
 impl Encode for Hold {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put(out, &[&self.session, &self.owner, &self.since]);
         put(out, &[&self.granted, &self.permits, &self.value]);
     }
 }
 
 impl Encode for Waiting {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         put(
             out,
             &[&self.deadline, &self.since, &self.since, &self.epoch],

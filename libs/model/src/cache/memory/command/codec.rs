@@ -5,7 +5,7 @@
 use super::{CacheCommand, Load, MAX_TTL, RowWrite, ValueWrite};
 use crate::{
     cache::operation::Ttl,
-    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, put, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put, tagged},
     types::id::Millis,
 };
 
@@ -46,7 +46,7 @@ tagged!(ValueWrite, "change of a value", {
 });
 
 impl Encode for Ttl {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             // The second is resolved before a write is made.
             Self::Unchanged | Self::IfNew(_) => out.push(1),

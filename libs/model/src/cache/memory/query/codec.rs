@@ -11,11 +11,11 @@ use crate::{
             row::{put_body, take_body},
         },
     },
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, fields, put, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, fields, put, tagged},
 };
 
 impl Encode for CacheQuery {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Describe { namespace } => put(out, 1, &[namespace]),
             Self::List { after, limit } => put(out, 2, &[after, limit]),
@@ -95,7 +95,7 @@ fields!(NamespaceView {
 fields!(Usage { keys, bytes });
 
 impl Encode for KeyView {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         self.version.encode_into(out);
         put_body(out, self.body, self.kind);
         self.expires.encode_into(out);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::{Home, Member, Presence, Role};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, bounded_list, fields, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, fields, tagged},
     session::{Labels, kernel::requests::MAX_NOTED},
     types::id::{FencingToken, Serial, ShardId},
 };
@@ -14,7 +14,7 @@ use crate::{
 fields!(Member<R> { role, requests });
 
 impl<R: Encode> Encode for Presence<R> {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         match self {
             Self::Open(member) if member.requests.noted.is_empty() => {
                 out.push(1);
@@ -88,7 +88,7 @@ tagged!(Role, "session role", {
 });
 
 impl Encode for Home {
-    fn encode_into(&self, out: &mut Vec<u8>) {
+    fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             ttl,
             epoch,
