@@ -268,7 +268,7 @@ compose-scale: ## Scale it to N=5 nodes; nodes that leave are emptied first
 	@docker/scale '$(N)'
 
 # Debian's etcd is fetched where there is none; where that fails, Lockstep is measured alone.
-bench-locks: build ## Measure locks beside etcd's, about 8 minutes; figures and picture: e2e/bench/results/ (ARGS)
+bench-locks: build ## Measure locks beside etcd's, about 12 minutes; figures and picture: e2e/bench/results/ (ARGS)
 	@LOCKSTEP_ETCD="$$(e2e/bench/peer etcd '$(PEERS)')" '$(BIN)/bench-locks' $(ARGS)
 
 # Debian's JetStream and RabbitMQ are fetched where there are none, and left out where that fails. A newer

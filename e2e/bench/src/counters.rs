@@ -17,6 +17,8 @@ pub struct Counters {
     pub batches: f64,
     /// Commands in them.
     pub commands: f64,
+    /// Snapshots built, on all replicas.
+    pub snapshots: f64,
 }
 
 impl Counters {
@@ -32,6 +34,7 @@ impl Counters {
             entries: get("lockstep_storage_log_entries")?,
             batches: get("lockstep_batch_commands_count")?,
             commands: get("lockstep_batch_commands_sum")?,
+            snapshots: get("lockstep_snapshot_builds_total")?,
         })
     }
 
@@ -68,6 +71,7 @@ impl Counters {
             entries: f64::NAN,
             batches: f64::NAN,
             commands: f64::NAN,
+            snapshots: f64::NAN,
         })
     }
 
@@ -90,6 +94,7 @@ impl Counters {
             entries: of(self.entries, other.entries),
             batches: of(self.batches, other.batches),
             commands: of(self.commands, other.commands),
+            snapshots: of(self.snapshots, other.snapshots),
         }
     }
 }

@@ -183,6 +183,7 @@ mod tests {
                 entries: 400.0,
                 batches,
                 commands: 200.0,
+                snapshots: 0.0,
             },
         }
     }

@@ -22,8 +22,9 @@ pub trait Reported: Copy + PartialEq {
 pub struct Quantity<M> {
     column: &'static str,
     /// The end of the figure's name.
-    figure: &'static str,
-    unit: &'static str,
+    pub figure: &'static str,
+    /// Of the figure.
+    pub unit: &'static str,
     /// In the table.
     decimals: usize,
     is_compared: bool,

@@ -30,8 +30,11 @@ use lockstep_harness::{
 
 type Book = report::Book<Scenario>;
 
+/// The load of the long run.
+const LONG: Scenario = Scenario::Distinct(256);
+
 /// What was agreed.
-const GOALS: [Agreed; 12] = [
+const GOALS: [Agreed; 15] = [
     agreed("lockstep_1_pair_p50", Goal::at_most(1.5)),
     agreed("lockstep_256_pairs", Goal::at_least(10_000.0)),
     agreed("lockstep_256_pairs_over_etcd", Goal::at_least(7.0)),
@@ -48,6 +51,10 @@ const GOALS: [Agreed; 12] = [
         "lockstep_paced_256_2000_server_cpu_over_peak",
         Goal::at_most(1.0 / 3.0),
     ),
+    agreed("long_lockstep_pairs_over_etcd", Goal::at_least(7.0)),
+    agreed("long_lockstep_pair_p99_over_etcd", Goal::at_most(0.25)),
+    // One on each replica of each data shard, or the run was too short to show what they cost.
+    agreed("long_lockstep_snapshots", Goal::at_least(24.0)),
     // No herd: what a release costs does not depend on how many wait. Messages are exact; processor
     // time is counted in hundredths of a second and disturbed by caches.
     agreed("herd_messages_first_over_last", Goal::exactly(1.0)),
@@ -75,6 +82,10 @@ struct Cli {
     /// alone; 0 leaves that out.
     #[arg(long, default_value_t = 10_000)]
     herd: usize,
+    /// How long distinct:256 runs once more, in seconds, if it is among the scenarios: short rounds meet no
+    /// snapshot. 0 leaves that out.
+    #[arg(long, default_value_t = 120)]
+    long: u64,
     /// Which to measure.
     #[arg(long, value_delimiter = ',', default_value = "etcd,lockstep")]
     peers: Vec<PeerName>,
@@ -143,6 +154,10 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         book.add_figures(&mut figures, &[COMPARISON], &GOALS);
         add_open_loop(&mut figures, &book);
         add_protection(&mut figures, &book);
+    }
+    if cli.long > 0 && plan.scenarios.contains(&LONG) {
+        figures.set("long", cli.long);
+        add_long(&mut figures, &long_run(cli, &plan, etcd.as_ref()).await?);
     }
     if cli.herd > 0 && cli.peers.contains(&PeerName::Lockstep) {
         let parts = herd(cli.herd).await?;
@@ -247,6 +262,43 @@ async fn measure(
         }
     }
     Ok(())
+}
+
+async fn long_run(cli: &Cli, short: &Plan, etcd: Option<&Other>) -> anyhow::Result<Book> {
+    let plan = Plan {
+        scenarios: vec![LONG],
+        span: Span {
+            measured: Duration::from_secs(cli.long),
+            ..short.span
+        },
+        rounds: 1,
+    };
+    say(format_args!("\none run of {} s", cli.long));
+    let mut book = Book::default();
+    measure(cli, &plan, etcd, &mut book).await?;
+    say(quantity::table(&book));
+    Ok(book)
+}
+
+fn add_long(figures: &mut Figures, book: &Book) {
+    let (ours, theirs) = COMPARISON;
+    for runs in book.all() {
+        for quantity in [quantity::PAIRS, quantity::PAIR_P99, quantity::PAIR_P999] {
+            let name = format!("long_{}_{}", runs.peer, quantity.figure);
+            let value = runs.median(quantity.of);
+            report::add(figures, &name, value, quantity.unit, &GOALS);
+            if let Some(other) = book.of(theirs, LONG).filter(|_| runs.peer == ours) {
+                let (name, ratio) = (
+                    format!("{name}_over_{theirs}"),
+                    value / other.median(quantity.of),
+                );
+                report::add(figures, &name, ratio, "ratio", &GOALS);
+            }
+        }
+        let name = format!("long_{}_snapshots", runs.peer);
+        let built = runs.median(|run| run.counters.snapshots);
+        report::add(figures, &name, built, "snapshots", &GOALS);
+    }
 }
 
 /// On a cluster of its own.
