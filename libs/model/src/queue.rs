@@ -169,7 +169,7 @@ impl Queues {
             QueueCommand::CloseProducer { queue, producer } => {
                 Ok(self.close_producer(queue, producer))
             }
-            QueueCommand::InOrder(command) => self.in_order(*command),
+            QueueCommand::InOrder(command, after) => self.in_order(*command, after),
             QueueCommand::Attach { partition, consumer, received } => self.attach(partition, consumer, received),
             QueueCommand::Detach { partition, consumer } => self.detach(partition, consumer),
             QueueCommand::Offer { partition, offers } => {

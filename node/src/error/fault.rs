@@ -468,6 +468,9 @@ impl From<QueueRefusal> for Fault {
             QueueRefusal::TooManyProducers { limit } => full(Reason::TooManyProducers, limit),
             QueueRefusal::TooManyConsumers { limit } => full(Reason::TooManyConsumers, limit),
             QueueRefusal::WindowFull { limit } => full(Reason::TooManyInFlight, limit),
+            QueueRefusal::OutOfOrder { number } => {
+                Self::unavailable(Reason::OutOfOrder, words).with("number", number)
+            }
             QueueRefusal::DedupForgotten { number } => {
                 Self::failed(Reason::DedupForgotten, words).with("number", number)
             }

@@ -111,6 +111,7 @@ reasons! {
     TooManyConsumers = "TOO_MANY_CONSUMERS",
     DedupForgotten = "DEDUP_FORGOTTEN",
     ProducerForgotten = "PRODUCER_FORGOTTEN",
+    OutOfOrder = "OUT_OF_ORDER",
     LeaseLost = "LEASE_LOST",
     NamespaceNotFound = "NAMESPACE_NOT_FOUND",
     NamespaceGone = "NAMESPACE_GONE",

@@ -166,6 +166,8 @@ reasons! {
     DedupForgotten = "DEDUP_FORGOTTEN" => Final,
     /// The partition does not know the producer any more.
     ProducerForgotten = "PRODUCER_FORGOTTEN" => Final,
+    /// The message would have overtaken an earlier one of its producer.
+    OutOfOrder = "OUT_OF_ORDER" => Retry,
     /// The lease of a delivery is over.
     LeaseLost = "LEASE_LOST" => Final,
     /// There is no topic of this name.

@@ -3,8 +3,8 @@
 //! Invariants: a message is stored once, however often it is sent; messages are stored in the order in
 //! which they were given, also if some have to wait for room; what waits is bounded.
 //!
-//! One request is under way at a time, and the next one fills meanwhile: batches grow with the load, and
-//! a lone message waits for nobody.
+//! Small requests and full ones are pipelined. Behind any other, the next one fills until the answer comes: batches grow
+//! with the load, and a lone message waits for nobody.
 
 mod outbox;
 mod sender;

@@ -19,6 +19,7 @@ mod missing_nodes;
 mod namespace_changes;
 mod near_cache;
 mod parts;
+mod pipelining;
 mod protocols;
 mod queues;
 mod redis;

@@ -70,8 +70,10 @@ pub enum QueueCommand {
         producer: ProducerId,
     },
     /// A command that stores messages, none of which may overtake another: once one is refused for want of room, the
-    /// new ones after it are refused alike. Never nested.
-    InOrder(Box<Self>),
+    /// new ones after it are refused alike. With a number, they are also refused unless their producer's message of that
+    /// number is stored or answered: the last of a request that was sent before, without waiting for its answer.
+    /// Never nested.
+    InOrder(Box<Self>, Option<ProducerSequence>),
     /// A consumer comes, for the first time or again: it is sent what it has leased and not received.
     Attach {
         /// The partition.
@@ -241,7 +243,7 @@ impl QueueCommand {
             | Self::PurgeAll { .. }
             | Self::SettleBySequence { .. }
             | Self::CloseProducer { .. }
-            | Self::InOrder(_) => ClusterVersion::V3,
+            | Self::InOrder(..) => ClusterVersion::V3,
         }
     }
 
@@ -249,7 +251,7 @@ impl QueueCommand {
     #[must_use]
     pub const fn grows(&self) -> bool {
         match self {
-            Self::InOrder(command) => command.grows(),
+            Self::InOrder(command, _) => command.grows(),
             Self::Publish { .. } | Self::ReceiveMoved { .. } => true,
             Self::Set { .. }
             | Self::Remove { .. }
@@ -279,7 +281,7 @@ impl QueueCommand {
     #[must_use]
     pub fn repeatable(&self) -> bool {
         match self {
-            Self::InOrder(command) => command.repeatable(),
+            Self::InOrder(command, _) => command.repeatable(),
             Self::Publish { messages, .. } => messages
                 .iter()
                 .all(|message| message.id.is_some() || message.number.is_some()),
@@ -313,7 +315,7 @@ impl QueueCommand {
         /// Of a message, an offer or a verdict.
         const EACH: usize = 24;
         match self {
-            Self::InOrder(command) => command.weight(),
+            Self::InOrder(command, _) => command.weight(),
             Self::Publish { messages, .. } => {
                 let weights = messages.iter().map(|message| {
                     let key = message.key.as_ref().map_or(0, |key| key.as_str().len());
@@ -358,17 +360,17 @@ impl QueueCommand {
 
     /// As [`Self::InOrder`], in a cluster that knows it.
     #[must_use]
-    pub fn in_order(self, version: ClusterVersion) -> Self {
+    pub fn in_order(self, version: ClusterVersion, after: Option<ProducerSequence>) -> Self {
         if version < ClusterVersion::V3 {
             return self;
         }
-        Self::InOrder(Box::new(self))
+        Self::InOrder(Box::new(self), after)
     }
 
     /// The command inside [`Self::InOrder`], or else this one.
     #[must_use]
     pub const fn unwrapped(&self) -> &Self {
-        if let Self::InOrder(command) = self {
+        if let Self::InOrder(command, _) = self {
             return command;
         }
         self
@@ -383,7 +385,7 @@ impl QueueCommand {
             | Self::Remove { .. }
             | Self::OpenProducer { .. }
             | Self::CloseProducer { .. }
-            | Self::InOrder(_)
+            | Self::InOrder(..)
             | Self::Attach { .. }
             | Self::Detach { .. }
             | Self::Offer { .. }

@@ -53,6 +53,7 @@ impl Queues {
                 return Err(QueueRefusal::NoProducer { producer });
             };
             window.raise(answered_below.0);
+            self.order.begin(window);
             self.keep_window(id, of);
         }
         let mut storing = self.storing(id, definition);
@@ -108,7 +109,10 @@ impl Queues {
         }
         let known = |message_id: &MessageId| self.ids.get(&(id, message_id.clone())).copied();
         if let Some(RememberedId { sequence, .. }) = message.id.as_ref().and_then(known) {
-            self.remember_number(id, numbered);
+            // A stored number lets the producer's next request in, ahead of the message that is blocked.
+            if !self.order.is_blocked() {
+                self.remember_number(id, numbered);
+            }
             return Ok(sequence.map_or(Published::Duplicate, Published::DuplicateOf));
         }
         let length = message.body.length;

@@ -163,6 +163,14 @@ pub enum QueueRefusal {
         /// The bound.
         limit: u64,
     },
+    /// The message would overtake an earlier one of its producer.
+    #[error(
+        "the producer's message {number} is not stored, and this one must not overtake it: send it again after that one"
+    )]
+    OutOfOrder {
+        /// Of the earlier one.
+        number: ProducerSequence,
+    },
     /// Too many message ids are remembered.
     #[error(
         "{limit} message ids are remembered in this shard, the maximum: try again later, or shorten the windows"

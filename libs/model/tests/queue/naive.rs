@@ -213,7 +213,7 @@ impl Naive {
                 }
                 Ok(QueueReply::Done)
             }
-            QueueCommand::InOrder(_) => panic!("histories have none: see the rules"),
+            QueueCommand::InOrder(..) => panic!("histories have none: see the rules"),
             QueueCommand::OpenProducer {
                 partition,
                 producer,

@@ -9,9 +9,9 @@ use lockstep_model::{
         QueueAnswer, QueueCommand, QueueEffect, QueueQuery, QueueRefusal, QueueReply, Queues,
         command::{MAX_EXPIRED, NewMessage, Numbering, Offer, Received, Settlement, Verdict},
         id::{
-            ConsumerEpoch, ConsumerId, DeliveryNumber, MessagePriority, OfferNumber, OrderingKey,
-            PartitionId, PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence, QueueId,
-            Sequence,
+            ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MessagePriority, OfferNumber,
+            OrderingKey, PartitionId, PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence,
+            QueueId, Sequence,
         },
     },
 };
@@ -179,11 +179,14 @@ fn in_order(lengths: &[u32]) -> QueueCommand {
         },
         ..keyed("k")
     });
-    QueueCommand::InOrder(Box::new(QueueCommand::Publish {
-        partition: HERE,
-        producer: None,
-        messages: messages.collect(),
-    }))
+    QueueCommand::InOrder(
+        Box::new(QueueCommand::Publish {
+            partition: HERE,
+            producer: None,
+            messages: messages.collect(),
+        }),
+        None,
+    )
 }
 
 #[test]
@@ -208,6 +211,88 @@ fn no_message_overtakes_one_that_waits_for_room() {
     );
 }
 
+/// A request of a producer that is opened, which has no answers yet: numbers, with ids unless empty.
+fn pipelined(
+    world: &mut World,
+    after: Option<u64>,
+    answered_below: u64,
+    messages: &[(u64, &str)],
+) -> Vec<Published> {
+    let (partition, producer) = (HERE, ProducerId(7));
+    let opened = world.reply(QueueCommand::OpenProducer {
+        partition,
+        producer,
+    });
+    let QueueReply::Producer { producer } = opened else {
+        panic!("{opened:?}")
+    };
+    let messages = messages.iter().map(|&(number, id)| NewMessage {
+        number: Some(ProducerSequence(number)),
+        id: MessageId::new(id).ok(),
+        ..plain()
+    });
+    let publish = QueueCommand::Publish {
+        partition,
+        producer: Some(Numbering {
+            producer,
+            answered_below: ProducerSequence(answered_below),
+        }),
+        messages: messages.collect(),
+    };
+    match world.reply(QueueCommand::InOrder(
+        Box::new(publish),
+        after.map(ProducerSequence),
+    )) {
+        QueueReply::Published(all) => all,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn behind(number: u64) -> Published {
+    let number = ProducerSequence(number);
+    Published::Refused(QueueRefusal::OutOfOrder { number })
+}
+
+#[test]
+fn a_pipelined_request_is_stored_only_after_the_one_before() {
+    let world = &mut World::new(definition());
+    let stored = |sequence| Published::Stored(Sequence(sequence));
+    assert_eq!(
+        pipelined(world, Some(1), 1, &[(2, ""), (3, "")]),
+        [behind(1), behind(1)]
+    );
+    assert_eq!(pipelined(world, None, 1, &[(1, "")]), [stored(1)]);
+    assert_eq!(pipelined(world, Some(3), 1, &[(4, "")]), [behind(3)]);
+    assert_eq!(
+        pipelined(world, Some(1), 1, &[(2, ""), (3, "")]),
+        [stored(2), stored(3)]
+    );
+    // 4 is answered, whatever became of it.
+    assert_eq!(pipelined(world, Some(4), 5, &[(5, "")]), [stored(4)]);
+    assert_eq!(
+        pipelined(world, Some(4), 5, &[(5, "")]),
+        [Published::Duplicate]
+    );
+}
+
+#[test]
+fn a_duplicate_behind_a_refused_message_lets_no_request_overtake_that() {
+    let world = &mut World::new(Definition {
+        max_length: 1,
+        ..definition()
+    });
+    let full = Published::Refused(QueueRefusal::TooManyMessages { limit: 1 });
+    assert_eq!(
+        pipelined(world, None, 1, &[(1, "id")]),
+        [Published::Stored(Sequence(1))]
+    );
+    assert_eq!(
+        pipelined(world, None, 2, &[(2, ""), (3, "id")]),
+        [full, Published::Duplicate]
+    );
+    assert_eq!(pipelined(world, Some(3), 2, &[(4, "")]), [behind(3)]);
+}
+
 #[test]
 fn a_command_in_order_is_read_back_and_never_nested() {
     let read = |command: &QueueCommand| {
@@ -217,8 +302,13 @@ fn a_command_in_order_is_read_back_and_never_nested() {
     };
     let command = in_order(&[3, 5]);
     assert_eq!(read(&command).as_ref(), Some(&command));
+    let after = QueueCommand::InOrder(
+        Box::new(command.unwrapped().clone()),
+        Some(ProducerSequence(9)),
+    );
+    assert_eq!(read(&after).as_ref(), Some(&after));
     assert_eq!(command.bodies().count(), 2);
-    assert_eq!(read(&QueueCommand::InOrder(Box::new(command))), None);
+    assert_eq!(read(&QueueCommand::InOrder(Box::new(command), None)), None);
 }
 
 #[test]

@@ -519,11 +519,19 @@ pub struct PublishStreamRequest {
     pub request_id: u64,
     #[prost(message, optional, tag = "2")]
     pub publish: ::core::option::Option<PublishRequest>,
+    /// To pipeline requests and keep their order: the number of the last message of the stream's previous request, which
+    /// may have no answer yet. A message that would overtake one of the earlier requests is refused with OUT_OF_ORDER.
+    /// Send refused messages again, without `follows`, once all requests are answered. Only after `can_pipeline`.
+    #[prost(uint64, tag = "3")]
+    pub follows: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishStreamResponse {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
+    /// Requests of this stream may have `follows`. Needs cluster version 3.
+    #[prost(bool, tag = "4")]
+    pub can_pipeline: bool,
     #[prost(oneof = "publish_stream_response::Outcome", tags = "2, 3")]
     pub outcome: ::core::option::Option<publish_stream_response::Outcome>,
 }

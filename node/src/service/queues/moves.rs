@@ -213,7 +213,7 @@ async fn deliver(
         if moves.is_empty() {
             continue;
         }
-        let command = command.in_order(router.directory().version());
+        let command = command.in_order(router.directory().version(), None);
         let mut reply = router
             .store(shard, command.clone().into(), bodies.clone())
             .await?;

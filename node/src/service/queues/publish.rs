@@ -4,6 +4,8 @@
 //! a message comes when a majority has it on disk.
 
 mod fan_out;
+mod pipeline;
+mod results;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -17,7 +19,7 @@ use lockstep_model::{
     queue::{
         Published,
         command::{MAX_MESSAGES, NewMessage, Numbering},
-        id::{PartitionId, PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence, QueueId},
+        id::{PartitionId, PartitionNumber, ProducerEpoch, ProducerId, ProducerSequence},
         route::{partition_of_id, partition_of_producer},
     },
 };
@@ -28,6 +30,11 @@ use opentelemetry::{
 };
 use parking_lot::Mutex;
 
+pub use self::pipeline::{Pipeline, Place};
+use self::{
+    pipeline::LastNumbers,
+    results::{Results, refused, told},
+};
 use super::{
     content, convert,
     definitions::{Definitions, Queue, is_gone, look_up},
@@ -109,9 +116,31 @@ impl Incoming {
 
 /// Who numbers messages.
 #[derive(Clone, Copy)]
-struct Producer {
+struct Producer<'a> {
     id: ProducerId,
     answered_below: ProducerSequence,
+    /// Of the request in its stream.
+    place: Option<Place<'a>>,
+}
+
+impl Producer<'_> {
+    /// The messages that these must not overtake.
+    fn sent_before(
+        self,
+        queue: &Queue,
+        groups: &BTreeMap<PartitionNumber, Vec<Incoming>>,
+    ) -> Result<LastNumbers, QueueRefusal> {
+        let Some(place) = self.place else {
+            return Ok(LastNumbers::new());
+        };
+        let last = groups.iter().filter_map(|(partition, group)| {
+            Some((
+                *partition,
+                group.iter().rev().find_map(|one| one.message.number)?,
+            ))
+        });
+        place.take((queue.record.queue, self.id), last.collect())
+    }
 }
 
 impl Publisher {
@@ -125,10 +154,25 @@ impl Publisher {
         queues: &Definitions,
         request: pb::PublishRequest,
     ) -> Result<pb::PublishResponse, Fault> {
+        self.publish_at(router, queues, request, None).await
+    }
+
+    /// As [`Self::publish`], of a request that may have a place in a stream.
+    ///
+    /// # Errors
+    /// As [`Self::publish`].
+    pub async fn publish_at(
+        &self,
+        router: &Router,
+        queues: &Definitions,
+        request: pb::PublishRequest,
+        place: Option<Place<'_>>,
+    ) -> Result<pb::PublishResponse, Fault> {
         let name = convert::name("queue", &request.queue)?;
         let producer = (request.producer_id != 0).then_some(Producer {
             id: ProducerId(request.producer_id),
             answered_below: ProducerSequence(request.answered_below),
+            place,
         });
         check(&request)?;
         let mut results = Results::new(request.messages.len());
@@ -192,7 +236,7 @@ impl Publisher {
         &self,
         router: &Router,
         queue: &Queue,
-        producer: Option<Producer>,
+        producer: Option<Producer<'_>>,
         mut messages: Vec<Incoming>,
         results: &mut Results,
     ) -> Option<(Vec<Incoming>, Fault)> {
@@ -210,9 +254,17 @@ impl Publisher {
             results.tell(one, refused(queue.record.queue, refusal));
             false
         });
-        let groups = self.groups(router, queue, producer, messages).into_iter();
-        let storing = groups.map(|(partition, group)| async move {
-            let stored = self.store(router, queue, partition, producer, &group).await;
+        let groups = self.groups(router, queue, producer, messages);
+        let before = &producer.map(|producer| producer.sent_before(queue, &groups));
+        let storing = groups.into_iter().map(|(partition, group)| async move {
+            let after = match before {
+                None => None,
+                Some(Ok(before)) => before.get(&partition).copied(),
+                Some(Err(refusal)) => return (partition, group, Err(refusal.clone().into())),
+            };
+            let stored = self
+                .store(router, queue, partition, producer, after, &group)
+                .await;
             (partition, group, stored)
         });
         let mut turned_away: Option<(Vec<Incoming>, Fault)> = None;
@@ -238,7 +290,7 @@ impl Publisher {
         &self,
         router: &Router,
         queue: &Queue,
-        producer: Option<Producer>,
+        producer: Option<Producer<'_>>,
         messages: Vec<Incoming>,
     ) -> BTreeMap<PartitionNumber, Vec<Incoming>> {
         let partitions = queue.record.definition.partitions;
@@ -280,7 +332,8 @@ impl Publisher {
         router: &Router,
         queue: &Queue,
         partition: PartitionNumber,
-        producer: Option<Producer>,
+        producer: Option<Producer<'_>>,
+        after: Option<ProducerSequence>,
         group: &[Incoming],
     ) -> Result<Vec<Published>, Fault> {
         let id = PartitionId {
@@ -300,7 +353,7 @@ impl Publisher {
                 producer: numbering,
                 messages: group.iter().map(|one| one.message.clone()).collect(),
             };
-            let command = command.in_order(router.directory().version());
+            let command = command.in_order(router.directory().version(), after);
             let bodies = group.iter().map(|one| one.body.clone()).collect();
             let stored = router.store(shard, command.into(), bodies);
             let reply = stored.await?;
@@ -332,7 +385,7 @@ impl Publisher {
         router: &Router,
         queue: &Queue,
         partition: PartitionId,
-        producer: Producer,
+        producer: Producer<'_>,
     ) -> Result<Numbering, Fault> {
         let key = (partition, producer.id);
         let known = self.producers.lock().get(&key).copied();
@@ -362,53 +415,11 @@ impl Publisher {
     }
 }
 
-/// What became of each message of a request.
-struct Results {
-    of_each: Vec<pb::PublishResult>,
-    /// How many have failed with their partitions, and why the last did.
-    failed: usize,
-    fault: Option<Fault>,
-}
-
-impl Results {
-    fn new(count: usize) -> Self {
-        Self {
-            of_each: vec![pb::PublishResult::default(); count],
-            failed: 0,
-            fault: None,
-        }
-    }
-
-    fn tell(&mut self, of: &Incoming, result: pb::publish_result::Result) {
-        if let Some(told) = self.of_each.get_mut(of.place) {
-            told.result = Some(result);
-        }
-    }
-
-    /// These messages were refused together.
-    fn refuse(&mut self, queue: QueueId, all: &[Incoming], fault: &Fault) {
-        self.failed += all.len();
-        self.fault = Some(fault.clone());
-        let failure = pb::publish_result::Result::Failure(failure(fault.clone()));
-        for one in all {
-            metrics::get().queues.refused(queue, fault.reason.as_str());
-            self.tell(one, failure.clone());
-        }
-    }
-
-    /// A fault, if no partition has taken anything.
-    fn into_response(self) -> Result<pb::PublishResponse, Fault> {
-        match self.fault {
-            Some(fault) if self.failed == self.of_each.len() => Err(fault),
-            Some(_) | None => Ok(pb::PublishResponse {
-                results: self.of_each,
-            }),
-        }
-    }
-}
-
 /// What the machine is told of each message, and its body.
-fn read(messages: Vec<pb::Message>, producer: Option<Producer>) -> Result<Vec<Incoming>, Fault> {
+fn read(
+    messages: Vec<pb::Message>,
+    producer: Option<Producer<'_>>,
+) -> Result<Vec<Incoming>, Fault> {
     let messages = messages.into_iter().enumerate();
     let messages = messages.map(|(place, mut message)| {
         let length = u32::try_from(message.data.len()).unwrap_or(u32::MAX);
@@ -447,32 +458,6 @@ fn check(request: &pb::PublishRequest) -> Result<(), Fault> {
         }
     }
     Ok(())
-}
-
-fn told(
-    queue: QueueId,
-    partition: PartitionNumber,
-    published: Published,
-) -> pb::publish_result::Result {
-    use pb::publish_result::Result as Told;
-    match published {
-        Published::Stored(sequence) => Told::Stored(pb::Stored {
-            partition: partition.0,
-            sequence: sequence.0,
-        }),
-        Published::Duplicate => Told::Duplicate(pb::Duplicate::default()),
-        Published::DuplicateOf(sequence) => Told::Duplicate(pb::Duplicate {
-            partition: partition.0,
-            sequence: sequence.0,
-        }),
-        Published::Refused(refusal) => refused(queue, refusal),
-    }
-}
-
-fn refused(queue: QueueId, refusal: QueueRefusal) -> pb::publish_result::Result {
-    let fault = Fault::from(refusal);
-    metrics::get().queues.refused(queue, fault.reason.as_str());
-    pb::publish_result::Result::Failure(failure(fault))
 }
 
 /// A fault inside an answer about several things.

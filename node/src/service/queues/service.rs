@@ -2,6 +2,8 @@
 //!
 //! Invariant: a request is checked as a whole before any part of it takes effect.
 
+mod publish_stream;
+
 use std::sync::Arc;
 
 use futures::future::join_all;
@@ -20,6 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
+use self::publish_stream::publish_all;
 use super::{
     census, convert,
     dead_letters::{self, Action, Tally},
@@ -27,16 +30,16 @@ use super::{
     deletion, listing,
     locate::locate,
     peek::{Peek, merged},
-    publish::{Publisher, failure},
+    publish::Publisher,
     receipt::is_any_later,
     receive::{MAX_WAIT, Receivers},
     settle::settle,
     stream,
 };
 use crate::{
-    auth::{Access, Call, Verb},
+    auth::Call,
     cluster::router::{Router, unexpected},
-    error::{fault::Fault, reason::Reason},
+    error::fault::Fault,
     process::config::QueueDefaults,
     service::{
         context::EntryPoint,
@@ -524,59 +527,4 @@ impl QueueServer {
 
 fn age(part: &PartitionView, now: ShardTime) -> Millis {
     part.oldest.map_or(Millis(0), |since| now.since(since))
-}
-
-/// Serves a publish stream to its end: requests are carried out side by side, and answered as they are done.
-async fn publish_all(
-    server: QueueServer,
-    router: Arc<Router>,
-    access: Access,
-    mut requests: Streaming<pb::PublishStreamRequest>,
-    answers: mpsc::Sender<Result<pb::PublishStreamResponse, Status>>,
-) {
-    use futures::{StreamExt as _, stream::FuturesUnordered};
-    use pb::publish_stream_response::Outcome;
-    let mut under_way = FuturesUnordered::new();
-    let (mut open, mut unreadable) = (true, None);
-    while open || !under_way.is_empty() {
-        tokio::select! {
-            request = requests.message(), if open && under_way.len() < MAX_PUBLISHING => {
-                let Ok(Some(request)) = request else {
-                    unreadable = request.err().and_then(|status| Fault::undecodable(status.message()));
-                    open = false;
-                    continue;
-                };
-                let (server, router) = (&server, &router);
-                let publish = request.publish.unwrap_or_default();
-                let allowed = access.may(Verb::Use, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
-                under_way.push(async move {
-                    let published = match allowed {
-                        Ok(_charge) => server.publisher.publish(router, &server.queues, publish).await,
-                        Err(fault) => Err(fault),
-                    };
-                    let outcome = match published {
-                        Ok(published) => Outcome::Published(published),
-                        Err(fault) => Outcome::Failure(failure(fault)),
-                    };
-                    pb::PublishStreamResponse {
-                        request_id: request.request_id,
-                        outcome: Some(outcome),
-                    }
-                });
-            }
-            Some(answer) = under_way.next() => {
-                if answers.send(Ok(answer)).await.is_err() {
-                    return;
-                }
-            }
-            () = server.stop.cancelled() => {
-                let fault = Fault::unavailable(Reason::ShuttingDown, "this node is stopping: go on at another");
-                let _ = answers.send(Err(fault.into())).await;
-                return;
-            }
-        }
-    }
-    if let Some(fault) = unreadable {
-        let _ = answers.send(Err(fault.into())).await;
-    }
 }

@@ -270,6 +270,7 @@ impl Node {
                     let answer = PublishStreamResponse {
                         request_id,
                         outcome,
+                        can_pipeline: false,
                     };
                     let _full_or_gone = outbound.try_send(Ok(answer));
                 }

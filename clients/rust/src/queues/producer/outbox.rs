@@ -4,30 +4,24 @@
 //! once; the cluster is told that numbers are answered only once they are; messages are sent in their
 //! order, those that have to be sent again first.
 
+mod requests;
+
 use std::{
     collections::{HashMap, VecDeque},
     time::Duration,
 };
 
-use lockstep_proto::queue::v1::{
-    Message, PublishRequest, PublishResult, publish_result::Result as Answer,
-};
+use lockstep_proto::queue::v1::{Message, PublishResult, publish_result::Result as Answer};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+pub(super) use self::requests::MAX_UNDER_WAY;
+use self::requests::UnderWay;
 use super::{PUBLISH_LIMIT, Published};
 use crate::{
     error::{Reason, ServerError},
     lease_time::LeaseTime,
     queues::error::PublishError,
 };
-
-/// Most messages of a request that the cluster takes.
-const MAX_MESSAGES: usize = 4_096;
-/// Most bytes of a request's messages: what the cluster takes. A message that is larger by its headers
-/// goes alone.
-const MAX_BYTES: usize = 1 << 20;
-/// What a message takes in a request beside its own bytes: a tag and a length.
-const FRAMING: usize = 8;
 
 /// A message to be sent.
 pub(super) struct Submission {
@@ -89,8 +83,10 @@ pub(super) struct Outbox {
     next_ordinal: u64,
     /// By ordinal.
     pending: VecDeque<Pending>,
-    /// How many, from the first, are in the request that has no answer yet.
-    under_way: usize,
+    /// The requests without an answer, the oldest first. Their messages come after the `held` ones.
+    under_way: VecDeque<UnderWay>,
+    /// How many messages, from the first, are to be sent again once no request is under way.
+    held: usize,
     closed: bool,
     /// True if a request may still be on its way to the cluster, although its messages are answered by now.
     has_stray: bool,
@@ -103,7 +99,8 @@ impl Outbox {
             next_number: 1,
             next_ordinal: 0,
             pending: VecDeque::new(),
-            under_way: 0,
+            under_way: VecDeque::new(),
+            held: 0,
             closed: false,
             has_stray: false,
         }
@@ -158,45 +155,7 @@ impl Outbox {
         Some(first.submission.started + PUBLISH_LIMIT)
     }
 
-    /// The next request: from the first message on, as many as it takes. None if there is none.
-    pub(super) fn request(&mut self, queue: &str) -> Option<PublishRequest> {
-        let next = Number {
-            producer: self.producer,
-            number: self.next_number,
-        };
-        // Numbers ascend, so the first message has the lowest that is not answered.
-        let first = self.pending.front()?.number.unwrap_or(next);
-        let mut messages = Vec::new();
-        let mut bytes = 0;
-        for pending in &mut self.pending {
-            let number = pending.number.unwrap_or(Number {
-                producer: self.producer,
-                number: self.next_number,
-            });
-            bytes += pending.submission.bytes + FRAMING;
-            let full = messages.len() == MAX_MESSAGES || bytes > MAX_BYTES;
-            if number.producer != first.producer || (full && !messages.is_empty()) {
-                break;
-            }
-            if pending.number.is_none() {
-                pending.number = Some(number);
-                self.next_number += 1;
-            }
-            messages.push(Message {
-                number: number.number,
-                ..pending.submission.message.clone()
-            });
-        }
-        self.under_way = messages.len();
-        Some(PublishRequest {
-            queue: queue.to_owned(),
-            messages,
-            producer_id: first.producer,
-            answered_below: first.number,
-        })
-    }
-
-    /// The request under way was answered, message by message. How long to wait before the next one, if
+    /// The oldest request under way was answered, message by message. How long to wait before the next one, if
     /// some have to be sent again. `spare` is a new random id, in case that one is needed.
     pub(super) fn answered(
         &mut self,
@@ -204,7 +163,7 @@ impl Outbox {
         now: LeaseTime,
         spare: u64,
     ) -> Option<Duration> {
-        if results.len() != self.under_way {
+        if results.len() != self.oldest_count() {
             self.unanswered("the node answered for another number of messages");
             return Some(Duration::ZERO);
         }
@@ -225,34 +184,37 @@ impl Outbox {
         self.conclude(judgements, now, spare)
     }
 
-    /// The request under way was refused as a whole; otherwise as [`Self::answered`].
+    /// The oldest request under way was refused as a whole; otherwise as [`Self::answered`].
     pub(super) fn refused(
         &mut self,
         error: &ServerError,
         now: LeaseTime,
         spare: u64,
     ) -> Option<Duration> {
-        let judgements = (0..self.under_way).map(|_| judge(error.clone()));
+        let judgements = (0..self.oldest_count()).map(|_| judge(error.clone()));
         let judgements: Vec<_> = judgements.collect();
         self.conclude(judgements, now, spare)
     }
 
-    /// The request under way may have been carried out, but will not be answered.
+    /// The oldest request under way may have been carried out, but will not be answered.
     pub(super) fn unanswered(&mut self, words: &str) {
         self.has_stray = true;
-        let under_way = std::mem::take(&mut self.under_way);
-        for pending in self.pending.iter_mut().take(under_way) {
-            pending.in_doubt = true;
-            pending.last = Some(Trouble::Silence(words.to_owned()));
-        }
+        self.hold(words, true);
     }
 
     /// No node could be asked: the request under way was not sent.
     pub(super) fn unsent(&mut self, words: &str) {
-        let under_way = std::mem::take(&mut self.under_way);
-        for pending in self.pending.iter_mut().take(under_way) {
+        self.hold(words, false);
+    }
+
+    /// All messages of the oldest request have to be sent again.
+    fn hold(&mut self, words: &str, in_doubt: bool) {
+        let count = self.oldest_count();
+        for pending in self.pending.iter_mut().skip(self.held).take(count) {
+            pending.in_doubt |= in_doubt;
             pending.last = Some(Trouble::Silence(words.to_owned()));
         }
+        self.end_oldest(count);
     }
 
     /// Gives up the messages that were tried for too long, and the later ones of their keys: stored, those would be
@@ -282,22 +244,18 @@ impl Outbox {
         }
     }
 
-    /// `judgements` are those of the messages under way, in their order.
+    /// `judgements` are those of the oldest request's messages, in their order.
     fn conclude(
         &mut self,
         judgements: Vec<Judgement>,
         now: LeaseTime,
         spare: u64,
     ) -> Option<Duration> {
-        self.under_way = 0;
-        let rest = self.pending.split_off(judgements.len());
+        let mut again = Vec::new();
         let mut pause = None;
         let mut needs_id = false;
-        for (mut pending, judgement) in std::mem::replace(&mut self.pending, rest)
-            .into_iter()
-            .zip(judgements)
-            .rev()
-        {
+        let held: Vec<_> = self.pending.drain(..self.held).collect();
+        for (mut pending, judgement) in self.pending.drain(..judgements.len()).zip(judgements) {
             let error = match judgement {
                 // A refusal of the caller says nothing about an earlier try.
                 Judgement::Done(Err(PublishError::Refused(error)))
@@ -331,6 +289,10 @@ impl Outbox {
             };
             pause = pause.max(Some(error.retry_after.unwrap_or_default()));
             pending.last = Some(Trouble::Refused(error));
+            again.push(pending);
+        }
+        self.end_oldest(again.len());
+        for pending in held.into_iter().chain(again).rev() {
             self.pending.push_front(pending);
         }
         if needs_id {

@@ -1,23 +1,23 @@
-//! The task of a producer: sends one request after another, to one node until it fails.
+//! The task of a producer: sends its requests to one node until that fails.
 //!
 //! Invariant: it ends once the producer is closed and every message is answered or given up.
 
+mod link;
 mod topic;
 
 use std::{sync::Arc, time::Duration};
 
 use lockstep_proto::queue::v1::{
-    CloseProducerRequest, PublishRequest, PublishResult, PublishStreamRequest,
-    PublishStreamResponse, publish_stream_response::Outcome,
+    CloseProducerRequest, PublishRequest, PublishResult, publish_stream_response::Outcome,
 };
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
 
-use super::Shared;
+use self::link::Link;
+use super::{Shared, outbox::MAX_UNDER_WAY};
 use crate::{
     address::Address,
     backoff,
@@ -37,18 +37,10 @@ struct Sender {
     link: Option<Link>,
     /// For a topic, which needs no stream: the node that answered last.
     node: Option<Address>,
-    last_request: u64,
     /// Whose leader is asked first.
     key: Key,
     /// The node that failed last: others are asked first.
     failed: Option<Address>,
-}
-
-/// A stream to a node.
-struct Link {
-    address: Address,
-    requests: mpsc::Sender<PublishStreamRequest>,
-    answers: Streaming<PublishStreamResponse>,
 }
 
 /// What became of a request.
@@ -73,7 +65,6 @@ pub(super) async fn run(shared: Arc<Shared>) {
         shared,
         link: None,
         node: None,
-        last_request: 0,
         key: Key::Any,
         failed: None,
     };
@@ -96,7 +87,12 @@ impl Sender {
             } else {
                 self.carry(request).await
             };
-            let Some(least) = self.conclude(fate) else {
+            let mut pause = self.conclude(fate);
+            while self.shared.outbox.lock().awaits_answer() {
+                let fate = self.receive().await;
+                pause = pause.max(self.conclude(fate));
+            }
+            let Some(least) = pause else {
                 failures = 0;
                 continue;
             };
@@ -149,7 +145,7 @@ impl Sender {
     fn conclude(&self, fate: Fate) -> Option<Duration> {
         let mut outbox = self.shared.outbox.lock();
         let (now, spare) = (LeaseTime::now(), rand::random());
-        match fate {
+        let pause = match fate {
             Fate::Answered(results) => outbox.answered(results, now, spare),
             Fate::Refused(error) => outbox.refused(&error, now, spare),
             Fate::Unanswered(words) => {
@@ -160,27 +156,36 @@ impl Sender {
                 outbox.unsent(&words);
                 Some(Duration::ZERO)
             }
-        }
+        };
+        self.shared
+            .answered_below
+            .send_replace(outbox.answered_below());
+        pause
     }
 
     /// Sends a request, and waits for its answer.
     async fn carry(&mut self, publish: PublishRequest) -> Fate {
         let patience = self.shared.client.request_timeout();
-        let link = match self.link.take() {
+        let mut link = match self.link.take() {
             Some(link) => link,
             None => match self.open(patience / ATTEMPTS_PER_TIMEOUT).await {
                 Ok(link) => link,
                 Err(fate) => return fate,
             },
         };
-        let address = link.address.clone();
-        self.last_request += 1;
-        let request = PublishStreamRequest {
-            request_id: self.last_request,
-            publish: Some(publish),
+        link.send(publish, 0);
+        self.link = Some(link);
+        self.receive().await
+    }
+
+    /// Waits for the answer to the oldest request.
+    async fn receive(&mut self) -> Fate {
+        let Some(mut link) = self.link.take() else {
+            return Fate::Unanswered("an earlier request failed on the same stream".to_owned());
         };
-        match answer_of(&self.shared.client, &address, exchange(link, request)).await {
-            Some(Ok((link, outcome))) => {
+        let address = link.address.clone();
+        match answer_of(&self.shared.client, &address, link.answer(&self.shared)).await {
+            Some(Ok(outcome)) => {
                 let fate = match outcome {
                     Some(Outcome::Published(published)) => Fate::Answered(published.results),
                     Some(Outcome::Failure(failure)) => {
@@ -218,17 +223,10 @@ impl Sender {
             return Err(Fate::Unsent("no node is known".to_owned()));
         };
         let mut service = self.shared.client.channels().queues(&address);
-        // One request at a time.
-        let (requests, outgoing) = mpsc::channel(1);
+        let (requests, outgoing) = mpsc::channel(MAX_UNDER_WAY);
         let opened = service.publish_stream(ReceiverStream::new(outgoing));
         let error = match timeout(patience, opened).await {
-            Ok(Ok(response)) => {
-                return Ok(Link {
-                    address,
-                    requests,
-                    answers: response.into_inner(),
-                });
-            }
+            Ok(Ok(response)) => return Ok(Link::new(address, requests, response.into_inner())),
             Ok(Err(status)) => ServerError::from_status(&status),
             Err(_) => {
                 let words = format!("{address}: no answer");
@@ -274,20 +272,4 @@ async fn answer_of<T>(
         answer = answer => Some(answer),
         () = given_up => None,
     }
-}
-
-/// Sends a request on a stream, and reads until its answer comes.
-async fn exchange(
-    mut link: Link,
-    request: PublishStreamRequest,
-) -> Result<(Link, Option<Outcome>), Status> {
-    let id = request.request_id;
-    // If the stream has ended, its end says why.
-    let _ended = link.requests.send(request).await;
-    while let Some(answer) = link.answers.message().await? {
-        if answer.request_id == id {
-            return Ok((link, answer.outcome));
-        }
-    }
-    Err(Status::unavailable("the node ended the stream"))
 }

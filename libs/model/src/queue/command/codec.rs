@@ -53,7 +53,7 @@ impl Encode for QueueCommand {
             Self::CloseProducer { queue, producer } => {
                 put(out, tag::CLOSE_PRODUCER, &[queue, producer]);
             }
-            Self::InOrder(command) => put(out, tag::IN_ORDER, &[&**command]),
+            Self::InOrder(command, after) => put(out, tag::IN_ORDER, &[&**command, after]),
             Self::Attach { partition, consumer, received } => put(out, tag::ATTACH, &[partition, consumer, received]),
             Self::Detach { partition, consumer } => put(out, tag::DETACH, &[partition, consumer]),
             Self::Offer { partition, offers } => put(out, tag::OFFER, &[partition, offers]),
@@ -90,7 +90,8 @@ impl Decode for QueueCommand {
         match input.byte()? {
             tag::IN_ORDER => {
                 let tag = input.byte()?;
-                Ok(Self::InOrder(Box::new(Self::decode_tagged(tag, input)?)))
+                let command = Box::new(Self::decode_tagged(tag, input)?);
+                Ok(Self::InOrder(command, Decode::decode_from(input)?))
             }
             tag => Self::decode_tagged(tag, input),
         }

@@ -46,4 +46,5 @@ tagged!(QueueRefusal, "queue refusal", {
     15 => TooManyConsumers { limit },
     16 => NoConsumer { consumer },
     17 => QueueClosed { queue },
+    18 => OutOfOrder { number },
 });

@@ -132,6 +132,7 @@ fn screen(all: &pb::PublishRequest) -> Result<Vec<Option<Told>>, Fault> {
     let producer = (all.producer_id != 0).then_some(Producer {
         id: ProducerId(all.producer_id),
         answered_below: ProducerSequence(all.answered_below),
+        place: None,
     });
     let messages = read(all.messages.clone(), producer)?.into_iter();
     let refused = messages.map(|one| one.undeliverable().map(failure).map(Told::Failure));

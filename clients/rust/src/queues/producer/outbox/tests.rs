@@ -4,7 +4,10 @@ use lockstep_proto::queue::v1::{Duplicate, Failure, Stored};
 use tokio::sync::{Semaphore, oneshot::Receiver};
 use tonic::Code;
 
-use super::*;
+use super::{
+    requests::{MAX_BYTES, MAX_MESSAGES},
+    *,
+};
 
 const SPARE: u64 = 99;
 
@@ -56,6 +59,13 @@ impl Fixture {
             request.answered_below,
             messages.collect(),
         )
+    }
+
+    /// The next pipelined request: what it follows, its floor, and its numbers.
+    fn pipelined(&mut self) -> Option<(u64, u64, Vec<u64>)> {
+        let (request, follows) = self.outbox.pipelined("q", self.start)?;
+        let numbers = request.messages.iter().map(|message| message.number);
+        Some((follows, request.answered_below, numbers.collect()))
     }
 
     fn answer(&mut self, answers: impl IntoIterator<Item = Answer>) -> Option<Duration> {
@@ -229,4 +239,73 @@ fn a_producer_stays_known_if_a_request_of_its_may_still_arrive() {
     fixture.request();
     fixture.answer([stored(1)]);
     assert_eq!(fixture.outbox.forgettable(), None);
+}
+
+#[test]
+fn small_requests_are_pipelined_up_to_a_bound() {
+    let mut fixture = Fixture::new();
+    let mut answers = vec![fixture.push("a")];
+    fixture.request();
+    assert_eq!(fixture.pipelined(), None);
+    let bound = MAX_UNDER_WAY as u64;
+    for number in 2..=bound + 1 {
+        answers.push(fixture.push("a"));
+        let expected = (number <= bound).then(|| (number - 1, 1, vec![number]));
+        assert_eq!(fixture.pipelined(), expected);
+    }
+    assert_eq!(fixture.answer([stored(1)]), None);
+    assert_eq!(fixture.pipelined(), Some((bound, 2, vec![bound + 1])));
+    for sequence in 2..=bound + 1 {
+        assert_eq!(fixture.answer([stored(sequence)]), None);
+    }
+    for (sequence, mut answer) in (1..).zip(answers) {
+        let partition = 1;
+        assert_eq!(
+            answer.try_recv().unwrap(),
+            Ok(Published::Stored {
+                partition,
+                sequence
+            })
+        );
+    }
+    assert!(!fixture.outbox.awaits_answer());
+}
+
+#[test]
+fn behind_many_messages_the_next_ones_wait_unless_the_request_is_full() {
+    let mut fixture = Fixture::new();
+    let _answers: Vec<_> = (0..5).map(|_| fixture.push("a")).collect();
+    fixture.request();
+    let _large: Vec<_> = (0..12)
+        .map(|_| fixture.push_bytes("b", MAX_BYTES / 10))
+        .collect();
+    assert_eq!(fixture.pipelined(), None);
+    fixture.answer((1..=5).map(stored));
+    assert_eq!(fixture.request().2.len(), 9);
+    assert_eq!(fixture.pipelined(), Some((14, 6, vec![15, 16, 17])));
+}
+
+#[test]
+fn after_a_refusal_all_requests_end_before_the_rest_is_sent_again_in_order() {
+    let mut fixture = Fixture::new();
+    let _first = (fixture.push("a"), fixture.push("b"));
+    fixture.request();
+    let (mut other_key, _behind) = (fixture.push("c"), fixture.push("d"));
+    fixture.pipelined().unwrap();
+    let _lost = fixture.push("e");
+    fixture.pipelined().unwrap();
+    let _new = fixture.push("f");
+    let overloaded = failure(Code::Unavailable, "OVERLOADED");
+    assert!(fixture.answer([stored(1), overloaded]).is_some());
+    assert_eq!(fixture.pipelined(), None);
+    let behind = failure(Code::Unavailable, "OUT_OF_ORDER");
+    assert!(fixture.answer([stored(9), behind]).is_some());
+    assert!(other_key.try_recv().unwrap().is_ok());
+    assert_eq!(fixture.outbox.answered_below(), 1);
+    fixture.outbox.unanswered("cut");
+    assert!(!fixture.outbox.awaits_answer());
+    let again = named(&[(2, "b"), (4, "d"), (5, "e"), (6, "f")]);
+    assert_eq!(fixture.request(), (7, 2, again));
+    let _later = fixture.push("g");
+    assert_eq!(fixture.pipelined(), None, "not behind a second try");
 }

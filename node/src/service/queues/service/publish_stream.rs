@@ -1,0 +1,95 @@
+//! Serves `PublishStream`.
+//!
+//! Invariant: at most [`MAX_PUBLISHING`] requests of a stream are under way; the next ones wait in its flow control.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use lockstep_model::ClusterVersion;
+use lockstep_proto::queue::v1::{self as pb, publish_stream_response::Outcome};
+use tokio::sync::mpsc;
+use tonic::{Status, Streaming};
+
+use super::{MAX_PUBLISHING, QueueServer};
+use crate::{
+    auth::{Access, Verb},
+    cluster::router::Router,
+    error::{fault::Fault, reason::Reason},
+    service::queues::publish::{Pipeline, failure},
+};
+
+/// Serves a publish stream to its end: requests are carried out side by side, and answered as they are done.
+pub(super) async fn publish_all(
+    server: QueueServer,
+    router: Arc<Router>,
+    access: Access,
+    mut requests: Streaming<pb::PublishStreamRequest>,
+    answers: mpsc::Sender<Result<pb::PublishStreamResponse, Status>>,
+) {
+    let pipeline = Pipeline::default();
+    let mut under_way = FuturesUnordered::new();
+    let (mut open, mut unreadable) = (true, None);
+    while open || !under_way.is_empty() {
+        tokio::select! {
+            request = requests.message(), if open && under_way.len() < MAX_PUBLISHING => {
+                let Ok(Some(request)) = request else {
+                    unreadable = request.err().and_then(|status| Fault::undecodable(status.message()));
+                    open = false;
+                    continue;
+                };
+                let (server, router) = (&server, &router);
+                let publish = request.publish.unwrap_or_default();
+                let allowed = access.may(Verb::Use, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
+                let can_pipeline = router.directory().version() >= ClusterVersion::V3;
+                let allowed = check_follows(request.follows, &publish, can_pipeline).and(allowed);
+                let place = pipeline.place(request.follows, publish.messages.last().map_or(0, |last| last.number));
+                under_way.push(async move {
+                    let published = match allowed {
+                        Ok(_charge) => server.publisher.publish_at(router, &server.queues, publish, Some(place)).await,
+                        Err(fault) => Err(fault),
+                    };
+                    let outcome = match published {
+                        Ok(published) => Outcome::Published(published),
+                        Err(fault) => Outcome::Failure(failure(fault)),
+                    };
+                    pb::PublishStreamResponse {
+                        request_id: request.request_id,
+                        outcome: Some(outcome),
+                        can_pipeline,
+                    }
+                });
+            }
+            Some(answer) = under_way.next() => {
+                if answers.send(Ok(answer)).await.is_err() {
+                    return;
+                }
+            }
+            () = server.stop.cancelled() => {
+                let fault = Fault::unavailable(Reason::ShuttingDown, "this node is stopping: go on at another");
+                let _ = answers.send(Err(fault.into())).await;
+                return;
+            }
+        }
+    }
+    if let Some(fault) = unreadable {
+        let _ = answers.send(Err(fault.into())).await;
+    }
+}
+
+fn check_follows(
+    follows: u64,
+    publish: &pb::PublishRequest,
+    can_pipeline: bool,
+) -> Result<(), Fault> {
+    let is_numbered =
+        || publish.producer_id != 0 && publish.messages.iter().all(|one| one.number != 0);
+    let words = match follows {
+        0 => return Ok(()),
+        _ if !can_pipeline => {
+            "must be 0 until an answer has can_pipeline: that needs cluster version 3"
+        }
+        _ if !is_numbered() => "needs producer_id, and a number on every message",
+        _ => return Ok(()),
+    };
+    Err(Fault::invalid("follows", words))
+}
