@@ -251,7 +251,7 @@ impl Outbox {
         now: LeaseTime,
         spare: u64,
     ) -> Option<Duration> {
-        let mut again = Vec::new();
+        let mut again: Vec<Pending> = Vec::new();
         let mut pause = None;
         let mut needs_id = false;
         let held: Vec<_> = self.pending.drain(..self.held).collect();
@@ -288,7 +288,14 @@ impl Outbox {
                 }
             };
             pause = pause.max(Some(error.retry_after.unwrap_or_default()));
-            pending.last = Some(Trouble::Refused(error));
+            pending.last = match error.reason == Reason::OutOfOrder {
+                // If it is given up, its caller needs to know what held up the message before it.
+                true => again
+                    .last()
+                    .or(held.last())
+                    .and_then(|before| before.last.clone()),
+                false => Some(Trouble::Refused(error)),
+            };
             again.push(pending);
         }
         self.end_oldest(again.len());

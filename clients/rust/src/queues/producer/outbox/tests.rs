@@ -309,3 +309,19 @@ fn after_a_refusal_all_requests_end_before_the_rest_is_sent_again_in_order() {
     let _later = fixture.push("g");
     assert_eq!(fixture.pipelined(), None, "not behind a second try");
 }
+
+#[test]
+fn a_message_that_is_given_up_behind_another_is_told_what_held_that_up() {
+    let mut fixture = Fixture::new();
+    let _first = fixture.push("a");
+    fixture.request();
+    let mut behind = fixture.push("b");
+    fixture.pipelined().unwrap();
+    fixture.answer([failure(Code::Unavailable, "OVERLOADED")]);
+    fixture.answer([failure(Code::Unavailable, "OUT_OF_ORDER")]);
+    fixture.outbox.expire(fixture.start + PUBLISH_LIMIT);
+    let Err(PublishError::Refused(error)) = behind.try_recv().unwrap() else {
+        panic!("it was not refused");
+    };
+    assert_eq!(error.reason, Reason::Overloaded);
+}
