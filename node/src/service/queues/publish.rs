@@ -193,6 +193,10 @@ impl Publisher {
         // This node may have known only an old queue of the name. None of these messages is stored.
         match queues.successor(router, &queue).await {
             Ok(Some(next)) => {
+                let producer = producer.map(|producer| Producer {
+                    place: producer.place.map(Place::for_a_part),
+                    ..producer
+                });
                 let left = self.store_all(router, &next, producer, turned_away, &mut results);
                 if let Some((left, gone)) = left.await {
                     results.refuse(next.record.queue, &left, &gone);

@@ -48,6 +48,15 @@ impl Pipeline {
 }
 
 impl Place<'_> {
+    /// The same for a part of the request that is sent again to another queue. No request can follow that: the messages
+    /// that were left out would be overtaken.
+    pub(super) const fn for_a_part(self) -> Self {
+        Self {
+            last: ProducerSequence(0),
+            ..self
+        }
+    }
+
     /// Notes what the request sends to each partition, and returns what must be stored there before.
     ///
     /// # Errors
@@ -113,5 +122,8 @@ mod tests {
         assert_eq!(take((QueueId(2), BY.1), 1, 2), behind(1));
         assert_eq!(take((BY.0, ProducerId(8)), 1, 2), behind(1));
         assert_eq!(take(BY, 1, 2), Ok(numbers(&[(0, 1)])));
+        let part = stream.place(0, 5).for_a_part();
+        assert_eq!(part.take(BY, numbers(&[(0, 5)])), Ok(numbers(&[])));
+        assert_eq!(take(BY, 5, 6), behind(5));
     }
 }
