@@ -342,7 +342,9 @@ impl Replica {
         let bytes = content
             .map(|content| content.body(body.ordinal))
             .transpose();
-        bytes.map_err(|bad| malformed(bad.to_string()))
+        let bytes = bytes.map_err(|bad| malformed(bad.to_string()))?;
+        // A slice would keep its whole entry in memory, and a page of a backup has a thousand bodies.
+        Ok(bytes.map(|bytes| Bytes::copy_from_slice(&bytes)))
     }
 
     /// Returns once a quorum has confirmed, after this call began, that this replica leads, and it

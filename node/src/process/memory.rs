@@ -8,8 +8,8 @@
 //! The cache gives way first, in two steps: its lines shrink ([`Share`]), then it refuses writes. Only well above that
 //! does the node take on nothing that grows.
 //!
-//! Invariant: a mark is left only when clearly less is used, so that the node does not take on and refuse by
-//! turns.
+//! Invariant: a mark is left only when clearly less is used, or less for seconds, so that the node does not take on and
+//! refuse by quick turns.
 
 mod share;
 
@@ -40,6 +40,9 @@ const HIGH_LOOKS: u64 = 20;
 const CRITICAL: u64 = 85;
 /// Below this share it is taken on again, in percent: well above what the cache may keep.
 const AMPLE: u64 = 70;
+/// It is also taken on again after so many looks in a row below [`HIGH`]. A received snapshot passes the marks for a moment,
+/// and the allocator may not return all that it took.
+const CALM_LOOKS: u64 = 30;
 /// The cache's lines grow only up to this share, and log entries are not kept in memory above it, in percent.
 const TARGET: u64 = 50;
 /// Every so many looks, log entries that were there the last time leave memory. They would hold on to pages that are
@@ -68,6 +71,8 @@ pub struct Memory {
     used: AtomicU64,
     /// For how many looks in a row it was above [`HIGH`].
     high_looks: AtomicU64,
+    /// For how many it was not.
+    calm_looks: AtomicU64,
     low: AtomicBool,
     short: AtomicBool,
 }
@@ -77,9 +82,10 @@ impl Memory {
     #[must_use]
     pub fn new(configured: Option<u64>) -> Self {
         let memory = Self {
-            limit: configured.or_else(available),
+            limit: limit(configured),
             used: AtomicU64::new(0),
             high_looks: AtomicU64::new(0),
+            calm_looks: AtomicU64::new(0),
             low: AtomicBool::new(false),
             short: AtomicBool::new(false),
         };
@@ -144,12 +150,19 @@ impl Memory {
         let Some(limit) = self.limit else { return };
         let was_low = self.is_low();
         let is_above = |mark: u64| used > limit / 100 * mark;
-        let high_looks = match is_above(HIGH) {
-            true => self.high_looks.load(Ordering::Relaxed) + 1,
-            false => 0,
+        let in_a_row = |looks: &AtomicU64, goes_on: bool| {
+            let count = if goes_on {
+                looks.load(Ordering::Relaxed) + 1
+            } else {
+                0
+            };
+            looks.store(count, Ordering::Relaxed);
+            count
         };
-        self.high_looks.store(high_looks, Ordering::Relaxed);
-        let is_low = high_looks >= HIGH_LOOKS || is_above(if was_low { AMPLE } else { CRITICAL });
+        let high_looks = in_a_row(&self.high_looks, is_above(HIGH));
+        let calm_looks = in_a_row(&self.calm_looks, !is_above(HIGH));
+        let stays_low = was_low && is_above(AMPLE) && calm_looks < CALM_LOOKS;
+        let is_low = high_looks >= HIGH_LOOKS || is_above(CRITICAL) || stays_low;
         self.low.store(is_low, Ordering::Relaxed);
         let (used_mib, limit_mib) = (used >> 20, limit >> 20);
         let was_short = self.is_short();
@@ -234,6 +247,12 @@ pub async fn watch(
     }
 }
 
+/// What the process may use, in bytes: what is configured, or else what its container or machine has.
+#[must_use]
+pub fn limit(configured: Option<u64>) -> Option<u64> {
+    configured.or_else(available)
+}
+
 /// The least of the limits of the process's control groups and the machine's memory, in bytes. None on systems
 /// that do not say so in Linux's way.
 fn available() -> Option<u64> {
@@ -280,6 +299,7 @@ mod tests {
             limit: Some(1_000),
             used: AtomicU64::new(0),
             high_looks: AtomicU64::new(0),
+            calm_looks: AtomicU64::new(0),
             low: AtomicBool::new(false),
             short: AtomicBool::new(false),
         };
@@ -291,6 +311,8 @@ mod tests {
         assert_eq!((1..100).find(|_| at(751)), Some(HIGH_LOOKS));
         assert_eq!([at(701), at(700), at(750)], [true, false, false]);
         assert_eq!([at(851), at(700)], [true, false]);
+        assert!(at(930));
+        assert_eq!((1..100).find(|_| !at(730)), Some(CALM_LOOKS));
         let short_at = |used| {
             memory.learn(used);
             memory.is_short()

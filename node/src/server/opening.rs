@@ -21,7 +21,7 @@ use crate::{
         peer,
         transport::{self, Dialer, tls::Tls},
     },
-    process::config::Config,
+    process::{config::Config, memory},
     storage::{
         OpenError, Storage,
         migration::{self, old_peers},
@@ -105,9 +105,10 @@ async fn migrate_and_open(config: &Config) -> anyhow::Result<Attempt> {
         .transpose()?;
     let open = async || -> anyhow::Result<Result<Storage, OpenError>> {
         let (dir, budget, keys) = (config.data_dir.clone(), config.log_budget, keys.clone());
+        let memory = memory::limit(config.memory);
         spawn_blocking(move || {
             migration::finish(&dir)?;
-            Ok(Storage::open_with(&dir, budget, keys.as_ref()))
+            Ok(Storage::open_within(&dir, budget, keys.as_ref(), memory))
         })
         .await?
     };

@@ -6,7 +6,7 @@
 use std::{fs, io, sync::Arc};
 
 use lockstep_model::{LogIndex, ShardId, body::BodyRef};
-use tokio::task::spawn_blocking;
+use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::{
     Storage,
@@ -32,12 +32,16 @@ use crate::{
 /// How many bytes of entries are in memory while they are copied.
 const PIECE_BYTES: usize = 8 << 20;
 
+/// Entries of a shard that are read from disk at once. Each is read whole for one body, and may have a mebibyte.
+const READS_AT_ONCE: usize = 8;
+
 /// The bodies of one shard. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct BodyStore {
     log: Arc<ShardLog>,
     kept: Arc<KeptEntries>,
     recent: Arc<RecentEntries>,
+    reads: Arc<Semaphore>,
 }
 
 impl BodyStore {
@@ -46,6 +50,7 @@ impl BodyStore {
             log,
             kept,
             recent: Arc::default(),
+            reads: Arc::new(Semaphore::new(READS_AT_ONCE)),
         }
     }
 
@@ -59,6 +64,11 @@ impl BodyStore {
     }
 
     async fn content_of(&self, LogIndex(index): LogIndex) -> Result<Option<BatchBytes>, io::Error> {
+        if let Some(content) = self.recent.get(index) {
+            return Ok(Some(content));
+        }
+        let _turn = self.reads.acquire().await.map_err(io::Error::other)?;
+        // Those that have waited often want the same entry.
         if let Some(content) = self.recent.get(index) {
             return Ok(Some(content));
         }

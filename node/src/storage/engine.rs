@@ -45,7 +45,10 @@ const SMALL_BUFFER_BYTES: usize = 4 << 20;
 /// All memtables together: bounds memory whatever the number of shards, since shards share them.
 const ALL_BUFFERS_BYTES: usize = 128 << 20;
 /// Cached blocks: readers of the log mostly hit memory, and recovery reads once.
-const CACHE_BYTES: usize = 32 << 20;
+const CACHE_BYTES: u64 = 32 << 20;
+/// The block cache and a memtable of the log each take at most this fraction of the memory. A restart fills both, and
+/// they must fit between the mark that stops the cache's writes and the one that stops locks.
+const MEMORY_SHARE: u64 = 32;
 /// Open table files: a node's database has few, and each costs a descriptor.
 const MAX_OPEN_FILES: i32 = 256;
 /// Background flushes and compactions at a time: they must not crowd out the nodes' own work.
@@ -163,10 +166,19 @@ impl std::fmt::Debug for Engine {
 
 impl Engine {
     /// Opens or creates the database in a directory, and holds `lock` while it is open. The journal's
-    /// segments have `segment` bytes.
-    pub(crate) fn open(dir: &Path, segment: u64, lock: File) -> Result<Self, EngineError> {
-        let cache = Cache::new_lru_cache(CACHE_BYTES);
-        let log_buffer = usize::try_from((segment / 2).min(LOG_BUFFER_BYTES)).unwrap_or(usize::MAX);
+    /// segments have `segment` bytes, and the process may use `memory`.
+    pub(crate) fn open(
+        dir: &Path,
+        segment: u64,
+        memory: Option<u64>,
+        lock: File,
+    ) -> Result<Self, EngineError> {
+        let fitted = |bytes: u64| {
+            let bytes = memory.map_or(bytes, |memory| bytes.min(memory / MEMORY_SHARE));
+            usize::try_from(bytes).unwrap_or(usize::MAX)
+        };
+        let cache = Cache::new_lru_cache(fitted(CACHE_BYTES));
+        let log_buffer = fitted((segment / 2).min(LOG_BUFFER_BYTES));
         let mut families: Vec<_> = Family::ALL
             .into_iter()
             .map(|family| {

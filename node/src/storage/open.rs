@@ -161,6 +161,19 @@ impl Storage {
         log_budget: Option<u64>,
         keys: Option<&Keyring>,
     ) -> Result<Self, OpenError> {
+        Self::open_within(dir, log_budget, keys, None)
+    }
+
+    /// As [`Storage::open_with`], with buffers for a process that may use `memory` bytes.
+    ///
+    /// # Errors
+    /// As [`Storage::open_with`].
+    pub fn open_within(
+        dir: &Path,
+        log_budget: Option<u64>,
+        keys: Option<&Keyring>,
+        memory: Option<u64>,
+    ) -> Result<Self, OpenError> {
         // Even before the lock file is created: a newer layout may have none.
         version_file::read(dir)?;
         let (layout, (in_file, cipher)) =
@@ -172,7 +185,7 @@ impl Storage {
         let segment = space.budget().segment;
         let space = Arc::new(space);
         let path = layout.database.clone();
-        let engine = Engine::open(&path, segment, layout.lock)
+        let engine = Engine::open(&path, segment, memory, layout.lock)
             .map_err(|source| OpenError::of_engine(&path, source))?;
         let records = Records {
             engine: Arc::new(engine),

@@ -372,7 +372,7 @@ async fn keys_that_fill_the_memory_stop_the_cache_and_no_lock() -> anyhow::Resul
 /// A snapshot is as large as the keys, for which a full node has no room a second time.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_and_a_restart_of_a_full_cache_leave_memory_to_locks() -> anyhow::Result<()> {
-    const MEMORY_MIB: u32 = 256;
+    const MEMORY_MIB: u32 = 192;
     const SHARDS: u32 = 4;
     let options = ClusterOptions {
         nodes: 1,
