@@ -371,7 +371,8 @@ async fn keys_that_fill_the_memory_stop_the_cache_and_no_lock() -> anyhow::Resul
 
 /// A snapshot is as large as the keys, for which a full node has no room a second time.
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshots_and_a_restart_of_a_full_cache_leave_memory_to_locks() -> anyhow::Result<()> {
+async fn snapshots_a_backup_and_a_restart_of_a_full_cache_leave_memory_to_locks()
+-> anyhow::Result<()> {
     const MEMORY_MIB: u32 = 192;
     const SHARDS: u32 = 4;
     let options = ClusterOptions {
@@ -419,6 +420,10 @@ async fn snapshots_and_a_restart_of_a_full_cache_leave_memory_to_locks() -> anyh
                 session.lock(key(nth)).acquire().await?.release().await?;
             }
         }
+        has_room(cluster).await?;
+        let file = cluster.dir().join("backup").display().to_string();
+        cluster.lockstepctl(&["backup", "save", &file]).await?;
+        session.lock("l").acquire().await?.release().await?;
         has_room(cluster).await?;
         cluster.kill(0).await?;
         cluster.restart(0).await?;
