@@ -147,13 +147,15 @@ impl PeerClient for EtcdClient {
 /// whoever locks with it.
 async fn keep_alive(channel: Channel, lease: i64) {
     let (asks, asked) = mpsc::channel(1);
+    // etcd sends the call's headers only with its first answer. The channel is empty, so this cannot fail.
+    let _first = asks.try_send(LeaseId { id: lease });
     let Ok(mut answers) = rpc::keep_lease(&channel, ReceiverStream::new(asked)).await else {
         return;
     };
-    while asks.send(LeaseId { id: lease }).await.is_ok() {
-        let Ok(Some(_kept)) = answers.message().await else {
-            return;
-        };
+    while let Ok(Some(_kept)) = answers.message().await {
         sleep(TTL / 3).await;
+        if asks.send(LeaseId { id: lease }).await.is_err() {
+            return;
+        }
     }
 }
