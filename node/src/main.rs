@@ -32,6 +32,9 @@ use tracing_subscriber::{
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// How long an idle blocking thread stays. The allocator returns what it has read only when it ends, and after tokio's
+/// ten seconds a node with little memory to spare would have refused locks.
+const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
 /// How long the health subcommand waits for an answer.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -89,8 +92,15 @@ fn create_private_files() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }
 
-#[tokio::main]
-async fn serve(flags: &Flags) -> anyhow::Result<()> {
+fn serve(flags: &Flags) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_keep_alive(IDLE_THREAD_LIFE)
+        .build()?;
+    runtime.block_on(run_node(flags))
+}
+
+async fn run_node(flags: &Flags) -> anyhow::Result<()> {
     create_private_files();
     let config = config::load(flags)?;
     let filter = EnvFilter::try_new(&config.log)
