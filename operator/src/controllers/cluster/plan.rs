@@ -140,6 +140,9 @@ fn decide(desired: &Desired, observed: &Observed, admission: &Admission) -> Plan
         members,
         hold,
     };
+    if let Some(plan) = situation.include_members() {
+        return plan;
+    }
     let begun = situation
         .without_majority()
         .or_else(|| situation.repair())

@@ -63,6 +63,24 @@ impl Situation<'_> {
         }
     }
 
+    /// Gives active members their pods back. The set is too small for them if a stopped cluster was scaled by hand while
+    /// no pod could be added. Without them there may be no majority, and nowhere to drain to.
+    pub(super) fn include_members(&self) -> Option<Plan> {
+        let from = self.set.replicas;
+        let mut claims = self.observed.claims.range(from..).rev();
+        let (last, _) = claims.find(|(ordinal, claim)| {
+            let member = self.members.of(**ordinal);
+            !claim.is_terminating
+                && member.is_some_and(|(_, member)| member.lifecycle == Lifecycle::Active)
+        })?;
+        let to = last.saturating_add(1);
+        let is_free = volumes::foreign(self.observed, from..to).is_none();
+        is_free.then(|| Plan {
+            replicas: to,
+            ..self.as_large(self.set.leaving, Step::Act(Action::Resize { from, to }))
+        })
+    }
+
     /// A step that leaves the number of pods as it is.
     fn as_large(&self, leaving: Option<Ordinal>, step: Step) -> Plan {
         Plan {

@@ -266,3 +266,21 @@ fn an_unfinished_migration_is_not_left_to_an_image_that_cannot_finish_it() {
     let image = plan(&world.desired, &observed).release.image;
     assert_eq!(image.as_deref(), Some(CURRENT));
 }
+
+#[test]
+fn a_stopped_cluster_that_was_scaled_by_hand_starts_with_all_its_members() {
+    for (nodes, by_hand) in [(3, 1), (3, 2), (5, 2), (5, 4)] {
+        let mut world = World::running_image(FIRST);
+        world.happen(Event::SetNodes(nodes));
+        world.reasons(20);
+        world.happen(Event::Stop);
+        world.reasons(1);
+        world.happen(Event::ScaleByHand(by_hand));
+        world.happen(Event::SetImage(CURRENT));
+        world.happen(Event::AllowFullStop(true));
+        world.happen(Event::Run);
+        let reasons = world.reasons(40);
+        assert!(!reasons.contains(&"DrainStarted"), "{by_hand}: {reasons:?}");
+        world.assert_as_wanted();
+    }
+}
