@@ -111,9 +111,8 @@ fn decide(desired: &Desired, observed: &Observed, admission: &Admission) -> Plan
         return plan;
     }
     // Serves nobody: it may go at any time, and has to, or a bad template could never be taken back.
-    let hold = admission.hold(observed);
     if let Some(action) =
-        roll::release_outdated(set, observed, admission).filter(|_| hold.is_none())
+        roll::release_outdated(set, observed, admission).filter(|_| admission.may_release(observed))
     {
         return keep(Step::Act(action));
     }
@@ -124,6 +123,7 @@ fn decide(desired: &Desired, observed: &Observed, admission: &Admission) -> Plan
     if let Some(action) = expand::enlarge(desired, observed) {
         return keep(Step::Act(action));
     }
+    let hold = admission.hold(observed);
     if let Some(action) = expand::take_back(desired, observed, set).filter(|_| hold.is_none()) {
         return keep(Step::Act(action));
     }

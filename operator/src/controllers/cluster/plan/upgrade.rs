@@ -73,6 +73,8 @@ pub(super) struct Admission {
     may_start: bool,
     /// All pods have to go.
     is_stopping: bool,
+    /// All pods are to go, once the cluster is repaired.
+    is_stop_postponed: bool,
 }
 
 /// Decides which image the template has.
@@ -95,6 +97,7 @@ pub(super) fn admit(desired: &Desired, observed: &Observed) -> Admission {
         hold: None,
         may_start: true,
         is_stopping: false,
+        is_stop_postponed: false,
     };
     // The tag of the kept image may have been moved to a release that would migrate one volume on its own.
     let is_suspect = kept.image.as_ref() == Some(&desired.image) && (is_unfit || kept.is_first());
@@ -103,6 +106,7 @@ pub(super) fn admit(desired: &Desired, observed: &Observed) -> Admission {
         hold: Some(hold),
         may_start: may_start && kept.is_proven && !is_suspect,
         is_stopping: false,
+        is_stop_postponed: false,
     };
     match verdict {
         Verdict::Admitted(version) => admitted(version, kept.migrating_from),
@@ -114,7 +118,10 @@ pub(super) fn admit(desired: &Desired, observed: &Observed) -> Admission {
         Verdict::Refused(obstacle) => held(Step::Refuse(Refusal::Image(obstacle)), true),
         Verdict::AfterFullStop(next) => match full_stop(desired, observed) {
             FullStop::Complete => admitted(next, version),
-            FullStop::Postponed(step) => held(step, true),
+            FullStop::Postponed(step) => Admission {
+                is_stop_postponed: true,
+                ..held(step, true)
+            },
             FullStop::UnderWay(step) => Admission {
                 is_stopping: true,
                 ..held(step, false)
@@ -163,10 +170,20 @@ fn commonest<'a>(pods: impl Iterator<Item = &'a Pod>) -> Option<String> {
 impl Admission {
     /// Why no pod may be rolled now.
     pub(super) fn hold(&self, observed: &Observed) -> Option<Step> {
-        let set = observed.set.as_ref();
-        let is_behind = set.is_some_and(|set| Some(&set.image) != self.release.image.as_ref());
-        let unseen = is_behind.then_some(Step::Wait(Waiting::TemplateUnseen));
+        let unseen = Step::Wait(Waiting::TemplateUnseen);
+        let unseen = self.is_behind(observed).then_some(unseen);
         self.hold.clone().or(unseen)
+    }
+
+    /// Whether pods that serve nobody may be recreated. A postponed full stop waits for a repair, which may need them.
+    pub(super) fn may_release(&self, observed: &Observed) -> bool {
+        let is_needed = self.is_stop_postponed && self.may_start;
+        (self.hold.is_none() || is_needed) && !self.is_behind(observed)
+    }
+
+    fn is_behind(&self, observed: &Observed) -> bool {
+        let set = observed.set.as_ref();
+        set.is_some_and(|set| Some(&set.image) != self.release.image.as_ref())
     }
 
     /// Whether a later release has run on a volume of the first one in this pod. The kept image cannot open that volume

@@ -284,3 +284,20 @@ fn a_stopped_cluster_that_was_scaled_by_hand_starts_with_all_its_members() {
         world.assert_as_wanted();
     }
 }
+
+#[test]
+fn a_full_stop_that_waits_for_a_machine_recreates_the_pods_that_its_repair_needs() {
+    let mut world = World::running_image(FIRST);
+    world.happen(Event::NewTemplate(Template::Good));
+    world.reasons(20);
+    let (host, is_gone) = (0, false);
+    world.happen(Event::LoseHost { host, is_gone });
+    // The running pods' template goes bad, as when a Secret is deleted, and the spec gets a new one.
+    world.happen(Event::RevertTemplate);
+    world.happen(Event::NewTemplate(Template::Bad));
+    world.happen(Event::NewTemplate(Template::Good));
+    world.happen(Event::SetImage(CURRENT));
+    world.happen(Event::AllowFullStop(true));
+    world.reasons(60);
+    world.assert_as_wanted();
+}
