@@ -126,6 +126,8 @@ func (r *run) fault(what string, node int) {
 		r.broken[node] = "start"
 	case "pause":
 		_ = r.cluster.nodes[node].Process.Signal(syscall.SIGSTOP)
+		// Its other threads run on until the one that takes the signal gets a core.
+		_, _ = syscall.Wait4(r.cluster.nodes[node].Process.Pid, nil, syscall.WUNTRACED, nil)
 		r.broken[node] = "resume"
 	case "start":
 		r.cluster.start(node)

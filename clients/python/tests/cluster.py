@@ -111,6 +111,9 @@ class Cluster:
 
     def signal(self, at: int, number: signal.Signals) -> None:
         self._processes[at].send_signal(number)
+        if number == signal.SIGSTOP:
+            # Its other threads run on until the one that takes the signal gets a core.
+            os.waitid(os.P_PID, self._processes[at].pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def kill(self, at: int) -> None:
         """End a node as a power failure would."""

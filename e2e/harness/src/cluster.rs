@@ -343,7 +343,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops a node's process without its noticing (SIGSTOP).
+    /// Stops a node's process without its noticing (SIGSTOP), and waits until all its threads have stopped.
     ///
     /// # Errors
     /// If it does not run.

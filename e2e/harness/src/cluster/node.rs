@@ -14,7 +14,10 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::{
+    io::retry_on_intr,
+    process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid},
+};
 use tokio::process::{Child, Command};
 
 use super::{options::node_name, ports::NodeAddresses};
@@ -161,7 +164,12 @@ impl Node {
     }
 
     pub(super) fn pause(&self) -> anyhow::Result<()> {
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        // Its other threads run on until the one that takes the signal gets a core. NOWAIT leaves it to be reaped.
+        let states = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        let pid = self.pid()?;
+        retry_on_intr(|| waitid(WaitId::Pid(pid), states))?;
+        Ok(())
     }
 
     pub(super) fn resume(&self) -> anyhow::Result<()> {
@@ -176,11 +184,14 @@ impl Node {
         self.child.as_ref().and_then(Child::id)
     }
 
-    fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+    fn pid(&self) -> anyhow::Result<Pid> {
         let number = self.process_id();
         let pid = number.and_then(|number| Pid::from_raw(number.try_into().ok()?));
-        let pid = pid.with_context(|| format!("{} does not run", self.name))?;
-        kill_process(pid, signal)?;
+        pid.with_context(|| format!("{} does not run", self.name))
+    }
+
+    fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+        kill_process(self.pid()?, signal)?;
         Ok(())
     }
 
