@@ -67,11 +67,17 @@ impl ExpiryClock {
         Duration::from_millis(time.since(self.now()).0)
     }
 
+    /// The time; none before cluster version 3.
+    #[must_use]
+    pub fn replicated(&self) -> Option<ShardTime> {
+        let is_replicated = self.anchor.lock().is_some();
+        is_replicated.then(|| self.now())
+    }
+
     /// The command that tells the state machine the time; none before cluster version 3.
     #[must_use]
     pub fn advance(&self) -> Option<ClockCommand> {
-        let is_replicated = self.anchor.lock().is_some();
-        is_replicated.then(|| ClockCommand::Advance { time: self.now() })
+        self.replicated().map(|time| ClockCommand::Advance { time })
     }
 
     /// It is at least this late. Only for a cluster at version 3.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use lockstep_client::{
     Cache, Client, ClientConfig, Message, NamespaceSettings, Published, QueueSettings, WritePolicy,
@@ -186,12 +186,45 @@ async fn an_expired_value_is_absent_at_once() -> anyhow::Result<()> {
             over.await;
             tokio::try_join!(all_find_nothing(&cache, &near), async {
                 Ok(cache.put("7", "new").await?)
-            })?;
+            })
+            .context(name)?;
             let found = keys(&client, name).await?;
             ensure!(found == ["2", "3", "7"], "{name}: {found:?}");
             let rows = cache.scan("", 10, "").await?.items;
             ensure!(rows.iter().all(|row| row.ttl.is_none()), "{name}: {rows:?}");
         }
+        Ok(())
+    })
+    .await
+}
+
+/// The write is acknowledged at once, and its home takes it in much later.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_write_back_does_not_extend_a_ttl() -> anyhow::Result<()> {
+    let options = ClusterOptions::new("expiry-write-back").with_shards(1);
+    with_cluster(options, LIMIT, async |cluster| {
+        cluster.make_leader(1, 1).await?;
+        let client = connect(cluster, 0).await?;
+        let delay = Duration::from_millis(10);
+        let settings = NamespaceSettings {
+            write_policy: WritePolicy::BackLocal { delay },
+            ..NamespaceSettings::default()
+        };
+        client.namespaces().create(NAME, &settings).await?;
+        let cache = client.cache(NAME);
+        cache.put("code", "old").await?;
+        // A scan has it committed, so that the next write is sent without waiting.
+        ensure!(keys(&client, NAME).await? == ["code"]);
+
+        cluster.pause(1)?;
+        cache.put("code", "new").ttl(TTL).await?;
+        // The passing of time is what is tested. The pause is too short for an election.
+        let over = sleep(TTL);
+        sleep(Duration::from_millis(300)).await;
+        cluster.resume(1)?;
+        over.await;
+        let found = cache.get("code").await?;
+        ensure!(found.is_none(), "{found:?}");
         Ok(())
     })
     .await

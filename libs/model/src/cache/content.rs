@@ -200,7 +200,7 @@ impl Write {
         self.ttl = match (change.ttl, &change.store) {
             (_, Store::Remove) => Ttl::Usual,
             (Ttl::Unchanged | Ttl::IfNew(_), _) => self.ttl,
-            (Ttl::Usual | Ttl::Never | Ttl::After(_), _) => change.ttl,
+            (Ttl::Usual | Ttl::Never | Ttl::After(_) | Ttl::Until(_), _) => change.ttl,
         };
         self.version = answer.version;
         self.answers.keep(answer);

@@ -23,7 +23,7 @@ mod task;
 mod view;
 mod writes;
 
-pub use expiry::{deadline, time_left};
+pub use expiry::{HomeClock, deadline, time_left};
 pub use packed::PackedLine;
 pub use task::REPEATED_AFTER;
 pub use view::Mesi;
@@ -450,6 +450,8 @@ impl Line {
                 self.calls.push(task);
                 break;
             }
+            // What is written again after a lost lease has used some of its time, and may be sent in this step.
+            self.count_down(access.now);
         }
         self.calls.extend(calls);
         self.go_on(effects);

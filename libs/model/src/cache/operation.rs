@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, tagged},
-    types::id::{Millis, Serial},
+    types::id::{Millis, Serial, ShardTime},
 };
 
 /// An operation on one key, and who waits for its answer.
@@ -81,6 +81,9 @@ pub enum Ttl {
     /// For so long if there was no value, and otherwise as long as before. Only in operations: the owner of the line
     /// makes one of the others of it, so it is never sent or stored.
     IfNew(Millis),
+    /// Until this time of the shard's expiry clock. Only in writes, and from cluster version 3 on: the TTL of a write
+    /// that is acknowledged already must not count from its commit.
+    Until(ShardTime),
 }
 
 impl Ttl {
@@ -89,7 +92,7 @@ impl Ttl {
         match self {
             Self::IfNew(span) if content.value.is_none() => Self::After(span),
             Self::IfNew(_) => Self::Unchanged,
-            Self::Unchanged | Self::Usual | Self::Never | Self::After(_) => self,
+            Self::Unchanged | Self::Usual | Self::Never | Self::After(_) | Self::Until(_) => self,
         }
     }
 }

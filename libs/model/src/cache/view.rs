@@ -306,6 +306,7 @@ impl View {
             Ttl::Unchanged | Ttl::IfNew(_) if found.value.is_some() => return Ok(found.expires),
             Ttl::Unchanged | Ttl::Usual => self.default_ttl,
             Ttl::Never => None,
+            Ttl::Until(end) => return Ok(Some(end)),
             Ttl::After(span) | Ttl::IfNew(span) => Some(span),
         };
         Ok(span.map(|span| self.now.plus(span)))

@@ -87,7 +87,8 @@ fn ttl() -> impl Strategy<Value = Ttl> {
         Just(Ttl::Unchanged),
         Just(Ttl::Usual),
         Just(Ttl::Never),
-        after
+        after,
+        (0..200_000_u64).prop_map(|end| Ttl::Until(ShardTime(end)))
     ]
 }
 

@@ -189,6 +189,7 @@ impl Naive {
             }
             Ttl::IfNew(_) => unreachable!("no write has it"),
             Ttl::Never => row.expires = None,
+            Ttl::Until(end) => row.expires = Some(end),
             Ttl::After(Millis(span)) => row.expires = Some(ShardTime(self.now.0 + span)),
         }
         if row.body.is_none() {

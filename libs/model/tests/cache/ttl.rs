@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use lockstep_model::{
-    Millis, Serial, ShardId,
+    Millis, Serial, ShardId, ShardTime,
     cache::{
         content::{Content, Write},
         id::{
@@ -12,7 +12,7 @@ use lockstep_model::{
         },
         lease::{Link, Timing},
         lender::{Lender, News},
-        line::{Access, Acknowledge, Line, LineEffect, LineEvent, PackedLine},
+        line::{Access, Acknowledge, HomeClock, Line, LineEffect, LineEvent, PackedLine},
         message::{LineToAgent, LineToHome, Mode},
         operation::{Call, Condition, Operation, Ttl},
     },
@@ -31,6 +31,7 @@ struct Owner {
     link: Link,
     requests: RequestNumber,
     calls: u64,
+    acknowledge: Acknowledge,
 }
 
 impl Owner {
@@ -45,6 +46,7 @@ impl Owner {
             link,
             requests: RequestNumber(0),
             calls: 0,
+            acknowledge: Acknowledge::Local,
         };
         owner.call(0, Operation::Get);
         let grant = LineToAgent::Grant {
@@ -64,7 +66,7 @@ impl Owner {
         let mut access = Access {
             now: BootTime(now),
             link: &self.link,
-            acknowledge: Acknowledge::Local,
+            acknowledge: self.acknowledge,
             requests: &mut self.requests,
             allowance: None,
         };
@@ -150,6 +152,45 @@ fn a_ttl_runs_while_its_write_waits_to_be_sent() {
     owner.call(END, Operation::Add { by: 1, ttl });
     let write = only_write(&owner.step(END + 100, LineEvent::Flush));
     assert_eq!(write.ttl, Ttl::After(Millis(END)));
+}
+
+#[test]
+fn what_is_written_again_and_sent_at_once_gets_no_more_time() {
+    let mut owner = Owner::new();
+    let ttl = Ttl::After(Millis(END));
+    owner.call(0, Operation::Touch { ttl });
+    owner.link.hear(Term(2));
+    let renewal = owner.link.renew(BootTime(300), TIMING);
+    assert!(owner.link.renewed(BootTime(300), renewal, TIMING));
+    // As after a scan, or when the node stops.
+    owner.acknowledge = Acknowledge::Durable;
+    assert!(only_asks(&owner.step(300, LineEvent::LeaseChanged)));
+    let grant = LineToAgent::Grant {
+        request: owner.requests,
+        grant: GRANT,
+        mode: Mode::Exclusive,
+        content: Some(Content {
+            value: Some(one()),
+            ..Content::default()
+        }),
+    };
+    let effects = owner.step(400, LineEvent::Receive(grant));
+    assert_eq!(only_write(&effects[1..]).ttl, Ttl::After(Millis(END - 400)));
+}
+
+#[test]
+fn the_estimate_of_a_homes_clock_ignores_slow_answers_and_follows_a_slow_clock() {
+    let reading = |time, heard| HomeClock {
+        time: ShardTime(time),
+        heard: BootTime(heard),
+    };
+    let first = reading(5_000, 0);
+    let delayed = first.or_newer(reading(5_500, 800));
+    assert_eq!(delayed.at(BootTime(1_000)), ShardTime(6_000));
+    // It loses 1 ms in 2 s.
+    let slow = (1..=1_000).map(|nth| reading(5_000 + nth * 1_999, nth * 2_000));
+    let followed = slow.fold(first, HomeClock::or_newer);
+    assert_eq!(followed.at(BootTime(2_000_000)), ShardTime(2_004_000));
 }
 
 #[test]

@@ -135,3 +135,29 @@ fn a_namespace_in_one_shard_needs_version_3() {
     assert_eq!(set.min_cluster_version(), ClusterVersion::V3);
     assert_eq!(Command::decode(&set.encode()), Ok(set));
 }
+
+#[test]
+fn a_ttl_with_a_fixed_end_needs_version_3() {
+    use lockstep_model::{
+        CacheCommand, ShardTime,
+        cache::{
+            content::Answers,
+            id::{CacheKey, NamespaceId, Version},
+            memory::command::{RowWrite, ValueWrite},
+            operation::Ttl,
+        },
+    };
+
+    let write = Command::from(CacheCommand::Write {
+        key: CacheKey::new(NamespaceId(1), b"key").unwrap(),
+        write: RowWrite {
+            base: Version::NONE,
+            version: Version::NONE,
+            value: ValueWrite::Keep,
+            ttl: Ttl::Until(ShardTime(7)),
+            answers: Answers::default(),
+        },
+    });
+    assert_eq!(write.min_cluster_version(), ClusterVersion::V3);
+    assert_eq!(Command::decode(&write.encode()), Ok(write));
+}

@@ -594,6 +594,9 @@ pub struct CacheLeaseAnswer {
     /// Of the namespaces that were named, those that have a limit.
     #[prost(uint64, repeated, tag = "60")]
     pub limited_namespaces: ::prost::alloc::vec::Vec<u64>,
+    /// The shard's expiry clock; absent before cluster version 3.
+    #[prost(uint64, optional, tag = "61")]
+    pub expiry_time_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecuteInCacheRequest {

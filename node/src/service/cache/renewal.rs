@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use lockstep_model::{
-    NodeId, ShardId,
+    NodeId, ShardId, ShardTime,
     cache::{
         id::{AgentId, BootTime, LeaseNumber, NamespaceId, Term},
         lease::Renewal,
@@ -201,6 +201,7 @@ fn told(renewed: Renewed) -> pb::CacheLeaseAnswer {
     pb::CacheLeaseAnswer {
         term: renewed.term.map_or(0, |term| term.0),
         is_renewed: renewed.is_renewed,
+        expiry_time_ms: renewed.time.map(|time| time.0),
         refuses_growth: match renewed.no_room {
             Some(NoRoom::Disk) => "DISK_LOW".to_owned(),
             Some(NoRoom::Memory) => "MEMORY_LOW".to_owned(),
@@ -230,6 +231,7 @@ fn heard(answer: pb::CacheLeaseAnswer) -> Renewed {
     Renewed {
         term: (answer.term != 0).then_some(Term(answer.term)),
         is_renewed: answer.is_renewed,
+        time: answer.expiry_time_ms.map(ShardTime),
         no_room: match answer.refuses_growth.as_str() {
             "DISK_LOW" => Some(NoRoom::Disk),
             "MEMORY_LOW" => Some(NoRoom::Memory),

@@ -21,6 +21,7 @@ use lockstep_model::{
     NodeId, ShardId,
     cache::{
         lease::{RENEWAL, Renewal},
+        line::HomeClock,
         message::{LineToAgent, LineToHome},
     },
 };
@@ -310,6 +311,9 @@ impl Uplink {
             if let Some(term) = answer.term {
                 lease.hear(term, answer.no_room, answer.full);
                 lease.hear_of_redis(answer.cut_off);
+                if let Some(time) = answer.time {
+                    lease.hear_time(term, HomeClock { time, heard: now() });
+                }
             }
             if answer.is_renewed {
                 self.context.cache.namespaces.heard(renewal.sent);

@@ -10,7 +10,7 @@ use crate::{
         id::BootTime,
         operation::{Change, Store, Ttl},
     },
-    types::id::Millis,
+    types::id::{Millis, ShardTime},
 };
 
 /// A deadline is earlier by one part in so many of the TTL: the home's clock may run faster, by far less than this.
@@ -34,6 +34,33 @@ pub const fn time_left(deadline: BootTime, now: BootTime) -> Millis {
     Millis(left.saturating_add(left / MARGIN))
 }
 
+/// An agent's estimate of its home's expiry clock. It is never ahead, and behind by about the quickest recent answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HomeClock {
+    /// What the home read.
+    pub time: ShardTime,
+    /// When that arrived.
+    pub heard: BootTime,
+}
+
+impl HomeClock {
+    /// The home's clock reads at least this.
+    #[must_use]
+    pub const fn at(self, now: BootTime) -> ShardTime {
+        let passed = now.since(self.heard).0;
+        self.time.plus(Millis(passed - passed / MARGIN))
+    }
+
+    /// The better of it and a newer reading, which may have been delayed.
+    #[must_use]
+    pub fn or_newer(self, newer: Self) -> Self {
+        match self.at(newer.heard) > newer.time {
+            true => self,
+            false => newer,
+        }
+    }
+}
+
 /// The deadline after a change that was made at `now`. A namespace's default TTL is not known until the home answers.
 pub(super) const fn after(
     change: &Change,
@@ -41,7 +68,7 @@ pub(super) const fn after(
     before: Option<BootTime>,
 ) -> Option<BootTime> {
     match (&change.store, change.ttl) {
-        (Store::Remove, _) | (_, Ttl::Never | Ttl::Usual) => None,
+        (Store::Remove, _) | (_, Ttl::Never | Ttl::Usual | Ttl::Until(_)) => None,
         (_, Ttl::After(span)) => Some(now.plus(span)),
         (_, Ttl::Unchanged | Ttl::IfNew(_)) => before,
     }
@@ -81,7 +108,7 @@ impl Line {
             .is_some_and(|task| self.is_expired(task.arrival()))
     }
 
-    /// Shortens the TTL of a write that waits to be sent: the home counts it from the commit.
+    /// Shortens the TTL of a write that waits to be sent: it counts from when the write is sent, at the earliest.
     pub(super) fn count_down(&mut self, now: BootTime) {
         if let Some(expires) = self.expires
             && let State::Owned {

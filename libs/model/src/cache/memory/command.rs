@@ -153,6 +153,7 @@ impl CacheCommand {
         match self {
             Self::Set { definition, .. } => definition.min_cluster_version(),
             Self::Lapse { .. } | Self::Transact(_) => ClusterVersion::V3,
+            Self::Write { write, .. } if matches!(write.ttl, Ttl::Until(_)) => ClusterVersion::V3,
             Self::Remove { .. }
             | Self::Write { .. }
             | Self::Expire { .. }

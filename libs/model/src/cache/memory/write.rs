@@ -5,7 +5,7 @@
 
 use super::{
     CacheRefusal, Memory, Place,
-    command::{RowWrite, ValueWrite},
+    command::{MAX_TTL, RowWrite, ValueWrite},
     row::Row,
 };
 use crate::{
@@ -59,6 +59,7 @@ impl Memory {
             Ttl::Unchanged | Ttl::Usual => usual.map(|span| place.at.plus(span)),
             Ttl::Never => None,
             Ttl::After(span) | Ttl::IfNew(span) => Some(place.at.plus(span)),
+            Ttl::Until(end) => Some(end.min(place.at.plus(MAX_TTL))),
         };
         let mut row = Row {
             version: write.version,

@@ -347,6 +347,7 @@ impl Agent {
         self.counts.event(&event);
         let slot = segment.open(hash, key);
         let policy = slot.as_ref().map_or(Policy::Durable, |slot| slot.policy);
+        let was_local = slot.as_ref().is_some_and(|slot| slot.was_local);
         let mut requests = lease.next_request();
         let mut access = Access {
             now: now(),
@@ -380,7 +381,10 @@ impl Agent {
                     }
                 }
                 LineEffect::Lost => Counts::count(&self.counts.lost_writes),
-                LineEffect::Send(message) => {
+                LineEffect::Send(mut message) => {
+                    if was_local {
+                        present.pin_ttl(access.now, &mut message);
+                    }
                     self.counts.sent(&message);
                     present.send(lease.shard, key, message);
                 }

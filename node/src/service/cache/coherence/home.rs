@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    CacheCommand, CacheRefusal, Machine, Refusal, Reply, ShardId,
+    CacheCommand, CacheRefusal, Machine, Refusal, Reply, ShardId, ShardTime,
     body::BodyRef,
     cache::{
         content::{Answers, Content},
@@ -90,6 +90,8 @@ pub struct Renewed {
     pub term: Option<Term>,
     /// True if the agent has the lease.
     pub is_renewed: bool,
+    /// The expiry clock; none before cluster version 3.
+    pub time: Option<ShardTime>,
     /// Why nothing is to be written that needs more room.
     pub no_room: Option<NoRoom>,
     /// Namespaces that have all the bytes here that they may have.
@@ -321,6 +323,7 @@ impl ShardHome {
         let mut renewed = Renewed {
             term,
             is_renewed,
+            time: self.replica.time.replicated(),
             no_room: self.no_room(),
             cut_off: self.savers.cut_off(known),
             ..Renewed::default()

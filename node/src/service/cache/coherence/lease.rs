@@ -12,7 +12,9 @@ use lockstep_model::{
     cache::{
         id::{BootTime, CacheKey, LeaseNumber, NamespaceId, RequestNumber, Term},
         lease::{Link, Renewal, Timing},
+        line::HomeClock,
         message::LineToHome,
+        operation::Ttl,
     },
 };
 use parking_lot::{RwLock, RwLockReadGuard};
@@ -47,6 +49,8 @@ pub struct Present {
     full: HashSet<NamespaceId>,
     /// Namespaces whose Redis the home cannot use.
     cut_off: Vec<NamespaceId>,
+    /// None before cluster version 3.
+    clock: Option<HomeClock>,
 }
 
 /// Why nothing is written that needs more room.
@@ -63,6 +67,15 @@ impl Present {
     #[must_use]
     pub const fn is_on(&self, connection: u64) -> bool {
         self.connection == connection
+    }
+
+    /// Gives the TTL of a write that is sent `now` a fixed end, so that a slow commit does not extend it.
+    pub fn pin_ttl(&self, now: BootTime, message: &mut LineToHome) {
+        if let LineToHome::Write { write, .. } = message
+            && let (Ttl::After(span), Some(clock)) = (write.ttl, self.clock)
+        {
+            write.ttl = Ttl::Until(clock.at(now).plus(span));
+        }
     }
 
     /// Tells the home something about a line.
@@ -91,6 +104,7 @@ impl Lease {
             no_room: None,
             full: HashSet::new(),
             cut_off: Vec::new(),
+            clock: None,
         };
         Self {
             shard,
@@ -158,7 +172,17 @@ impl Lease {
         let mut present = self.state.write();
         present.no_room = no_room;
         present.full = full;
-        present.link.hear(term);
+        if present.link.hear(term) {
+            present.clock = None;
+        }
+    }
+
+    /// The home of a term has read its expiry clock.
+    pub fn hear_time(&self, term: Term, newer: HomeClock) {
+        let mut present = self.state.write();
+        if present.link.term() == term {
+            present.clock = Some(present.clock.map_or(newer, |it| it.or_newer(newer)));
+        }
     }
 
     /// These namespaces are cut off from their Redis.

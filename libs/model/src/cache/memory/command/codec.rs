@@ -6,7 +6,7 @@ use super::{CacheCommand, Load, MAX_TTL, RowWrite, ValueWrite};
 use crate::{
     cache::operation::Ttl,
     codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put, tagged},
-    types::id::Millis,
+    types::id::{Millis, ShardTime},
 };
 
 tagged!(CacheCommand, "cache command", {
@@ -53,6 +53,7 @@ impl Encode for Ttl {
             Self::Never => out.push(2),
             Self::After(span) => put(out, 3, &[span]),
             Self::Usual => out.push(4),
+            Self::Until(end) => put(out, 5, &[end]),
         }
     }
 }
@@ -68,6 +69,7 @@ impl Decode for Ttl {
                 Ok(Self::After(span))
             }
             4 => Ok(Self::Usual),
+            5 => ShardTime::decode_from(input).map(Self::Until),
             tag => {
                 let what = "TTL";
                 Err(DecodeError::UnknownTag { what, tag })
