@@ -4,7 +4,7 @@
 //! counts as attempted before it is sent, and as settled as soon as that is asked for.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     time::{Duration, Instant},
 };
 
@@ -35,6 +35,7 @@ struct State {
     messages: HashMap<MessageName, Seen>,
     /// Of each key: the last message that was delivered for the first time, and which is out.
     keys: HashMap<String, Key>,
+    receipts: HashSet<String>,
     violations: Vec<String>,
     violation_count: u64,
     acknowledged: u64,
@@ -168,6 +169,14 @@ impl Ledger {
         }
     }
 
+    /// A consumer was given this receipt. If two have the same, both work on the message, and it is hidden from neither.
+    pub fn receipt(&self, receipt: &str) {
+        let mut state = self.state.lock();
+        if !state.receipts.insert(receipt.to_owned()) {
+            state.violate(format!("the receipt {receipt} was given out twice"));
+        }
+    }
+
     /// A consumer is about to settle a message, or gives it up.
     pub fn settle(&self, message: MessageName, key: &str) {
         if let Some(known) = self.state.lock().keys.get_mut(key)
@@ -261,6 +270,16 @@ mod tests {
         ledger.deliver(Some(name(2)), "", LEASE);
         ledger.deliver(None, "", LEASE);
         assert_eq!(ledger.summary().violation_count, 2);
+    }
+
+    #[test]
+    fn a_receipt_is_given_out_once() {
+        let ledger = Ledger::default();
+        ledger.receipt("a");
+        ledger.receipt("b");
+        assert_eq!(ledger.summary().violation_count, 0);
+        ledger.receipt("a");
+        assert_eq!(ledger.summary().violation_count, 1);
     }
 
     #[test]

@@ -147,6 +147,7 @@ impl Client {
                     .unwrap_or_default();
                 self.ledger
                     .deliver(name, &key, VISIBILITY.saturating_sub(asked.elapsed()));
+                self.ledger.receipt(&message.receipt_handle);
                 let mut entry = Entry {
                     id: id.to_string(),
                     receipt_handle: Some(message.receipt_handle),

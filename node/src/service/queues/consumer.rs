@@ -335,6 +335,19 @@ impl Consumer {
         self.hear(place, event)
     }
 
+    /// Takes in what the partitions have said while nobody listened. Deliveries among it are in hand afterwards.
+    ///
+    /// # Errors
+    /// If there is nothing more to come.
+    pub fn catch_up(&mut self) -> Result<(), Fault> {
+        while let Ok((place, event)) = self.events.try_recv() {
+            if let Some(News::Over(fault)) = self.hear(place, event) {
+                return Err(fault);
+            }
+        }
+        Ok(())
+    }
+
     fn hear(&mut self, place: usize, event: LinkEvent) -> Option<News> {
         let news = match event {
             LinkEvent::Attached {
@@ -621,6 +634,24 @@ mod tests {
         consumer.credit.ready(0);
         let (partition, credit) = (0, 1);
         assert_eq!(consumer.credit.lend(|_| true), [Loan { partition, credit }]);
+    }
+
+    #[test]
+    fn what_came_while_nobody_listened_is_in_hand_unless_it_has_lapsed() {
+        let mut consumer = consumer(0);
+        let (told, events) = mpsc::channel(EVENTS_AHEAD);
+        consumer.events = events;
+        let lapsed = LinkEvent::Answer {
+            epoch: ConsumerEpoch(1),
+            response: Response::Lapsed(1),
+        };
+        for event in [delivery(1), delivery(2), lapsed] {
+            told.try_send((0, event)).unwrap();
+        }
+        consumer.catch_up().unwrap();
+        let numbers: Vec<_> = consumer.in_hand().iter().map(|one| one.number).collect();
+        assert_eq!(numbers, [DeliveryNumber(2)]);
+        assert!(consumer.events.is_empty());
     }
 
     /// Else a consumer of one message at a time would never take another one.

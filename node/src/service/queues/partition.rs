@@ -89,14 +89,13 @@ impl Session<'_> {
         let mut epoch = ConsumerEpoch(attach.epoch);
         // Registered first: what it has not received is sent while the command is applied.
         let (mut place, mut events) = consumers.register(self.partition, epoch, standing);
-        let last = DeliveryNumber(attach.last_delivery);
+        let mut last = DeliveryNumber(attach.last_delivery);
         let (mut found, mut is_new) = self.attach(attach.consumer_id, epoch, last).await?;
         if found != epoch {
-            epoch = found;
+            (epoch, last) = (found, DeliveryNumber(0));
             (place, events) = consumers.register(self.partition, epoch, standing);
             if !is_new {
                 // The partition knows it from an attach whose answer was lost.
-                let last = DeliveryNumber(0);
                 (found, is_new) = self.attach(attach.consumer_id, epoch, last).await?;
                 if found != epoch {
                     return Err(moved());
@@ -115,7 +114,7 @@ impl Session<'_> {
             leased: self.leased_to(epoch),
         };
         self.answer(Response::Attached(attached)).await?;
-        let (missed, others) = sort(&mut events);
+        let (missed, others) = sort(&mut events, last);
         self.deliver(epoch, missed).await?;
         for event in others {
             self.tell(epoch, &place, event).await?;
@@ -311,14 +310,19 @@ impl Session<'_> {
 /// A delivery that was made meanwhile came before those that are sent again, and comes again with them. Sent like that it
 /// would count as the last that was received, and if the connection were lost then, the others would not come before
 /// their leases had run out.
+///
+/// A new leader may apply entries only now whose deliveries, up to `last`, the old one has sent. The consumer may have
+/// settled those, so that the next message of their key is out.
 fn sort(
     events: &mut mpsc::UnboundedReceiver<ConsumerEvent>,
+    last: DeliveryNumber,
 ) -> (Vec<Delivery>, Vec<ConsumerEvent>) {
     let (mut missed, mut others) = (BTreeMap::new(), Vec::new());
     while let Ok(event) = events.try_recv() {
         match event {
             ConsumerEvent::Deliver(all) => {
-                missed.extend(all.into_iter().map(|delivery| (delivery.number, delivery)));
+                let new = all.into_iter().filter(|delivery| delivery.number > last);
+                missed.extend(new.map(|delivery| (delivery.number, delivery)));
             }
             event @ (ConsumerEvent::Returned(_)
             | ConsumerEvent::Ready
@@ -432,8 +436,20 @@ mod tests {
             told.send(ConsumerEvent::Deliver(all)).unwrap();
             told.send(ConsumerEvent::Ready).unwrap();
         }
-        let (missed, others) = sort(&mut events);
+        let (missed, others) = sort(&mut events, DeliveryNumber(4));
         assert_eq!(missed, [5, 6, 7].map(delivery));
         assert_eq!(others, [ConsumerEvent::Ready, ConsumerEvent::Ready]);
+    }
+
+    #[test]
+    fn a_new_leader_does_not_repeat_what_the_old_one_has_delivered() {
+        let (told, mut events) = mpsc::unbounded_channel();
+        // The old leader's last entry, of which the consumer has received a part; then its attach.
+        for numbers in [&[3, 4, 5][..], &[5]] {
+            let all = numbers.iter().copied().map(delivery).collect();
+            told.send(ConsumerEvent::Deliver(all)).unwrap();
+        }
+        let (missed, _) = sort(&mut events, DeliveryNumber(4));
+        assert_eq!(missed, [delivery(5)]);
     }
 }

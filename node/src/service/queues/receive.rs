@@ -6,7 +6,7 @@
 //! a consumer that no call has used for a lease leaves its queue.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -29,6 +29,7 @@ use tokio::{
 use super::{
     consumer::{Consumer, News, ResumeState},
     definitions::Queue,
+    receipt::Receipt,
     settle::{Said, settle},
 };
 use crate::{
@@ -104,7 +105,7 @@ impl Receivers {
         // A task, so that a cancelled call does not take its consumer and its messages with it.
         tokio::spawn(async move {
             let received = tokio::select! {
-                received = gather(&mut receiver.consumer, most, wait) => received,
+                received = gather(&router, &mut receiver.consumer, most, wait) => received,
                 () = answer.closed() => Ok(Vec::new()),
             };
             if received.is_err() {
@@ -202,11 +203,7 @@ impl Receiver {
     async fn rest(&mut self, router: &Router) -> bool {
         let consumer = &mut self.consumer;
         loop {
-            let late: Vec<_> = consumer.in_hand().iter().copied().collect();
-            let all = late.iter().map(|receipt| Said::give_back(*receipt));
-            let all: Vec<_> = all.collect();
-            settle(router, &consumer.queue, &all).await;
-            consumer.settled(late.iter());
+            give_back(router, consumer).await;
             if !consumer.has_credit() {
                 break;
             }
@@ -226,8 +223,20 @@ impl Receiver {
     }
 }
 
+/// Gives back what a consumer has in hand.
+async fn give_back(router: &Router, consumer: &mut Consumer) {
+    let late: Vec<_> = consumer.in_hand().iter().copied().collect();
+    let all = late.iter().map(|receipt| Said::give_back(*receipt));
+    let all: Vec<_> = all.collect();
+    settle(router, &consumer.queue, &all).await;
+    consumer.settled(late.iter());
+}
+
 /// Waits for messages: at most `most`, and for the first at most so long.
-async fn gather(consumer: &mut Consumer, most: u32, wait: Millis) -> Received {
+async fn gather(router: &Router, consumer: &mut Consumer, most: u32, wait: Millis) -> Received {
+    // A new leader sends an idle consumer what was on its way from the old one. Those leases have run since.
+    consumer.catch_up()?;
+    give_back(router, consumer).await;
     consumer.resize(most);
     let mut all: Vec<pb::Delivery> = Vec::new();
     let mut bytes = 0;
@@ -243,7 +252,11 @@ async fn gather(consumer: &mut Consumer, most: u32, wait: Millis) -> Received {
                 bytes += more.iter().map(pb::Delivery::encoded_len).sum::<usize>();
                 all.extend(more);
             }
-            Ok(News::Lost(_)) => {}
+            Ok(News::Lost(lost)) => {
+                let lost: HashSet<_> = lost.iter().map(Receipt::encode).collect();
+                all.retain(|one| !lost.contains(&one.receipt));
+                bytes = all.iter().map(pb::Delivery::encoded_len).sum();
+            }
             Ok(News::Over(fault)) => return Err(fault),
             Err(_) => break,
         }
