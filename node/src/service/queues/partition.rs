@@ -324,10 +324,13 @@ fn sort(
                 let new = all.into_iter().filter(|delivery| delivery.number > last);
                 missed.extend(new.map(|delivery| (delivery.number, delivery)));
             }
+            ConsumerEvent::Lapsed(number) => {
+                missed.remove(&number);
+                others.push(ConsumerEvent::Lapsed(number));
+            }
             event @ (ConsumerEvent::Returned(_)
             | ConsumerEvent::Ready
             | ConsumerEvent::Head
-            | ConsumerEvent::Lapsed(_)
             | ConsumerEvent::Gone
             | ConsumerEvent::Deleted
             | ConsumerEvent::Replaced) => others.push(event),
@@ -439,6 +442,16 @@ mod tests {
         let (missed, others) = sort(&mut events, DeliveryNumber(4));
         assert_eq!(missed, [5, 6, 7].map(delivery));
         assert_eq!(others, [ConsumerEvent::Ready, ConsumerEvent::Ready]);
+    }
+
+    #[test]
+    fn a_missed_delivery_whose_lease_has_run_out_is_not_sent() {
+        let (told, mut events) = mpsc::unbounded_channel();
+        told.send(ConsumerEvent::Deliver(vec![delivery(1), delivery(2)]))
+            .unwrap();
+        told.send(ConsumerEvent::Lapsed(DeliveryNumber(1))).unwrap();
+        let (missed, _) = sort(&mut events, DeliveryNumber(0));
+        assert_eq!(missed, [delivery(2)]);
     }
 
     #[test]

@@ -203,7 +203,8 @@ impl Receiver {
     async fn rest(&mut self, router: &Router) -> bool {
         let consumer = &mut self.consumer;
         loop {
-            give_back(router, consumer).await;
+            let late = release(consumer);
+            settle(router, &consumer.queue, &late).await;
             if !consumer.has_credit() {
                 break;
             }
@@ -223,20 +224,28 @@ impl Receiver {
     }
 }
 
-/// Gives back what a consumer has in hand.
-async fn give_back(router: &Router, consumer: &mut Consumer) {
-    let late: Vec<_> = consumer.in_hand().iter().copied().collect();
-    let all = late.iter().map(|receipt| Said::give_back(*receipt));
-    let all: Vec<_> = all.collect();
-    settle(router, &consumer.queue, &all).await;
-    consumer.settled(late.iter());
+/// Takes from a consumer all that it has in hand. Returns the settlements that give it back.
+fn release(consumer: &mut Consumer) -> Vec<Said> {
+    let all: Vec<_> = consumer.in_hand().iter().copied().collect();
+    consumer.settled(all.iter());
+    all.into_iter().map(Said::give_back).collect()
 }
 
 /// Waits for messages: at most `most`, and for the first at most so long.
-async fn gather(router: &Router, consumer: &mut Consumer, most: u32, wait: Millis) -> Received {
+async fn gather(
+    router: &Arc<Router>,
+    consumer: &mut Consumer,
+    most: u32,
+    wait: Millis,
+) -> Received {
     // A new leader sends an idle consumer what was on its way from the old one. Those leases have run since.
     consumer.catch_up()?;
-    give_back(router, consumer).await;
+    let stale = release(consumer);
+    if !stale.is_empty() {
+        // A shard without a leader must not hold up the call.
+        let (router, queue) = (Arc::clone(router), Arc::clone(&consumer.queue));
+        tokio::spawn(async move { settle(&router, &queue, &stale).await });
+    }
     consumer.resize(most);
     let mut all: Vec<pb::Delivery> = Vec::new();
     let mut bytes = 0;
