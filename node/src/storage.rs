@@ -5,7 +5,7 @@
 //! | `log` | shard, index | `log_entry`, or the `place_record` of a large one |
 //! | `place` | shard, index | `place_record` |
 //! | `body` | shard, index | `log_entry` |
-//! | `vote` | shard, tag | `vote_record`, `purged_record`, `committed_record`, `reach_record` |
+//! | `vote` | shard, tag | `vote_record`, `log_mark`, `reach_record` |
 //! | `snapshot` | shard, head or generation and number | `snapshot_record` |
 //! | `meta` | name | `meta_record` |
 //!
@@ -26,7 +26,6 @@ mod budget;
 mod cipher;
 mod claim;
 mod collector;
-mod committed_record;
 mod corrupt;
 mod drop_shard;
 mod ends;
@@ -42,6 +41,7 @@ mod journal;
 mod kept_entries;
 mod layout;
 mod log_entry;
+mod log_mark;
 mod log_reader;
 mod log_sizes;
 mod log_store;
@@ -53,7 +53,6 @@ mod op;
 mod open;
 mod place_record;
 mod private;
-mod purged_record;
 mod reach_record;
 mod recent_entries;
 mod record;

@@ -11,13 +11,13 @@ use lockstep_model::ShardId;
 use super::{
     Storage,
     claim::{AlreadyOpen, Part},
-    committed_record,
     corrupt::RecordId,
     engine::EngineError,
     family::Family,
+    log_mark::LogMark,
     log_reader::ShardLog,
     op::Op,
-    purged_record, reach_record,
+    reach_record,
     records::{ReadError, Records, shard_range},
     snapshot_store,
     writer::{Durability, WriteFailed},
@@ -129,8 +129,8 @@ fn kept(records: Records, shard: ShardId) -> Result<Vec<Op>, ReadError> {
     let end = log.tail.lock().state().last_log_id;
     let delete = |key: [u8; 5]| Op::DeleteRange(Family::Vote, key.to_vec(), after(&key));
     let mut ops = vec![
-        delete(purged_record::key(shard)),
-        delete(committed_record::key(shard)),
+        delete(LogMark::Purged.key(shard)),
+        delete(LogMark::Committed.key(shard)),
     ];
     if let Some(reach) = end.max(covered).max(log.reach) {
         let key = reach_record::key(shard);

@@ -5,8 +5,8 @@
 use lockstep_model::ShardId;
 
 use super::{
-    Storage, corrupt::RecordId, family::Family, log_reader::find_ends, purged_record, reach_record,
-    records::ReadError, snapshot_store::current_head, vote_record,
+    Storage, corrupt::RecordId, family::Family, log_mark::LogMark, log_reader::find_ends,
+    reach_record, records::ReadError, snapshot_store::current_head, vote_record,
 };
 use crate::raft::types::{LogId, Vote};
 
@@ -34,9 +34,9 @@ impl Storage {
         )?;
         let purged = records.get(
             Family::Vote,
-            &purged_record::key(shard),
+            &LogMark::Purged.key(shard),
             RecordId::Purged { shard },
-            purged_record::decode,
+            |key, value| LogMark::Purged.decode(key, value),
         )?;
         let earlier = records.get(
             Family::Vote,

@@ -17,13 +17,13 @@ use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 
 use super::{
-    committed_record,
     corrupt::RecordId,
     family::Family,
     log_entry,
+    log_mark::LogMark,
     log_sizes::LogSizes,
     op::Op,
-    place_record, purged_record, reach_record,
+    place_record, reach_record,
     record::Problem,
     records::{ReadError, Records, shard_range},
     tail::{Found, Tail},
@@ -79,15 +79,15 @@ impl ShardLog {
         )?;
         let purged = records.get(
             Family::Vote,
-            &purged_record::key(shard),
+            &LogMark::Purged.key(shard),
             RecordId::Purged { shard },
-            purged_record::decode,
+            |key, value| LogMark::Purged.decode(key, value),
         )?;
         let committed = records.get(
             Family::Vote,
-            &committed_record::key(shard),
+            &LogMark::Committed.key(shard),
             RecordId::Committed { shard },
-            committed_record::decode,
+            |key, value| LogMark::Committed.decode(key, value),
         )?;
         let reach = records.get(
             Family::Vote,

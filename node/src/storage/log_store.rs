@@ -13,13 +13,13 @@ use super::{
     Shared,
     body_store::BodyStore,
     claim::Claim,
-    committed_record,
     family::Family,
     kept_entries::KeptEntries,
     log_entry,
+    log_mark::LogMark,
     log_reader::{LogReader, LogUse, ShardLog},
     op::Op,
-    purged_record, vote_record,
+    vote_record,
     writer::{Durability, Request},
 };
 use crate::{
@@ -81,8 +81,8 @@ impl LogStore {
         let upto = self
             .unsaved_commit
             .take_if(|upto| upto.index < next_index)?;
-        let key = committed_record::key(self.log.shard);
-        let value = committed_record::encode(&key, &upto);
+        let key = LogMark::Committed.key(self.log.shard);
+        let value = LogMark::Committed.encode(&key, &upto);
         Some(Op::Put(Family::Vote, key.to_vec(), value))
     }
 }
@@ -187,12 +187,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.log.sizes.lock().purge(upto.index);
         // Only what is new: ranges that lie side by side are cheap to skip, overlapping ones are not.
         let first = before.map_or(0, |purged| purged.index.saturating_add(1));
-        let key = purged_record::key(shard);
+        let key = LogMark::Purged.key(shard);
         let mut ops = self.kept.purge(shard, first, upto.index);
         ops.push(Op::Put(
             Family::Vote,
             key.to_vec(),
-            purged_record::encode(&key, &upto),
+            LogMark::Purged.encode(&key, &upto),
         ));
         let request = Request {
             ops,

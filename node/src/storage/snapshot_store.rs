@@ -35,8 +35,8 @@ use super::{
     corrupt::RecordId,
     family::Family,
     log_entry,
+    log_mark::LogMark,
     op::Op,
-    purged_record,
     record::Problem,
     records::{ReadError, Records, shard_range},
     sending::Sending,
@@ -325,7 +325,7 @@ impl SnapshotStore {
 /// A log that a received snapshot takes the place of may have entries that were never committed. None of them may
 /// be taken for one that the snapshot refers to, so they go in the moment in which it counts.
 fn forget_log(shard: ShardId, last: &LogId) -> [Op; 2] {
-    let key = purged_record::key(shard);
+    let key = LogMark::Purged.key(shard);
     [
         Op::DeleteRange(
             Family::Log,
@@ -335,7 +335,7 @@ fn forget_log(shard: ShardId, last: &LogId) -> [Op; 2] {
         Op::Put(
             Family::Vote,
             key.to_vec(),
-            purged_record::encode(&key, last),
+            LogMark::Purged.encode(&key, last),
         ),
     ]
 }

@@ -12,14 +12,13 @@ use tokio::task::spawn_blocking;
 use super::{
     Storage,
     claim::{AlreadyOpen, Claim, Part},
-    committed_record,
     corrupt::RecordId,
     family::Family,
+    log_mark::LogMark,
     log_reader::ShardLog,
     machine::empty,
     meta_record,
     op::Op,
-    purged_record,
     record::Problem,
     records::{ReadError, shard_range},
     snapshot_record::{SnapshotHead, encode_head, head_key},
@@ -269,10 +268,10 @@ impl Storage {
             put(Family::Snapshot, &key, encode_head(&key, head));
             let key = vote_record::key(*shard);
             put(Family::Vote, &key, vote_record::encode(&key, vote));
-            let key = purged_record::key(*shard);
-            put(Family::Vote, &key, purged_record::encode(&key, last));
-            let key = committed_record::key(*shard);
-            put(Family::Vote, &key, committed_record::encode(&key, last));
+            let key = LogMark::Purged.key(*shard);
+            put(Family::Vote, &key, LogMark::Purged.encode(&key, last));
+            let key = LogMark::Committed.key(*shard);
+            put(Family::Vote, &key, LogMark::Committed.encode(&key, last));
         }
         for (name, bytes) in records {
             let key = name.as_bytes();

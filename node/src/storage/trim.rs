@@ -19,9 +19,9 @@ use super::{
     engine::EngineError,
     family::Family,
     log_entry,
+    log_mark::LogMark,
     op::Op,
     place_record::{self, LARGE_BYTES},
-    purged_record,
     record::Problem,
     records::{ReadError, Records},
 };
@@ -129,8 +129,10 @@ impl Trimmer {
         if self.covers.is_none() {
             return Ok(());
         }
-        let (key, record) = (purged_record::key(shard), RecordId::Purged { shard });
-        let purged = records.get(Family::Vote, &key, record, purged_record::decode)?;
+        let (key, record) = (LogMark::Purged.key(shard), RecordId::Purged { shard });
+        let purged = records.get(Family::Vote, &key, record, |key, value| {
+            LogMark::Purged.decode(key, value)
+        })?;
         let Some(last) = purged.map(|purged| purged.index).min(self.covers) else {
             return Ok(());
         };

@@ -13,9 +13,10 @@ use crate::{
     raft::types::Vote,
     storage::{
         CorruptRecord, EffectSink, MachineStore, OpenShardError, Problem, ReadError, RecordId,
-        Storage, VerifyError, committed_record,
+        Storage, VerifyError,
         family::Family,
-        log_entry, purged_record,
+        log_entry,
+        log_mark::LogMark,
         snapshot_record::{Generation, chunk_key, head_key},
         vote_record,
     },
@@ -153,12 +154,12 @@ async fn damage_to_what_is_read_first_keeps_the_shard_from_opening() {
         ),
         (
             Family::Vote,
-            purged_record::key(SHARD).to_vec(),
+            LogMark::Purged.key(SHARD).to_vec(),
             RecordId::Purged { shard: SHARD },
         ),
         (
             Family::Vote,
-            committed_record::key(SHARD).to_vec(),
+            LogMark::Committed.key(SHARD).to_vec(),
             RecordId::Committed { shard: SHARD },
         ),
         (
