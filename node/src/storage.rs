@@ -18,60 +18,22 @@
 //! a damaged record stops the replica that it belongs to, and no other; nothing is cut off or
 //! skipped to make a start possible; one process uses a directory at a time.
 
-mod backlog;
-mod ballast;
-mod beat;
-mod body_store;
-mod budget;
-mod cipher;
+mod bodies;
 mod claim;
-mod collector;
-mod corrupt;
+mod commit;
+mod database;
+mod directory;
 mod drop_shard;
-mod ends;
-mod engine;
-mod entry_ranges;
-mod family;
-mod flusher;
-mod format;
-mod garbage;
-mod high_water;
 pub mod identity;
-mod journal;
-mod kept_entries;
-mod layout;
-mod log_entry;
-mod log_mark;
-mod log_reader;
-mod log_sizes;
-mod log_store;
+mod log;
 mod machine;
-mod membership;
-mod meta_record;
 pub mod migration;
-mod op;
 mod open;
-mod place_record;
-mod private;
-mod reach_record;
-mod recent_entries;
-mod record;
-mod records;
 pub mod recover;
-mod sending;
-mod snapshot_record;
-mod snapshot_store;
-mod space;
-mod stale_tables;
-mod stats;
-mod stored_snapshot;
+mod snapshots;
 mod succession;
-mod tail;
-mod trim;
 mod verify;
-mod version_file;
-mod vote_record;
-mod writer;
+mod volume;
 
 #[cfg(test)]
 mod tests;
@@ -86,43 +48,52 @@ use lockstep_envelope::{KeyId, Keyring};
 use lockstep_model::ShardId;
 
 pub use self::{
-    beat::Beat,
-    body_store::BodyStore,
-    budget::Budget,
-    cipher::KeyMismatch,
+    bodies::body_store::BodyStore,
     claim::AlreadyOpen,
-    corrupt::{CorruptRecord, RecordId},
+    commit::{
+        beat::Beat,
+        stats::{StorageCounts, StorageStats},
+        writer::WriteFailed,
+    },
+    database::{
+        cipher::KeyMismatch,
+        corrupt::{CorruptRecord, RecordId},
+        engine::EngineError,
+        meta_record::{MAX_META_BYTES, MAX_NAME_BYTES, PutMetaError},
+        record::Problem,
+        records::ReadError,
+    },
+    directory::version_file::VersionFileError,
     drop_shard::DropShardError,
-    ends::Ends,
-    engine::EngineError,
-    log_reader::{LogReader, LogUse, MAX_READ_BYTES, NotInLog},
-    log_store::LogStore,
+    log::{
+        ends::Ends,
+        log_reader::{LogReader, LogUse, MAX_READ_BYTES, NotInLog},
+        log_store::LogStore,
+        tail::Hole,
+    },
     machine::{
         EffectSink, MachineStore, OutOfOrder, OutdatedSnapshot, SnapshotBuilder, UnreadableBatch,
         UnreadableSnapshot,
     },
-    meta_record::{MAX_META_BYTES, MAX_NAME_BYTES, PutMetaError},
     open::OpenError,
-    record::Problem,
-    records::ReadError,
-    snapshot_store::SnapshotUse,
-    space::{Level, Space, watch as watch_space},
-    stats::{StorageCounts, StorageStats},
-    stored_snapshot::StoredSnapshot,
+    snapshots::{snapshot_store::SnapshotUse, stored_snapshot::StoredSnapshot},
     succession::{Replayed, StageError, Staged, Survey, SurveyError},
-    tail::Hole,
     verify::{Verified, VerifyError},
-    version_file::VersionFileError,
-    writer::WriteFailed,
+    volume::{
+        budget::Budget,
+        space::{Level, Space, watch as watch_space},
+    },
 };
 use self::{
+    bodies::{
+        collector::{Collector, Shards},
+        kept_entries::KeptEntries,
+    },
     claim::{Claims, Part},
-    collector::{Collector, Shards},
-    format::Marked,
-    kept_entries::KeptEntries,
-    log_reader::ShardLog,
-    records::Records,
-    writer::Writer,
+    commit::writer::Writer,
+    database::records::Records,
+    directory::format::Marked,
+    log::log_reader::ShardLog,
 };
 
 /// What a node says whose storage has stopped.

@@ -11,16 +11,16 @@ use lockstep_model::ShardId;
 use super::{
     Storage,
     claim::{AlreadyOpen, Part},
-    corrupt::RecordId,
-    engine::EngineError,
-    family::Family,
-    log_mark::LogMark,
-    log_reader::ShardLog,
-    op::Op,
-    reach_record,
-    records::{ReadError, Records, shard_range},
-    snapshot_store,
-    writer::{Durability, WriteFailed},
+    commit::writer::{Durability, WriteFailed},
+    database::{
+        corrupt::RecordId,
+        engine::EngineError,
+        family::Family,
+        op::Op,
+        records::{ReadError, Records, shard_range},
+    },
+    log::{log_mark::LogMark, log_reader::ShardLog, reach_record},
+    snapshots::snapshot_store,
 };
 
 /// A shard's records could not be dropped.

@@ -28,14 +28,15 @@ use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::checkpoint::SnapshotBuilder;
-use self::checkpoint::Written;
-use self::recent_acks::{RecentAcks, acks_in};
+use self::{
+    checkpoint::Written,
+    recent_acks::{RecentAcks, acks_in},
+};
 use super::{
     OpenShardError, Storage,
-    body_store::has_received_entries,
+    bodies::{body_store::has_received_entries, kept_entries::KeptEntries},
     claim::Part,
-    kept_entries::KeptEntries,
-    snapshot_store::{Kept, Origin, SnapshotStore, SnapshotUse},
+    snapshots::snapshot_store::{Kept, Origin, SnapshotStore, SnapshotUse},
 };
 use crate::{
     process::crash,

@@ -14,22 +14,28 @@ use lockstep_model::ClusterVersion;
 
 use super::{
     Shared, Storage,
-    cipher::{Cipher, KeyMismatch},
+    bodies::collector::Collector,
     claim::Claims,
-    collector::Collector,
-    corrupt::Damage,
-    engine::{Engine, EngineError},
-    format::{self, Marked},
-    high_water::{self, Group, HighWater},
-    journal::{Database, Journal, JournalError, Segments},
-    layout::{self, refused},
-    meta_record,
-    op::Op,
-    records::{ReadError, Records},
-    space::{self, Space},
-    stats::StorageStats,
-    version_file::{self, VersionFileError},
-    writer::Writer,
+    commit::{
+        high_water::{self, Group, HighWater},
+        journal::{Database, Journal, JournalError, Segments},
+        stats::StorageStats,
+        writer::Writer,
+    },
+    database::{
+        cipher::{Cipher, KeyMismatch},
+        corrupt::Damage,
+        engine::{Engine, EngineError},
+        meta_record,
+        op::Op,
+        records::{ReadError, Records},
+    },
+    directory::{
+        format::{self, Marked},
+        layout::{self, refused},
+        version_file::{self, VersionFileError},
+    },
+    volume::space::{self, Space},
 };
 
 /// The storage could not be opened.

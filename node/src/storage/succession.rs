@@ -12,19 +12,21 @@ use tokio::task::spawn_blocking;
 use super::{
     Storage,
     claim::{AlreadyOpen, Claim, Part},
-    corrupt::RecordId,
-    family::Family,
-    log_mark::LogMark,
-    log_reader::ShardLog,
+    commit::writer::{Durability, WriteFailed},
+    database::{
+        corrupt::RecordId,
+        family::Family,
+        meta_record,
+        op::Op,
+        record::Problem,
+        records::{ReadError, shard_range},
+    },
+    log::{log_mark::LogMark, log_reader::ShardLog, vote_record},
     machine::empty,
-    meta_record,
-    op::Op,
-    record::Problem,
-    records::{ReadError, shard_range},
-    snapshot_record::{SnapshotHead, encode_head, head_key},
-    snapshot_store::{self, Origin, store_chunks},
-    vote_record,
-    writer::{Durability, WriteFailed},
+    snapshots::{
+        snapshot_record::{SnapshotHead, encode_head, head_key},
+        snapshot_store::{self, Origin, store_chunks},
+    },
 };
 use crate::{
     raft::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, Vote},

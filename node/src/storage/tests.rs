@@ -20,7 +20,7 @@ use bytes::Bytes;
 use lockstep_model::ShardId;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 
-use super::{LogStore, Storage, family::Family};
+use super::{LogStore, Storage, database::family::Family};
 use crate::raft::types::{BatchBytes, Entry, LeaderId, LogId, Membership, Payload, PeerAddress};
 
 fn id(term: u64, index: u64) -> LogId {

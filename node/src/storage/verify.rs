@@ -9,11 +9,13 @@ use lockstep_model::{Machine, ShardId};
 use super::{
     Storage,
     claim::{AlreadyOpen, Part},
-    corrupt::RecordId,
-    log_reader::ShardLog,
-    record::Problem,
-    records::{ReadError, Records},
-    snapshot_store,
+    database::{
+        corrupt::RecordId,
+        record::Problem,
+        records::{ReadError, Records},
+    },
+    log::log_reader::ShardLog,
+    snapshots::snapshot_store,
 };
 
 /// What was read and found right.

@@ -5,7 +5,7 @@
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// For the storage: 256 table files (`storage/engine.rs`), those being written or adopted, three
+/// For the storage: 256 table files (`storage/database/engine.rs`), those being written or adopted, three
 /// segments of the journal, directories while they are synced, and RocksDB's own logs.
 const STORAGE: u64 = 320;
 /// For the process itself: its log, timers, signals, and the three listeners.

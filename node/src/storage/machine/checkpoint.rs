@@ -22,7 +22,7 @@ use crate::{
         snapshot_content::SnapshotContent,
         types::{LogId, Snapshot, SnapshotMeta, TypeConfig},
     },
-    storage::{
+    storage::snapshots::{
         snapshot_record::CHUNK_BYTES,
         snapshot_store::{Kept, Origin},
     },

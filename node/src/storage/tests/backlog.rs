@@ -5,10 +5,12 @@ use openraft::storage::RaftLogStorage;
 use super::{SHARD, all, append, batch, blank, id, open};
 use crate::storage::{
     Storage,
-    backlog::MAX_APPENDS,
-    family::Family,
-    log_entry,
-    tail::{MAX_BYTES, MAX_ENTRIES},
+    commit::backlog::MAX_APPENDS,
+    database::family::Family,
+    log::{
+        log_entry,
+        tail::{MAX_BYTES, MAX_ENTRIES},
+    },
 };
 
 fn is_in_database(storage: &Storage, index: u64) -> bool {

@@ -3,7 +3,7 @@
 use openraft::storage::RaftLogStorage;
 
 use super::{SHARD, append, batch, blank, id, open};
-use crate::storage::kept_entries::tests::bodies_in;
+use crate::storage::bodies::kept_entries::tests::bodies_in;
 
 /// A follower has an entry of a leader that was deposed, and gets a snapshot of a later one instead of the log.
 /// Raft leaves the entry in the log then, and purges it after the snapshot was installed.

@@ -14,11 +14,9 @@ use crate::{
     storage::{
         CorruptRecord, EffectSink, MachineStore, OpenShardError, Problem, ReadError, RecordId,
         Storage, VerifyError,
-        family::Family,
-        log_entry,
-        log_mark::LogMark,
-        snapshot_record::{Generation, chunk_key, head_key},
-        vote_record,
+        database::family::Family,
+        log::{log_entry, log_mark::LogMark, vote_record},
+        snapshots::snapshot_record::{Generation, chunk_key, head_key},
     },
 };
 

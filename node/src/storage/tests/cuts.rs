@@ -28,7 +28,12 @@ use super::{
 };
 use crate::{
     raft::types::{BatchBytes, Entry, LogId, Payload},
-    storage::{LogStore, MachineStore, Storage, family::Family, log_entry, place_record, trim},
+    storage::{
+        LogStore, MachineStore, Storage,
+        bodies::trim,
+        database::family::Family,
+        log::{log_entry, place_record},
+    },
 };
 
 const NAMESPACE: NamespaceId = NamespaceId(1);

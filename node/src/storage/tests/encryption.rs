@@ -4,7 +4,7 @@ use lockstep_envelope::Keyring;
 use openraft::{RaftLogReader, storage::RaftLogStorage};
 
 use super::{SHARD, append, batch, open};
-use crate::storage::{OpenError, Problem, Storage, family::Family, log_entry};
+use crate::storage::{OpenError, Problem, Storage, database::family::Family, log::log_entry};
 
 #[tokio::test]
 async fn only_the_current_key_opens_it_and_all_that_was_written_before() {

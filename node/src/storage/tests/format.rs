@@ -6,7 +6,10 @@ use lockstep_envelope::Keyring;
 use lockstep_model::ClusterVersion;
 
 use super::*;
-use crate::storage::{OpenError, VersionFileError, engine, meta_record};
+use crate::storage::{
+    OpenError, VersionFileError,
+    database::{engine, meta_record},
+};
 
 /// Every file and directory below `dir`, with its bytes and the time of its last change.
 fn contents(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {

@@ -13,7 +13,12 @@ use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
 use super::{SHARD, all, append, batch, id, reopen::killed, space::until};
 use crate::{
     raft::types::Entry,
-    storage::{Storage, family::Family, log_entry, place_record, writer::Relocated},
+    storage::{
+        Storage,
+        commit::writer::Relocated,
+        database::family::Family,
+        log::{log_entry, place_record},
+    },
 };
 
 const QUIET: ShardId = ShardId(4);

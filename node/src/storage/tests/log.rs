@@ -19,10 +19,11 @@ use crate::{
     raft::types::{Entry, LogId, TypeConfig, Vote},
     storage::{
         LogReader, LogStore, MAX_READ_BYTES, NotInLog, Storage,
-        family::Family,
-        high_water,
-        op::Op,
-        writer::{Durability, WriteFailed},
+        commit::{
+            high_water,
+            writer::{Durability, WriteFailed},
+        },
+        database::{family::Family, op::Op},
     },
 };
 

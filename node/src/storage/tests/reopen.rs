@@ -18,7 +18,8 @@ use super::{SHARD, all, append, batch, blank, id, open};
 use crate::{
     raft::types::{LeaderId, LogState, Vote},
     storage::{
-        EffectSink, MachineStore, OpenError, OpenShardError, Storage, family::Family, meta_record,
+        EffectSink, MachineStore, OpenError, OpenShardError, Storage,
+        database::{family::Family, meta_record},
     },
 };
 

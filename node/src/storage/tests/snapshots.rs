@@ -21,12 +21,12 @@ use crate::{
     storage::{
         CorruptRecord, DropShardError, MachineStore, RecordId, Storage,
         claim::Part,
-        engine::EngineError,
-        family::Family,
-        records::shard_range,
-        snapshot_record::{CHUNK_BYTES, Generation, chunk_key, generation_key},
-        snapshot_store::{Kept, Origin, SnapshotStore, store_chunks},
-        space::Writes,
+        database::{engine::EngineError, family::Family, records::shard_range},
+        snapshots::{
+            snapshot_record::{CHUNK_BYTES, Generation, chunk_key, generation_key},
+            snapshot_store::{Kept, Origin, SnapshotStore, store_chunks},
+        },
+        volume::space::Writes,
     },
 };
 

@@ -1,0 +1,389 @@
+//! The thread that gives back the disk space of deleted log entries.
+//!
+//! It counts what the database needs of each kept segment of the journal, retires those that hold nothing, and has the
+//! writer copy the last entries out of sparse ones. It keeps no books on disk, so a crash leaves nothing to repair. Small
+//! entries are in RocksDB's tables, which compact themselves while the node is busy, and are
+//! [compacted](crate::storage::database::stale_tables) once it is quiet. The thread also [trims](super::trim) entries that are mostly dead.
+//!
+//! Invariant: a segment is retired only when no place refers to it. Changes of the log are synced before the database
+//! has them, so no crash brings such a place back.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+use lockstep_model::ShardId;
+use parking_lot::Mutex;
+
+use super::{
+    garbage::{Deleted, Garbage},
+    kept_entries::KeptEntries,
+    trim::Step,
+};
+use crate::{
+    process::crash,
+    storage::{
+        commit::{
+            journal::{Generation, Place},
+            stats::StorageStats,
+            writer::{Relocated, Relocator},
+        },
+        database::{
+            engine::EngineError,
+            family::Family,
+            records::{Records, shard_range},
+            stale_tables::StaleTables,
+        },
+        log::place_record,
+        volume::space::{Level, Space},
+    },
+};
+
+/// The shortest pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The pause after a failure, so that one that lasts does not flood the log.
+const RETRY: Duration = Duration::from_secs(10);
+/// A pause is so many times as long as counting took, so that it costs a tenth of a core at most.
+const REST: u32 = 10;
+/// While the node is busy and there is ample space, so many segments' worth may be wasted: most entries die soon without being copied.
+const SPARE_SEGMENTS: u64 = 4;
+/// A segment of which less than this fraction is needed is emptied in any case, because that costs next to nothing.
+const TINY_SHARE: u64 = 16;
+/// Most segments that are emptied in a round, which has their keys in memory.
+const MAX_EMPTIED: usize = 4;
+/// Entries are copied in pieces of about this size, so that appends do not wait long behind them.
+const PIECE_BYTES: usize = 1 << 20;
+/// Kept segments may waste this fraction of what is needed of them. Trimmed entries may waste a half, which makes twice
+/// the live bytes in all.
+const WASTE_SHARE: u64 = 3;
+/// A node is quiet if it has written less than a fraction of a segment in this time.
+const QUIET_TIME: Duration = Duration::from_secs(10);
+const QUIET_SHARE: u64 = 4;
+/// Stale tables of less than this fraction of a segment are not worth a compaction.
+const COMPACTION_SHARE: u64 = 8;
+/// Trimming takes space before it frees any, so it leaves so many segments free for copies and compactions. With less,
+/// it takes one step in each [`QUIET_TIME`].
+const TRIM_RESERVE_SEGMENTS: u64 = 3;
+
+/// The kept entries of all shards.
+#[derive(Debug, Default)]
+pub(crate) struct Shards {
+    /// Of each shard that was opened here.
+    pub(crate) kept: Mutex<BTreeMap<ShardId, Arc<KeptEntries>>>,
+    /// True once every node of the cluster can read trimmed entries.
+    pub(crate) may_trim: AtomicBool,
+}
+
+/// The handle to the thread. Dropping it ends the thread.
+pub(crate) struct Collector {
+    garbage: Arc<Garbage>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Collector {
+    /// Starts the thread.
+    pub(crate) fn start(
+        records: Records,
+        space: Arc<Space>,
+        garbage: Arc<Garbage>,
+        relocator: Relocator,
+        stats: Arc<StorageStats>,
+        shards: Arc<Shards>,
+    ) -> io::Result<Self> {
+        garbage.look_again();
+        let collecting = Collecting {
+            records,
+            space,
+            garbage: Arc::clone(&garbage),
+            relocator,
+            stats,
+            shards,
+            tables: StaleTables::default(),
+            window: (Instant::now(), 0),
+            is_quiet: false,
+            has_trimmed: false,
+            unflushed: 0,
+            unreadable: BTreeSet::new(),
+            untrimmable: BTreeSet::new(),
+        };
+        let thread = thread::Builder::new()
+            .name("storage-collect".to_owned())
+            .spawn(move || collecting.run())?;
+        Ok(Self {
+            garbage,
+            thread: Some(thread),
+        })
+    }
+
+    /// True if the thread has ended.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+}
+
+impl Drop for Collector {
+    fn drop(&mut self) {
+        self.garbage.close();
+        if self
+            .thread
+            .take()
+            .is_some_and(|thread| thread.join().is_err())
+        {
+            tracing::error!("the storage's collector panicked");
+        }
+    }
+}
+
+/// Bytes of a kept segment.
+#[derive(Clone, Copy, Debug)]
+struct Usage {
+    size: u64,
+    needed: u64,
+}
+
+/// The thread's state.
+struct Collecting {
+    records: Records,
+    space: Arc<Space>,
+    garbage: Arc<Garbage>,
+    relocator: Relocator,
+    stats: Arc<StorageStats>,
+    shards: Arc<Shards>,
+    tables: StaleTables,
+    /// When the present [`QUIET_TIME`] began, and how many bytes were written until then.
+    window: (Instant, u64),
+    /// True if little was written in the last one.
+    is_quiet: bool,
+    /// True if something was trimmed in the present one.
+    has_trimmed: bool,
+    /// Bytes in tables whose deletion may not be flushed yet.
+    unflushed: u64,
+    /// Segments that could not be emptied. They stay until nothing in them is needed.
+    unreadable: BTreeSet<Generation>,
+    /// Shards whose entries could not be read, which is logged once.
+    untrimmable: BTreeSet<ShardId>,
+}
+
+impl Collecting {
+    fn run(mut self) {
+        let (mut pause, mut level) = (PAUSE, Level::Ample);
+        while self.garbage.pause(pause) {
+            crash::part("the collector of the storage");
+            let before = std::mem::replace(&mut level, self.space.level());
+            if before != level {
+                self.garbage.look_again();
+            }
+            pause = self.turn(level).unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot free disk space: retrying in a few seconds");
+                self.garbage.look_again();
+                RETRY
+            });
+        }
+    }
+
+    /// Does a part of each kind of work, and says how long to pause.
+    fn turn(&mut self, level: Level) -> io::Result<Duration> {
+        let pause = match self.garbage.take() {
+            Some(deleted) => self.round(level, &deleted)?,
+            None => PAUSE,
+        };
+        if level == Level::Full {
+            return Ok(pause);
+        }
+        self.measure_load()?;
+        self.trim(pause)?;
+        if self.is_quiet {
+            let least = self.space.budget().segment / COMPACTION_SHARE;
+            self.tables.compact(&self.records.engine, least)?;
+        }
+        Ok(pause)
+    }
+
+    fn measure_load(&mut self) -> io::Result<()> {
+        let (began, before) = self.window;
+        if began.elapsed() < QUIET_TIME {
+            return Ok(());
+        }
+        let written = self.stats.read().bytes;
+        let is_quiet = written - before < self.space.budget().segment / QUIET_SHARE;
+        (self.window, self.has_trimmed) = ((Instant::now(), written), false);
+        if is_quiet && !self.is_quiet {
+            self.garbage.look_again();
+        }
+        self.is_quiet = is_quiet;
+        // The writer releases a flushed segment only after a request, and none may come.
+        match self.relocator.reserve() {
+            Some(slot) if is_quiet && written > before => slot.submit(Vec::new())(),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Trims for about so long. The shards take turns, because their entries share segments.
+    fn trim(&mut self, time: Duration) -> io::Result<()> {
+        if !self.shards.may_trim.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let end = Instant::now() + time;
+        let reserve = TRIM_RESERVE_SEGMENTS * self.space.budget().segment;
+        let mut busy = self.shards.kept.lock().clone();
+        while !busy.is_empty() && Instant::now() < end {
+            for (shard, kept) in std::mem::take(&mut busy) {
+                if self.has_trimmed && self.space.free() < reserve {
+                    return Ok(());
+                }
+                if self.trim_shard(shard, &kept)? {
+                    busy.insert(shard, kept);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes one step; true if there may be more to do.
+    fn trim_shard(&mut self, shard: ShardId, kept: &KeptEntries) -> io::Result<bool> {
+        let Some(slot) = self.relocator.reserve() else {
+            return Ok(false);
+        };
+        let mut step = Step::default();
+        let examined = kept.trim(&self.records, shard, &mut step);
+        let is_busy = !step.is_idle() && examined.is_ok();
+        if let Err(error) = examined
+            && self.untrimmable.insert(shard)
+        {
+            tracing::error!(%error, %shard, "cannot read the log entries that are to be trimmed: check the disk");
+        }
+        if !step.ops.is_empty() {
+            self.has_trimmed = true;
+            for (family, bytes) in step.replaced {
+                self.tables.add(family, bytes);
+                self.unflushed += bytes;
+            }
+            kept.submit(step.ops, |ops| slot.submit(ops))()?;
+            self.garbage.look_again();
+        }
+        Ok(is_busy)
+    }
+
+    /// Frees what it can of the journal, and says how long to pause.
+    fn round(&mut self, level: Level, deleted: &[Deleted]) -> io::Result<Duration> {
+        let begun = Instant::now();
+        for (family, from, to) in deleted {
+            let bytes = self.records.engine.table_bytes(*family, from, to)?;
+            self.tables.add(*family, bytes);
+            self.unflushed += bytes;
+        }
+        let (unused, mut used): (Vec<_>, Vec<_>) = self
+            .count()?
+            .into_iter()
+            .partition(|(_, usage)| usage.needed == 0);
+        let pause = (begun.elapsed() * REST).max(PAUSE);
+        for (segment, _) in unused {
+            self.records.segments.retire(segment)?;
+            self.unreadable.remove(&segment);
+        }
+        used.retain(|(segment, _)| !self.unreadable.contains(segment));
+        let segment = self.space.budget().segment;
+        let waste = used.iter().map(|(_, usage)| usage.needed).sum::<u64>() / WASTE_SHARE;
+        let sparse = match level {
+            Level::Ample if self.is_quiet => sparse(used, waste, MAX_EMPTIED),
+            Level::Ample => sparse(used, waste + SPARE_SEGMENTS * segment, MAX_EMPTIED),
+            // Copies take space before they free any.
+            Level::Low => sparse(used, 0, 1),
+            Level::Full => return Ok(pause),
+        };
+        if self.unflushed >= segment {
+            self.records.engine.flush()?;
+            self.unflushed = 0;
+        }
+        if !sparse.is_empty() {
+            self.empty(&sparse)?;
+            self.garbage.look_again();
+        }
+        Ok(pause)
+    }
+
+    /// The segments are listed first: one that is kept later may have places that the scan does not see.
+    fn count(&self) -> io::Result<BTreeMap<Generation, Usage>> {
+        let kept = self.records.segments.kept()?.into_iter();
+        let mut kept: BTreeMap<_, _> = kept
+            .map(|(segment, size)| (segment, Usage { size, needed: 0 }))
+            .collect();
+        self.scan(|_, place| {
+            if let Some(usage) = kept.get_mut(&place.segment) {
+                usage.needed += u64::from(place.length);
+            }
+        })?;
+        Ok(kept)
+    }
+
+    /// Shows every place of one moment, or fails.
+    fn scan(&self, mut see: impl FnMut(&[u8], Place)) -> io::Result<()> {
+        let ((from, _), (_, to)) = (shard_range(ShardId(0)), shard_range(ShardId(u32::MAX)));
+        let mut places = self.records.engine.iterate(Family::Place, from, to)?;
+        places.seek_to_first();
+        while let Some((key, value)) = places.item() {
+            see(
+                key,
+                place_record::decode(key, value).map_err(io::Error::other)?,
+            );
+            places.next();
+        }
+        Ok(places.status().map_err(EngineError::from)?)
+    }
+
+    /// Has what is needed of these segments written again. Records keep their checksums, so damage stays visible.
+    fn empty(&mut self, segments: &[Generation]) -> io::Result<()> {
+        let mut needed = Vec::new();
+        self.scan(|key, place| {
+            if segments.contains(&place.segment) {
+                needed.push((key.to_vec(), place));
+            }
+        })?;
+        let (mut piece, mut bytes) = (Vec::new(), 0);
+        for (key, from) in needed {
+            // Only this thread retires segments, so its places stay valid between pins.
+            let value = match self.records.segments.pin().read(from) {
+                Ok(value) => value,
+                Err(error) => {
+                    if self.unreadable.insert(from.segment) {
+                        tracing::error!(%error, segment = from.segment.number, "cannot read a log entry in the journal: check the disk");
+                    }
+                    continue;
+                }
+            };
+            bytes += value.len();
+            piece.push(Relocated { key, from, value });
+            if bytes >= PIECE_BYTES {
+                self.relocator.relocate(std::mem::take(&mut piece))?;
+                bytes = 0;
+            }
+        }
+        self.relocator.relocate(piece)
+    }
+}
+
+/// At `most` so many segments that are worth emptying if `tolerated` bytes may be wasted, the cheapest first. More than
+/// a quarter of each is waste, so copying writes at most three times as much as it frees.
+fn sparse(mut used: Vec<(Generation, Usage)>, tolerated: u64, most: usize) -> Vec<Generation> {
+    let mut wasted: u64 = used
+        .iter()
+        .map(|(_, usage)| usage.size.saturating_sub(usage.needed))
+        .sum();
+    used.retain(|(_, usage)| usage.needed + usage.needed / WASTE_SHARE < usage.size);
+    used.sort_by_key(|(_, usage)| usage.needed);
+    let mut chosen = Vec::new();
+    for (segment, Usage { size, needed }) in used {
+        if chosen.len() < most && (wasted > tolerated || needed < size / TINY_SHARE) {
+            wasted -= size - needed;
+            chosen.push(segment);
+        }
+    }
+    chosen
+}

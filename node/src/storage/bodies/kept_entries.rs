@@ -1,0 +1,203 @@
+//! Log entries that outlive their log, because bodies in them are alive.
+//!
+//! A message's body is written once, with its log entry, and stays there. When the log is purged, the entries
+//! that the current snapshot refers to are left out; later snapshots say which of them may go too. Raft
+//! knows nothing of it: for Raft they are purged. Those in which much has died are [trimmed](super::trim).
+//!
+//! Invariant: an entry is deleted only if no body in it was alive in the state that the current snapshot
+//! holds. What has died since is dead for good: whoever restores the snapshot has the entries after it
+//! applied before it needs a body.
+
+use lockstep_model::{ShardId, live_bodies::LiveBodies};
+use parking_lot::Mutex;
+
+use super::{
+    entry_ranges::EntryRanges,
+    trim::{Referenced, Step, Trimmer},
+};
+use crate::storage::{
+    database::{
+        family::Family,
+        op::Op,
+        records::{ReadError, Records},
+    },
+    log::log_entry,
+};
+
+/// See the module. One for each shard, shared by its log and its machine.
+#[derive(Debug, Default)]
+pub(crate) struct KeptEntries {
+    state: Mutex<State>,
+    /// Only the collector locks it, and before the state.
+    trimmer: Mutex<Trimmer>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// What the current snapshot refers to.
+    alive: EntryRanges,
+    /// The last entry that this snapshot covers. For a moment, a newer snapshot can be on disk.
+    covers: Option<u64>,
+    /// Up to where the log is purged.
+    purged: Option<u64>,
+    /// The bodies of that snapshot, until the trimmer takes them.
+    referenced: Option<Referenced>,
+    /// True if some came from another replica, and so are in a family of their own.
+    received: bool,
+    /// True once the replica is being deleted: the same keys may soon be those of another.
+    closed: bool,
+}
+
+impl KeptEntries {
+    /// The log is purged up to here, as it is opened.
+    pub(crate) fn opened(&self, purged: Option<u64>) {
+        self.state.lock().purged = purged;
+    }
+
+    /// The machine was restored from the current snapshot, which refers to these bodies; `received` if some
+    /// came with a snapshot.
+    pub(crate) fn restored(&self, covers: Option<u64>, bodies: LiveBodies, received: bool) {
+        let alive = EntryRanges::of(bodies.entries());
+        let mut state = self.state.lock();
+        state.covers = covers;
+        state.alive = alive;
+        state.received = received;
+        state.referenced = Some(Referenced {
+            covers,
+            bodies,
+            is_restored: true,
+        });
+    }
+
+    /// Entries have come for a snapshot, which may never be installed.
+    pub(crate) fn received(&self) {
+        self.state.lock().received = true;
+    }
+
+    /// The replica is about to be deleted: nothing is trimmed any more.
+    pub(crate) fn close(&self) {
+        self.state.lock().closed = true;
+    }
+
+    /// A new snapshot refers to these bodies. Gives the changes that delete what is not needed any more.
+    pub(crate) fn snapshot(
+        &self,
+        shard: ShardId,
+        covers: Option<u64>,
+        bodies: LiveBodies,
+    ) -> Vec<Op> {
+        let alive = EntryRanges::of(bodies.entries());
+        let mut state = self.state.lock();
+        if covers < state.covers {
+            // A later one was received meanwhile.
+            return Vec::new();
+        }
+        state.covers = covers;
+        let dead = state
+            .purged
+            .map_or_else(Vec::new, |purged| state.alive.without(&alive, purged));
+        state.alive = alive;
+        let is_restored = state.referenced.as_ref().is_some_and(|it| it.is_restored);
+        state.referenced = Some(Referenced {
+            covers,
+            bodies,
+            is_restored,
+        });
+        let families = match state.received {
+            true => [Family::Log, Family::Body].as_slice(),
+            false => &[Family::Log],
+        };
+        let families = families.iter();
+        let ops = families.flat_map(|family| dead.iter().map(|run| delete(*family, shard, *run)));
+        ops.collect()
+    }
+
+    /// The log is purged up to `last`: gives the changes that delete the rest of it from `first` on.
+    pub(crate) fn purge(&self, shard: ShardId, first: u64, last: u64) -> Vec<Op> {
+        let mut state = self.state.lock();
+        state.purged = Some(last);
+        let gaps = state.alive.gaps(first, last).into_iter();
+        gaps.map(|run| delete(Family::Log, shard, run)).collect()
+    }
+
+    /// Examines the next entries for trimming. Blocks.
+    ///
+    /// # Errors
+    /// As [`Trimmer::step`].
+    pub(in crate::storage) fn trim(
+        &self,
+        records: &Records,
+        shard: ShardId,
+        step: &mut Step,
+    ) -> Result<(), ReadError> {
+        let mut trimmer = self.trimmer.lock();
+        let referenced = self.state.lock().referenced.take();
+        if let Some(referenced) = referenced {
+            trimmer.follow(referenced);
+        }
+        trimmer.step(records, shard, step)
+    }
+
+    /// Has `submit` hand the changes of a step to the writer, without those that would bring back a deleted entry. No
+    /// snapshot comes in between, so whatever one deletes later is deleted after them.
+    pub(in crate::storage) fn submit<T>(
+        &self,
+        mut ops: Vec<Op>,
+        submit: impl FnOnce(Vec<Op>) -> T,
+    ) -> T {
+        let state = self.state.lock();
+        ops.retain(|op| match op {
+            _ if state.closed => false,
+            Op::Put(_, key, _) => {
+                log_entry::index_of(key).is_ok_and(|index| state.alive.contains(index))
+            }
+            Op::DeleteRange(..) => true,
+        });
+        submit(ops)
+    }
+
+    /// The entries after one that a snapshot up to `last` needs. None while only an older snapshot's are known.
+    pub(crate) fn after(&self, index: u64, last: u64) -> Option<Vec<u64>> {
+        let state = self.state.lock();
+        let alive = state.alive.iter_from(index.saturating_add(1));
+        (state.covers >= Some(last)).then(|| alive.take_while(|index| *index <= last).collect())
+    }
+}
+
+fn delete(family: Family, shard: ShardId, (from, to): (u64, u64)) -> Op {
+    Op::DeleteRange(
+        family,
+        log_entry::key(shard, from).to_vec(),
+        log_entry::key_after(shard, to),
+    )
+}
+
+#[cfg(test)]
+pub(in crate::storage) mod tests {
+    use lockstep_model::{LogIndex, body::BodyRef};
+
+    use super::*;
+
+    /// The first body of each of these entries.
+    pub(in crate::storage) fn bodies_in(entries: &[u64]) -> LiveBodies {
+        let body = |index: &u64| BodyRef {
+            index: LogIndex(*index),
+            ..BodyRef::default()
+        };
+        entries.iter().map(body).collect()
+    }
+
+    #[test]
+    fn a_snapshot_is_never_sent_with_the_entries_of_an_older_one() {
+        let (kept, shard) = (KeptEntries::default(), ShardId(1));
+        kept.restored(Some(10), bodies_in(&[5]), false);
+        assert_eq!(kept.after(0, 20), None);
+        kept.snapshot(shard, Some(20), bodies_in(&[5, 15]));
+        assert_eq!(kept.after(0, 20), Some(vec![5, 15]));
+        assert_eq!(kept.after(0, 10), Some(vec![5]));
+
+        kept.restored(Some(40), bodies_in(&[35]), true);
+        kept.snapshot(shard, Some(30), bodies_in(&[]));
+        assert_eq!(kept.after(0, 40), Some(vec![35]));
+    }
+}
