@@ -1,4 +1,4 @@
-//! What a read costs that finds its line: `cargo run --release -p lockstep-node --example cache_hits`.
+//! What a read costs that finds its line: `cargo run --release -p lockstep-server --example cache_hits`.
 //!
 //! An agent with 100,000 keys of 16 bytes reads them one after another, on one thread and on two. What counts is the
 //! median of several rounds. An argument sets their number: with 500, a profile shows little but the hits.

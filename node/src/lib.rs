@@ -9,17 +9,16 @@
 #![recursion_limit = "256"]
 
 pub mod auth;
+pub mod build_info;
 pub mod cluster;
 pub mod error;
 pub mod frontend;
 pub mod net;
 pub mod process;
+pub mod program;
 pub mod raft;
 pub mod replica;
 pub mod server;
 pub mod service;
 pub mod storage;
 pub mod telemetry;
-
-/// The version of this server, with its commit as build metadata: `0.2.0+1a2b3c4`.
-pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("LOCKSTEP_COMMIT"));

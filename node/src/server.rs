@@ -258,7 +258,7 @@ async fn open_listeners(
     }
     tracing::info!(
         name = config.name,
-        version = crate::VERSION,
+        version = crate::build_info::version(),
         clients = config.client_advertise,
         peers = config.peer_advertise,
         http = %config.http_listen,

@@ -191,7 +191,7 @@ impl Lobby {
         let identity = self.identity.borrow();
         pb::ProbeResponse {
             name: self.config.name.clone(),
-            version: crate::VERSION.to_owned(),
+            version: crate::build_info::version().to_owned(),
             cluster_id: identity.as_ref().map_or_else(Bytes::new, |identity| {
                 Bytes::copy_from_slice(&identity.cluster.0)
             }),

@@ -65,7 +65,11 @@ pub fn check(
 /// # Errors
 /// If it cannot.
 pub fn check_own(cluster: ClusterVersion) -> Result<(), Unsupported> {
-    check(crate::VERSION, VersionRange::SUPPORTED, cluster)
+    check(
+        crate::build_info::version(),
+        VersionRange::SUPPORTED,
+        cluster,
+    )
 }
 
 /// The arguments of `lockstep-node version`.
@@ -84,7 +88,7 @@ impl Describe {
     pub fn run(&self) -> anyhow::Result<()> {
         let description = serde_json::json!({
             "version": env!("CARGO_PKG_VERSION"),
-            "commit": env!("LOCKSTEP_COMMIT"),
+            "commit": crate::build_info::commit(),
             "min_cluster_version": SUPPORTED.min,
             "max_cluster_version": SUPPORTED.max,
             "migrates_from_cluster_version": ClusterVersion::V1.0,

@@ -41,7 +41,7 @@ pub(super) async fn describe_self(config: Config, identity: Identity, router: Ar
                 client_address: config.client_advertise.clone(),
                 peer_address: config.peer_advertise.clone(),
                 zone: zone.clone(),
-                version: crate::VERSION.to_owned(),
+                version: crate::build_info::version().to_owned(),
             };
             tell(&router, Command::Meta(MetaCommand::DescribeNode { node })).await;
             told = Some(zone);

@@ -80,7 +80,7 @@ fn send_to(endpoint: &str, node: &str) -> anyhow::Result<()> {
     let given = EnvResourceDetector::new().detect();
     let defaults = [
         ("service.name", "lockstep-node"),
-        ("service.version", crate::VERSION),
+        ("service.version", crate::build_info::version()),
         ("service.instance.id", node),
     ];
     let defaults = defaults

@@ -52,6 +52,7 @@ const NODE: Crate = Crate {
     src: "node/src/",
     // The twelve rooms, each with the layers inside it.
     layers: &[
+        &["build_info"],
         &["telemetry"],
         &["process/text_file"],
         &["process"],
@@ -100,6 +101,7 @@ const NODE: Crate = Crate {
         &["frontend"],
         &["server/replica_host"],
         &["server"],
+        &["program"],
     ],
 };
 

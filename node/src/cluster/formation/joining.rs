@@ -41,7 +41,7 @@ impl Lobby {
             client_address: self.config.client_advertise.clone(),
             peer_address: self.config.peer_advertise.clone(),
             zone: self.config.zone.clone(),
-            version: crate::VERSION.to_owned(),
+            version: crate::build_info::version().to_owned(),
             cluster_versions: Some(version::SUPPORTED),
         };
         // Longer than the member looks for the meta shard's leader.

@@ -40,8 +40,8 @@ use self::{
     stream::{PieceReader, Sender, Source, bad, next, put},
 };
 use crate::{
-    VERSION,
     auth::Access,
+    build_info,
     cluster::{router::Router, shard_state},
     error::{fault::Fault, reason::Reason},
     process::clock,
@@ -135,7 +135,7 @@ async fn save_all(
     };
     let head = pb::BackupHead {
         cluster_id: directory.cluster.to_string(),
-        version: VERSION.to_owned(),
+        version: build_info::version().to_owned(),
         shards,
         replication_factor: directory.settings.replication_factor,
         ring_version: directory.settings.ring_version,

@@ -77,7 +77,7 @@ pub async fn prepare_here(router: &NodeContext, version: ClusterVersion) -> Resu
         let node = router.directory().me;
         return Err(too_old(
             node,
-            crate::VERSION,
+            crate::build_info::version(),
             VersionRange::SUPPORTED,
             version,
         ));
@@ -97,7 +97,10 @@ async fn check_support(
 ) -> Result<(), Fault> {
     let node = record.node;
     let (release, supported) = if node == router.directory().me {
-        (crate::VERSION.to_owned(), VersionRange::SUPPORTED)
+        (
+            crate::build_info::version().to_owned(),
+            VersionRange::SUPPORTED,
+        )
     } else {
         let answer = neighbours::ask(router, record).await;
         let is_it = |answer: &pb::ProbeResponse| {

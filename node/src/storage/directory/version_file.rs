@@ -25,7 +25,7 @@ pub enum VersionFileError {
         "{dir} is at cluster version {found} (written by lockstep-node {writer:?}), and this release, {}, supports \
          {}: start the node with a release that supports version {found}. A cluster version cannot be lowered. \
          Nothing was changed",
-        crate::VERSION,
+        crate::build_info::version(),
         VersionRange::SUPPORTED
     )]
     TooNew {
@@ -89,7 +89,7 @@ pub(in crate::storage) fn write(dir: &Path, version: ClusterVersion) -> io::Resu
     let mut file = File::create(&next)?;
     let text = format!(
         "{VERSION_KEY} = {version}\n{WRITER_KEY} = {}\n",
-        crate::VERSION
+        crate::build_info::version()
     );
     file.write_all(text.as_bytes())?;
     file.sync_all()?;

@@ -41,7 +41,7 @@ pub(super) fn describe(methods: &[MethodDescriptor]) -> Value {
     }
     json!({
         "openapi": "3.1.0",
-        "info": {"title": "Lockstep", "version": crate::VERSION},
+        "info": {"title": "Lockstep", "version": crate::build_info::version()},
         "paths": paths,
         "security": [{"token": []}, {}],
         "components": {"schemas": schemas, "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}}},

@@ -17,7 +17,7 @@ const MAX_DESCRIBED: usize = 1_024;
 pub(super) fn info(args: &[Bytes]) -> Reply {
     let server = format!(
         "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nlockstep_version:{}\r\nos:Linux\r\narch_bits:{}",
-        crate::VERSION,
+        crate::build_info::version(),
         usize::BITS
     );
     let sections = [

@@ -1,20 +1,9 @@
-//! `lockstep-node`: runs a node, or asks one for its health.
+//! The command line of `lockstep-node`: runs a node, or asks one for its health.
 
 use std::{io::Write as _, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use lockstep_node::{
-    net::transport::tls::connect_to_self,
-    process::{
-        config::{self, Flags, LogFormat},
-        keygen::Keygen,
-        signals,
-        version::Describe,
-    },
-    storage::recover::Asked,
-    telemetry::log_filter::Thinned,
-};
 use rustix::fs::Mode;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -27,10 +16,18 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-/// Requests cause many small allocations that another thread frees, which is the worst case for the
-/// system's allocator.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::{
+    build_info,
+    net::transport::tls::connect_to_self,
+    process::{
+        config::{self, Flags, LogFormat},
+        keygen::Keygen,
+        signals,
+        version::Describe,
+    },
+    storage::recover::Asked,
+    telemetry::log_filter::Thinned,
+};
 
 /// How long an idle blocking thread stays. The allocator returns what it has read only when it ends, and after tokio's
 /// ten seconds a node with little memory to spare would have refused locks.
@@ -40,7 +37,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The Lockstep server.
 #[derive(Parser)]
-#[command(name = "lockstep-node", version = lockstep_node::VERSION)]
+#[command(name = "lockstep-node", version = build_info::version())]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -69,7 +66,10 @@ enum Command {
     Version(Describe),
 }
 
-fn main() -> ExitCode {
+/// Runs the command that the process's arguments name. `commit` is what the program was built from.
+#[must_use]
+pub fn main(commit: &str) -> ExitCode {
+    build_info::set_commit(commit);
     let result = match Arguments::parse().command {
         Command::Serve(flags) => serve(&flags),
         Command::Health(flags) => health(&flags),
@@ -120,13 +120,13 @@ async fn run_node(flags: &Flags) -> anyhow::Result<()> {
         tracing::warn!(variable, "unknown setting, ignored: is it misspelt?");
     }
     signals::stop_on_signals(&stop)?;
-    lockstep_node::server::run(config, stop).await
+    crate::server::run(config, stop).await
 }
 
 #[tokio::main]
 async fn recover(asked: &Asked) -> anyhow::Result<()> {
     create_private_files();
-    lockstep_node::storage::recover::run(asked).await
+    crate::storage::recover::run(asked).await
 }
 
 #[tokio::main(flavor = "current_thread")]

@@ -1,0 +1,14 @@
+//! `lockstep-node`: the server's library, with an allocator and the commit that it is built from.
+//!
+//! Invariant: nothing else is here, because every commit compiles this crate again.
+
+use std::process::ExitCode;
+
+/// Requests cause many small allocations that another thread frees, which is the worst case for the
+/// system's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    lockstep_node::program::main(env!("LOCKSTEP_COMMIT"))
+}
