@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 runs CI, makes the files of `make dist` for amd64 and arm64, and drafts a release with them.
+# A tag such as v0.3.0 runs CI, makes the files of `make dist` for amd64 and arm64, and drafts a release with them.
 name: Release
 on:
   push:
