@@ -1,7 +1,6 @@
 # Lockstep's entry points. `make` alone lists them.
 #
-# All targets use one profile and one target directory, so that dependencies are compiled once. RocksDB comes from
-# .ci/rocksdb, which takes a few minutes; a plain `cargo build` compiles it in its own, much slower way.
+# RocksDB comes from .ci/rocksdb, which takes a few minutes; a plain `cargo build` compiles it in its own, much slower way.
 
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -28,23 +27,28 @@ export ROCKSDB_LIB_DIR := $(OWN_ROCKSDB)
 export ROCKSDB_STATIC := 1
 endif
 export CARGO_TARGET_DIR
-export PATH := $(PATH):$(HOME)/.cargo/bin
+export PATH := $(shell .ci/setup.sh --tools):$(PATH):$(HOME)/.cargo/bin
 
-# ASSERTIONS=1 turns on the debug assertions of openraft and of our crates: make e2e ASSERTIONS=1
-ASSERTIONS ?=
-# With `--workspace` and an example, cargo always chooses the same features, and compiles no dependency twice.
-CARGO_FLAGS := --release --locked --workspace$(if $(filter 1,$(ASSERTIONS)), --config .config/assertions.toml)
+# These targets make what users get, or measure it. All others share one build with debug assertions, the profile
+# `checked` of Cargo.toml. ASSERTIONS=0 or 1 chooses otherwise: make drill NAME=kill ASSERTIONS=0
+OPTIMIZED := build operator install images dist kind-up compose-up bench% loadtest loadtest-ui check-model fuzz
+ASSERTIONS ?= $(if $(filter $(OPTIMIZED),$(MAKECMDGOALS)),0,1)
 ifeq ($(ASSERTIONS),1)
-# Test programs are then not optimized, and their futures need larger stacks.
-test: export RUST_MIN_STACK := 16000000
+PROFILE := checked
+PACKAGES := --workspace --exclude lockstep-bench
+export CARGO_BUILD_RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc-for-tests
+else
+PROFILE := release
+PACKAGES := --workspace
 endif
-BIN := $(CARGO_TARGET_DIR)/release
-ONLY := cargo build $(CARGO_FLAGS) --example fuzz_codecs
+BIN := $(CARGO_TARGET_DIR)/$(PROFILE)
+# With the same packages and an example, cargo always chooses the same features, and compiles no dependency twice.
+ONLY := cargo build --profile $(PROFILE) --locked $(PACKAGES) --example fuzz_codecs
 
 # An environment with the Python client, installed as its users do, and with the tools of tests and lints.
 PYTHON := $(CARGO_TARGET_DIR)/python
 # Runs all test suites, or the one that follows.
-SUITES := CARGO_FLAGS='$(CARGO_FLAGS)' LOCKSTEP_BIN='$(BIN)' '$(PYTHON)/bin/python' .ci/suites.py
+SUITES := CARGO_PACKAGES='$(PACKAGES)' LOCKSTEP_BIN='$(BIN)' '$(PYTHON)/bin/python' .ci/suites.py
 
 # Where `make install` puts programs.
 PREFIX = $(HOME)/.local
@@ -84,22 +88,27 @@ rocksdb: setup
 nextest: setup
 	@.ci/setup.sh nextest
 
-build: rocksdb ## Build all programs but the operator and the model check
-	$(ONLY) --examples $(foreach name,lockstep-node lockstepctl lockstep-demo lockstep-drill bench-locks bench-queue bench-cache bench-redis bench-sqs bench-state,--bin $(name))
+build: rocksdb ## Build the node, lockstepctl, the demo and the drills
+	$(ONLY) $(foreach name,lockstep-node lockstepctl lockstep-demo lockstep-drill,--bin $(name))
 
-# Only what it needs, because the first build takes long.
-run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: then exit)
-	$(ONLY) --bin lockstep-node --bin lockstepctl --bin lockstep-demo
+run: build ## Start three nodes and show what they guarantee (ARGS=--check: then exit)
 	@'$(BIN)/lockstep-demo' $(ARGS)
 
-# Tests with real processes run the programs of `build`. Everything is compiled before the first test starts, so that
-# no compiler competes with a cluster.
+# One call, so that everything is announced before anything is installed.
+.PHONY: test-tools test-programs
+test-tools:
+	@.ci/setup.sh build nextest python node go chromium faults test-packages
+
+# Everything is compiled before the first test starts, so that no compiler competes with a cluster.
+test-programs: rocksdb
+	$(ONLY) --bins --examples --tests
+
 ifeq ($(ARGS),)
-test: build operator nextest python-client node-modules typescript-example go-tools chromium fault-tools ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": Rust's whose names contain NAME)
-	cargo test $(CARGO_FLAGS) --no-run
+test: test-tools python-client node-modules typescript-example redis-clients sqs-clients test-programs ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": Rust's whose names contain NAME)
 	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
 else
-test: build nextest python-environment
+test: rocksdb nextest python-environment
+	$(ONLY) --bins --examples $(if $(filter --test --lib --doc,$(ARGS)),,--tests)
 	@$(WITH_REDIS) $(SUITES) $(if $(filter --doc,$(ARGS)),doctests $(filter-out --doc,$(ARGS)),workspace $(ARGS))
 endif
 
@@ -107,12 +116,7 @@ endif
 coverage: rocksdb nextest ## Run Rust's tests, and say which share of each crate's lines ran
 	$(WITH_REDIS) .ci/coverage $(ARGS)
 
-# Only what drills need, because ASSERTIONS=1 compiles it again.
-.PHONY: drill-programs
-drill-programs: rocksdb fault-tools
-	$(ONLY) --bin lockstep-node --bin lockstepctl --bin lockstep-drill
-
-e2e: drill-programs ## Run short drills on real processes under load, about ten minutes (ASSERTIONS=1: with debug assertions)
+e2e: build fault-tools ## Run short drills on real processes under load, about ten minutes
 	@.ci/drills '$(BIN)/lockstep-drill' $(E2E_DRILLS)
 
 # Its script exits with 77, for "skipped", where there is no Docker engine.
@@ -195,14 +199,14 @@ e2e-sqs: sqs-clients ## Have Celery and sqs-consumer finish 10,000 tasks each wh
 	npm --prefix e2e/sqs install --no-package-lock --ignore-scripts --no-audit --no-fund
 	@$(WITH_SQS) e2e/sqs/workers.py $(ARGS)
 
-bench-sqs: build ## Measure SQS's protocol beside gRPC, and idle long polls, about 3 minutes (ARGS="--polls 0")
+bench-sqs: benchmarks ## Measure SQS's protocol beside gRPC, and idle long polls, about 3 minutes (ARGS="--polls 0")
 	@'$(BIN)/bench-sqs' $(ARGS)
 
 .PHONY: test-interfaces record-interfaces
-test-interfaces: build operator python-client ## Compare the interfaces with those of every release
+test-interfaces: build operator python-client go-tools ## Compare the interfaces with those of every release
 	@$(SUITES) interfaces $(ARGS)
 
-record-interfaces: build operator python-client ## Record this commit's interfaces as a release's: NAME=<commit>
+record-interfaces: build operator python-client go-tools ## Record this commit's interfaces as a release's: NAME=<commit>
 	cd e2e/interfaces && $(WITH_NODES) record.py '$(NAME)'
 
 .PHONY: gen-dashboards test-monitoring
@@ -221,7 +225,7 @@ node-modules:
 	@.ci/setup.sh node
 	npm --prefix node/console ci --ignore-scripts --no-audit --no-fund
 
-test-console: chromium node-modules python-environment ## Test the web console in a browser; after `make build`, on a real cluster too
+test-console: build chromium node-modules python-environment ## Test the web console in a browser
 	@$(SUITES) console $(ARGS)
 
 .PHONY: bench-console
@@ -267,24 +271,32 @@ compose-down: ## Stop it; its data stays
 compose-scale: ## Scale it to N=5 nodes; nodes that leave are emptied first
 	@docker/scale '$(N)'
 
+.PHONY: benchmarks test-bench
+benchmarks: rocksdb
+	@[ '$(PROFILE)' = release ] || { echo 'benchmarks measure the optimized build: leave ASSERTIONS out'; exit 2; }
+	$(ONLY) $(foreach name,lockstep-node lockstepctl $(notdir $(basename $(wildcard e2e/bench/src/bin/*.rs))),--bin $(name))
+
+test-bench: setup ## Test the benchmarks' own code
+	cargo test --locked --package lockstep-bench --lib $(ARGS)
+
 # Debian's etcd is fetched where there is none; where that fails, Lockstep is measured alone.
-bench-locks: build ## Measure locks beside etcd's, about 12 minutes; figures and picture: e2e/bench/results/ (ARGS)
+bench-locks: benchmarks ## Measure locks beside etcd's, about 12 minutes; figures and picture: e2e/bench/results/ (ARGS)
 	@LOCKSTEP_ETCD="$$(e2e/bench/peer etcd '$(PEERS)')" '$(BIN)/bench-locks' $(ARGS)
 
 # Debian's JetStream and RabbitMQ are fetched where there are none, and left out where that fails. A newer
 # nats-server in the PATH is compared with its log synced, too.
-bench-queue: build ## Measure queues beside JetStream's and RabbitMQ's, about 9 minutes; results as above (ARGS)
+bench-queue: benchmarks ## Measure queues beside JetStream's and RabbitMQ's, about 9 minutes; results as above (ARGS)
 	@LOCKSTEP_NATS="$$(e2e/bench/peer nats '$(PEERS)')" LOCKSTEP_RABBITMQ="$$(e2e/bench/peer rabbitmq '$(PEERS)')" \
 		PATH="$$PATH:$(PEERS)/usr/lib/erlang/bin" '$(BIN)/bench-queue' $(ARGS)
 
 # WAITAOF needs Redis 7.2 or later, which Debian 12 lacks.
-bench-cache: build ## Measure the cache beside Redis 8, about 15 minutes; figures: e2e/bench/results/ (ARGS)
+bench-cache: benchmarks ## Measure the cache beside Redis 8, about 15 minutes; figures: e2e/bench/results/ (ARGS)
 	@LOCKSTEP_REDIS="$$(e2e/bench/redis8 '$(PEERS)')" '$(BIN)/bench-cache' $(ARGS)
 
-bench-redis: build ## Measure the Redis port beside Redis 8, about 6 minutes; figures: e2e/bench/results/ (ARGS)
+bench-redis: benchmarks ## Measure the Redis port beside Redis 8, about 6 minutes; figures: e2e/bench/results/ (ARGS)
 	@LOCKSTEP_REDIS="$$(e2e/bench/redis8 '$(PEERS)')" '$(BIN)/bench-redis' $(ARGS)
 
-bench-state: build ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")
+bench-state: benchmarks ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")
 	@'$(BIN)/bench-state' $(ARGS)
 
 fault-tools:
@@ -293,7 +305,7 @@ fault-tools:
 # Builds the last release from git history, unless the environment names its programs. Exits with 77 without the history.
 WITH_LAST_RELEASE := from=$${LOCKSTEP_RELEASE_PROGRAMS:-$$(.ci/release-programs)}; LOCKSTEP_RELEASE_PROGRAMS=$$from
 
-drill: drill-name drill-programs ## Run a drill: NAME=kill ARGS="--cycles 100 --clients 64"
+drill: drill-name build fault-tools ## Run a drill: NAME=kill ARGS="--cycles 100 --clients 64"
 	@$(if $(filter upgrade,$(NAME)),$(WITH_LAST_RELEASE)) $(if $(filter evict,$(NAME)),$(WITH_REDIS)) '$(BIN)/lockstep-drill' '$(NAME)' $(ARGS)
 
 drill-name:
@@ -304,7 +316,7 @@ fuzz: setup ## Feed the decoders random bytes for SECONDS=600
 	@'$(BIN)/examples/fuzz_codecs' --seconds $(SECONDS)
 
 gen: setup ## Generate libs/proto/src/gen from the .proto files
-	LOCKSTEP_GEN=write cargo test --release --locked --package lockstep-proto-generate
+	LOCKSTEP_GEN=write cargo test --locked --package lockstep-proto-generate
 
 fmt: ## Format the Rust code
 	cargo fmt --all
@@ -315,17 +327,19 @@ fmt-check: ## Fail if the Rust code is not formatted
 .PHONY: lint-rust lint-python lint-go lint-js lint-shell
 lint: lint-rust lint-python lint-go lint-js lint-shell ## Run all of the following lints
 
+# In a directory of its own, so that it holds up no build.
 lint-rust: rocksdb fmt-check ## Run rustfmt and clippy
-	cargo clippy --release --locked --workspace --all-targets -- -D warnings
+	cargo clippy --target-dir '$(CARGO_TARGET_DIR)/lint' --locked --workspace --all-targets -- -D warnings
 
 lint-python: python-client ## Run ruff on all Python, and mypy on the client's source
 	git ls-files --cached --others --exclude-standard '*.py' | xargs '$(PYTHON)/bin/ruff' format --check
 	'$(PYTHON)/bin/ruff' check .
 	cd clients/python && '$(PYTHON)/bin/mypy'
 
-lint-go: go-tools ## Run gofmt and go vet on the Go client
-	cd clients/go && unformatted=$$(gofmt -l .) && { [ -z "$$unformatted" ] || { echo "run gofmt -w: $$unformatted"; exit 1; }; }
+lint-go: go-tools ## Run gofmt and go vet
+	unformatted=$$(gofmt -l clients/go e2e/interfaces) && { [ -z "$$unformatted" ] || { echo "run gofmt -w: $$unformatted"; exit 1; }; }
 	cd clients/go && go vet ./... && GOOS=windows go vet ./...
+	go vet e2e/interfaces/describe/go/main.go
 
 lint-js: node-modules ## Run eslint on new JavaScript files
 	.ci/new-files js | xargs node/console/node_modules/.bin/eslint --config node/console/eslint.config.js --max-warnings 0
@@ -341,9 +355,9 @@ test-install: rocksdb ## Check `cargo install --git` of the CLI and the node, an
 dist: setup $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel charts": these)
 	@.ci/dist '$(BIN)' $(ARGS)
 
-deny: ## Check dependencies' licences, duplicates and sources (needs cargo-deny)
-	@command -v cargo-deny >/dev/null || { echo 'cargo-deny is missing: cargo install --locked cargo-deny'; exit 1; }
-	cargo deny --locked check bans licenses sources
+deny: ## Check dependencies' licences, duplicates and sources (ARGS=advisories: known vulnerabilities, from RustSec)
+	@.ci/setup.sh deny
+	cargo deny --locked check $(or $(ARGS),bans licenses sources)
 
 ci: ## Run everything that has to pass before a change lands
 	@.ci/run

@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # Installs what a target needs: .ci/setup.sh [NEED...]. The default, `build`, is a C++ compiler and libclang for
-# RocksDB, and a check of Rust's version. The others are the cases of `missing`, and `nextest`.
+# RocksDB, and a check of Rust's version. The others are the cases of `missing`.
 #
-# On Debian and its relatives it installs what is missing; elsewhere, and for Rust everywhere, it
-# says what to install. It says nothing when nothing is missing, and changes nothing else.
+# On Debian and its relatives it says what is missing, and then installs it; elsewhere, and for Rust everywhere, it
+# only says so. It is silent when nothing is missing. `--tools` prints the directory into which it installs cargo's tools.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-PATH=$PATH:$HOME/.cargo/bin
+readonly tools=${XDG_CACHE_HOME:-$HOME/.cache}/lockstep/tools
+[[ ${1:-} != --tools ]] || exec echo "$tools/bin"
+PATH=$tools/bin:$PATH:$HOME/.cargo/bin
 
 # Tests that need one of these are skipped where it cannot be installed.
 readonly OPTIONAL=' chromium faults go tcl '
@@ -68,7 +70,7 @@ missing() {
         go) has go || echo golang-go ;;
         shellcheck) has shellcheck || echo shellcheck ;;
         tcl) has tclsh || echo tcl ;;
-        nextest) ;;
+        nextest | deny | test-packages) ;;
         *)
             echo "setup: unknown need: $1" >&2
             return 1
@@ -86,6 +88,8 @@ at_least() {
 }
 
 needs=("${@:-build}")
+is_needed() { [[ " ${needs[*]} " == *" $1 "* ]]; }
+
 packages=()
 required=
 for need in "${needs[@]}"; do
@@ -94,9 +98,24 @@ for need in "${needs[@]}"; do
     mapfile -t -O "${#packages[@]}" packages <<<"$lacking"
     [[ $OPTIONAL == *" $need "* ]] || required=1
 done
+
+# Debian has no packages of these. The versions build with our oldest Rust, and without optimization in a few minutes.
+crates=()
+for tool in "nextest@$(sed -n 's/^nextest-version = "\(.*\)"$/\1/p' .config/nextest.toml)" deny@0.21.0; do
+    is_needed "${tool%@*}" || continue
+    found=$(cargo "${tool%@*}" --version 2>/dev/null | awk 'NR == 1 { print $2 }') || found=0
+    at_least "${tool#*@}" "$found" || crates+=("cargo-$tool")
+done
+
+((${#packages[@]} == 0)) || ! has apt-get || echo "setup: will install as root, with apt-get: ${packages[*]}"
+((${#crates[@]} == 0)) || echo "setup: will compile into $tools: ${crates[*]}"
+if is_needed test-packages && [[ ! -d ${CARGO_TARGET_DIR:?run it through make}/python || ! -d node/console/node_modules ]]; then
+    echo "setup: will download into $CARGO_TARGET_DIR: Python and npm packages, and Debian's Redis and Prometheus"
+    echo 'setup: will download npm packages into node/console and examples/typescript'
+fi
+
 if ((${#packages[@]} > 0)); then
     if has apt-get && as_root true 2>/dev/null; then
-        echo "setup: installing ${packages[*]}"
         as_root apt-get update -qq
         as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
             "${packages[@]}" >/dev/null
@@ -108,8 +127,8 @@ if ((${#packages[@]} > 0)); then
     fi
 fi
 
-if [[ " ${needs[*]} " == *' build '* ]]; then
-    oldest=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' e2e/bench/Cargo.toml)
+if is_needed build; then
+    oldest=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
     if ! has cargo; then
         echo "setup: cargo is missing: install Rust $oldest or later, see https://rustup.rs" >&2
         exit 1
@@ -121,13 +140,7 @@ if [[ " ${needs[*]} " == *' build '* ]]; then
     fi
 fi
 
-# Debian has no package of nextest. This version builds with our oldest Rust, and without optimization in a few minutes.
-if [[ " ${needs[*]} " == *' nextest '* ]]; then
-    oldest=$(sed -n 's/^nextest-version = "\(.*\)"$/\1/p' .config/nextest.toml)
-    found=$(cargo nextest --version 2>/dev/null | awk 'NR == 1 { print $2 }') || found=0
-    if ! at_least "$oldest" "$found"; then
-        echo "setup: installing cargo-nextest $oldest"
-        env -u CARGO_TARGET_DIR -u RUSTFLAGS CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
-            cargo install --locked --debug --force --version "$oldest" cargo-nextest
-    fi
+if ((${#crates[@]} > 0)); then
+    env -u CARGO_TARGET_DIR -u RUSTFLAGS CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
+        cargo install --quiet --locked --debug --root "$tools" "${crates[@]}"
 fi

@@ -34,7 +34,7 @@ GRACE = 20
 LANES = (
     ("workspace",),
     ("console", "python"),
-    ("go", "loadtest", "monitoring", "interfaces"),
+    ("go", "loadtest", "monitoring", "interfaces", "ci"),
     ("check", "operator", "doctests"),
 )
 
@@ -65,10 +65,17 @@ class Results:
         return f"{self.passed} passed, {len(self.failed)} failed, {len(self.skipped)} skipped"
 
 
+def cargo_flags(profile_option: str) -> list[str]:
+    """Select the build that has made the programs, whose directory is named after its profile."""
+    return [profile_option, Path(os.environ["LOCKSTEP_BIN"]).name, "--locked", *os.environ["CARGO_PACKAGES"].split()]
+
+
 def nextest(profile: str, arguments: Sequence[str]) -> Suite:
     """Describe the Rust tests that a profile of .config/nextest.toml selects."""
-    command = ["cargo", "nextest", "run", *os.environ["CARGO_FLAGS"].split(), "--profile", profile, *arguments]
-    return Suite(command, report=ROOT / "target/nextest" / profile / "junit.xml")
+    command = ["cargo", "nextest", "run", *cargo_flags("--cargo-profile"), "--profile", profile, *arguments]
+    # Test programs are not optimized, and their futures need larger stacks.
+    environment = {"RUST_MIN_STACK": "16000000"}
+    return Suite(command, environment=environment, report=ROOT / "target/nextest" / profile / "junit.xml")
 
 
 def pytest(folder: str, report: Path, arguments: Sequence[str], missing: str | None = None) -> Suite:
@@ -109,7 +116,7 @@ def go(arguments: Sequence[str]) -> Suite:
 def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
     """Describe the suite of this name."""
     prometheus = None if os.environ.get("LOCKSTEP_PROMETHEUS") else "Prometheus"
-    doctests = ["cargo", "test", *os.environ["CARGO_FLAGS"].split(), "--doc", "--no-fail-fast"]
+    doctests = ["cargo", "test", *cargo_flags("--profile"), "--doc", "--no-fail-fast"]
     return {
         "workspace": lambda: nextest("default" if arguments else "workspace", arguments),
         "operator": lambda: nextest("operator", arguments),
@@ -121,6 +128,7 @@ def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
         "monitoring": lambda: pytest("e2e/monitoring", report, arguments, prometheus),
         # On a new machine one of its tests compiles the SDK's dependencies.
         "interfaces": lambda: pytest("e2e/interfaces", report, [f"--timeout={3 * TEST_LIMIT}", *arguments]),
+        "ci": lambda: pytest(".ci/tests", report, arguments),
         "console": lambda: console(report, arguments),
     }[name]()
 

@@ -1,4 +1,4 @@
-//! What a read costs that finds its line: `cargo run --release -p lockstep-server --example cache_hits`.
+//! What a read costs that finds its line: `cargo bench -p lockstep-server --bench cache_hits`.
 //!
 //! An agent with 100,000 keys of 16 bytes reads them one after another, on one thread and on two. What counts is the
 //! median of several rounds. An argument sets their number: with 500, a profile shows little but the hits.
@@ -113,7 +113,9 @@ fn median(mut all: Vec<f64>) -> f64 {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
-    let rounds = env::args().nth(1).map_or(Ok(ROUNDS), |text| text.parse())?;
+    // Cargo adds `--bench`.
+    let rounds = env::args().skip(1).find(|argument| argument != "--bench");
+    let rounds = rounds.map_or(Ok(ROUNDS), |text| text.parse())?;
     let agent = agent().await?;
     let alone = median((0..rounds).map(|_| read(&agent)).collect());
     let beside = median(
