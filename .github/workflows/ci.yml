@@ -24,27 +24,26 @@ jobs:
           fetch-depth: 0
       # The runner's own disk is too small for the build and the images.
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
-      # RocksDB, dependencies, the programs of releases, and nextest.
+      # RocksDB, dependencies, the programs of releases, and cargo's tools.
       - uses: actions/cache@v4
         with:
-          path: |
-            ~/.cache/lockstep
-            ~/.cargo/registry
-            ~/.cargo/bin/cargo-nextest
-          key: ci-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', '.ci/rocksdb', '.config/*', 'e2e/testdata/releases/LIST') }}
+          path: ~/.cache/lockstep
+          key: ci-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.ci/rocksdb', 'e2e/testdata/releases/LIST') }}
           restore-keys: ci-${{ env.RUSTUP_TOOLCHAIN }}-
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      # Compose runs in the other job: Ubuntu's programs need a newer C library than the images have.
-      - run: .ci/run
-        env:
-          CI_SKIP_COMPOSE: another job runs it
+      # As root on Debian 12, where no test is skipped: some mount file systems, and Redis's come from Debian's sources.
+      - run: |
+          mkdir -p ~/.cache/lockstep
+          docker run --rm --init --privileged --volume /dev:/dev --volume "$PWD:/src" --workdir /src \
+            --volume ~/.cache/lockstep:/root/.cache/lockstep --env CI_SKIP_CONTAINERS=1 "rust:$RUSTUP_TOOLCHAIN-bookworm" \
+            bash -ec 'git config --global safe.directory /src; rustup component add clippy rustfmt; .ci/run; make deny ARGS=advisories'
+      - run: sudo chown -R "$(id -u)" ~/.cache/lockstep
 
   # The job above has no cluster, and counts these scenarios as skipped.
   containers:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
-      BIN: ${{ github.workspace }}/target/cache/lockstep/target/release
+      BIN: ${{ github.workspace }}/target/cache/lockstep/target/checked
     steps:
       - uses: actions/checkout@v4
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
