@@ -91,7 +91,9 @@ nextest: setup
 build: rocksdb ## Build the node, lockstepctl, the demo and the drills
 	$(ONLY) $(foreach name,lockstep-node lockstepctl lockstep-demo lockstep-drill,--bin $(name))
 
-run: build ## Start three nodes and show what they guarantee (ARGS=--check: then exit)
+# Only what it needs, because the first build takes long.
+run: rocksdb ## Start three nodes and show what they guarantee (ARGS=--check: then exit)
+	$(ONLY) --bin lockstep-node --bin lockstepctl --bin lockstep-demo
 	@'$(BIN)/lockstep-demo' $(ARGS)
 
 # One call, so that everything is announced before anything is installed.
