@@ -17,7 +17,8 @@ impl ClusterVersion {
     pub const V1: Self = Self(1);
     /// Release d300cc9, and every cluster whose meta shard records no version.
     pub const V2: Self = Self(2);
-    /// The meta shard and every data directory record the version.
+    /// Release 0.2.0: the meta shard and every data directory record the version. Its formats are frozen; new ones
+    /// belong to version 4.
     pub const V3: Self = Self(3);
 }
 

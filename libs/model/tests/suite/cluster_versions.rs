@@ -55,6 +55,18 @@ fn every_command_belongs_to_a_cluster_version() {
 }
 
 #[test]
+fn a_released_cluster_version_gets_no_new_command() {
+    for (version, released) in [(ClusterVersion::V2, 59), (ClusterVersion::V3, 19)] {
+        let rows = TAGS.iter().filter(|(of, ..)| *of == version);
+        let commands: usize = rows.map(|(.., tags)| tags.len()).sum();
+        assert_eq!(
+            commands, released,
+            "nodes of a release cannot read a command that is added to version {version}: add a cluster version"
+        );
+    }
+}
+
+#[test]
 fn a_command_says_which_cluster_version_it_needs() {
     seed::check(2_000, &arbitrary::command(), |command| {
         // The raise is what makes the new version hold, so it is guarded by asking every node.
