@@ -24,6 +24,14 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// As [`parse`], for a setting that `0s` turns off.
+pub(crate) fn parse_or_zero(text: &str) -> Result<Duration, String> {
+    match millis(text) {
+        Some(0) => Ok(Duration::ZERO),
+        Some(_) | None => parse(text),
+    }
+}
+
 fn millis(mut text: &str) -> Option<u64> {
     let (mut units, mut sum) = (UNITS.iter(), 0_u64);
     loop {

@@ -186,7 +186,7 @@ pub(crate) struct SettingOptions {
     #[arg(long, value_name = "N")]
     pub(crate) max_in_flight: Option<u32>,
     /// Drop messages that have waited for so long, 1s to a year; 0s keeps them [default: 0s]
-    #[arg(long, value_name = "SPAN", value_parser = span::parse)]
+    #[arg(long, value_name = "SPAN", value_parser = span::parse_or_zero)]
     pub(crate) retention: Option<Duration>,
     /// Count every lease that runs out as a try, and do not deliver its message alone afterwards [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
