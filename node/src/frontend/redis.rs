@@ -38,10 +38,13 @@ pub async fn serve(
 ) -> anyhow::Result<()> {
     let (connections, services) = (TaskTracker::new(), Arc::new(services));
     let buffers = Arc::new(Semaphore::new(connection::MAX_NODE_BUFFER_BYTES));
+    let sources = Arc::new(script::Sources::default());
     let mut id = 0;
     while let Some((stream, _)) = stop.run_until_cancelled(acceptor.next()).await {
         id += 1;
-        let session = session::Session::new(Arc::clone(&services), stream.remote().clone(), id);
+        let scripts = script::LoadedScripts::new(Arc::clone(&sources));
+        let session =
+            session::Session::new(Arc::clone(&services), stream.remote().clone(), id, scripts);
         let serving = connection::serve(stream, session, Arc::clone(&buffers), stop.child_token());
         connections.spawn(Box::pin(serving));
     }

@@ -71,6 +71,13 @@ impl Step {
         }
     }
 
+    pub(super) fn calls_mut(&mut self) -> &mut [Call] {
+        match self {
+            Self::Single(call) => std::slice::from_mut(call),
+            Self::Transaction { calls, .. } => calls,
+        }
+    }
+
     fn watched(&self) -> &[Watched] {
         match self {
             Self::Single(_) => &[],

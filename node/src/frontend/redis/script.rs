@@ -1,10 +1,11 @@
 //! `EVAL`, `EVALSHA` and `SCRIPT`, and the compiled scripts that this node keeps.
 //!
-//! Invariant: a script is known only in the database that loaded it. It may be forgotten at any time; clients then get
-//! `NOSCRIPT`, and load it again.
+//! Invariant: a compiled script is known only in the database that loaded it, and may be forgotten at any time. The
+//! connection that loaded it does not notice ([`loaded`]); others get `NOSCRIPT`, and load it again.
 
 mod convert;
 mod json;
+mod loaded;
 mod sandbox;
 
 use std::sync::Arc;
@@ -14,7 +15,10 @@ use lockstep_model::cache::id::NamespaceId;
 use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-pub(super) use self::sandbox::{Stopped, cpu_time};
+pub(super) use self::{
+    loaded::{LoadedScripts, Sources},
+    sandbox::{Stopped, cpu_time},
+};
 use super::{
     commands::{is_flush_mode, script_arguments, split, word},
     lru::Lru,
@@ -24,7 +28,7 @@ use super::{
 
 /// Longest script. Compiling cannot be interrupted, so this bounds its time.
 const MAX_SCRIPT_BYTES: usize = 128 << 10;
-/// All compiled scripts of a node.
+/// All compiled scripts of a node, and as much for their sources.
 const MAX_CACHED_BYTES: usize = 16 << 20;
 /// What a cached script costs beside its bytecode.
 const ENTRY_BYTES: usize = 256;
@@ -34,6 +38,11 @@ type Sha = [u8; 20];
 fn sha1(bytes: &[u8]) -> Sha {
     let sum = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
     sum.as_ref().try_into().unwrap_or_default()
+}
+
+fn parse_sha(text: &[u8]) -> Option<Sha> {
+    let mut sha = Sha::default();
+    hex::decode_to_slice(text, &mut sha).ok().map(|()| sha)
 }
 
 /// A compiled script.
@@ -140,9 +149,7 @@ impl Scripts {
 
     /// By its SHA-1 in hex.
     pub(super) fn find(&self, database: NamespaceId, name: &[u8]) -> Result<Arc<Script>, Error> {
-        let mut sha = Sha::default();
-        let decoded = hex::decode_to_slice(name, &mut sha).ok();
-        let found = decoded.and_then(|()| self.0.lock().get((database, sha)));
+        let found = parse_sha(name).and_then(|sha| self.0.lock().get((database, sha)));
         found.ok_or(Error::fixed(
             "NOSCRIPT No matching script. Please use EVAL.",
         ))

@@ -19,6 +19,7 @@ use super::{
     program::{Call, Step},
     reply::{Error, MAX_REPLY_BYTES, Outcome, Protocol, Reply},
     request::Args,
+    script::LoadedScripts,
     store::Store,
 };
 use crate::{
@@ -43,6 +44,7 @@ pub(super) struct Session {
     protocol: Protocol,
     selected: Selected,
     transaction: Transaction,
+    scripts: LoadedScripts,
     batch: Batch,
     /// Encoded, and not yet sent.
     pub(super) replies: Vec<u8>,
@@ -51,7 +53,12 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(services: Arc<Services>, remote: Remote, id: u64) -> Self {
+    pub(super) fn new(
+        services: Arc<Services>,
+        remote: Remote,
+        id: u64,
+        scripts: LoadedScripts,
+    ) -> Self {
         Self {
             services,
             remote,
@@ -61,6 +68,7 @@ impl Session {
             protocol: Protocol::Resp2,
             selected: Selected::new(0),
             transaction: Transaction::default(),
+            scripts,
             batch: Batch::default(),
             replies: Vec::new(),
             is_closing: false,
@@ -234,7 +242,10 @@ impl Session {
         Reply::from(outcome).encode(self.protocol, &mut self.replies);
     }
 
-    async fn push(&mut self, step: Step, charge: Option<Charge>) {
+    async fn push(&mut self, mut step: Step, charge: Option<Charge>) {
+        if let Err(error) = self.scripts.expand(step.calls_mut()) {
+            return self.close_with(error).await;
+        }
         if !self.batch.has_room_for(&step) {
             self.run_batch().await;
         }

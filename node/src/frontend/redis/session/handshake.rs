@@ -187,7 +187,12 @@ impl Session {
 
     pub(super) async fn reset(&mut self) -> Reply {
         let replies = std::mem::take(&mut self.replies);
-        *self = Self::new(Arc::clone(&self.services), self.remote.clone(), self.id);
+        *self = Self::new(
+            Arc::clone(&self.services),
+            self.remote.clone(),
+            self.id,
+            self.scripts.take(),
+        );
         self.replies = replies;
         self.begin().await;
         Reply::status("RESET")

@@ -1,0 +1,57 @@
+"""A script stays loaded for as long as the connection that loaded it."""
+
+import hashlib
+import json
+
+import pytest
+from cluster import Cluster, until
+
+from wire import Wire
+
+
+def sha(source: str) -> str:
+    return hashlib.sha1(source.encode(), usedforsecurity=False).hexdigest()
+
+
+def change_leader(cluster: Cluster) -> None:
+    def leader() -> str | None:
+        status = json.loads(cluster.ctl("status", "-o", "json"))
+        names = {node["node_id"]: node["name"] for node in status["nodes"]}
+        return names.get(status["shards"][-1]["leader"])
+
+    before = until("the shard has a leader", leader)
+    cluster.ctl("leader", "transfer", before)
+    until("the leader has changed", lambda: leader() not in {before, None})
+
+
+@pytest.mark.parametrize("load", [["SCRIPT", "LOAD"], ["EVAL"]], ids=["load", "eval"])
+def test_a_transaction_stays_whole_after_a_change_of_leader(
+    cluster: Cluster, wires: list[Wire], load: list[str]
+) -> None:
+    source = f"if KEYS[1] then return redis.call('decr', KEYS[1]) end -- {load}"
+    wires[0](*load, source, *([0] if load == ["EVAL"] else []))
+    debit = ["EVALSHA", sha(source), 1, "from"]
+    for turn in range(1, 4):
+        change_leader(cluster)
+        until("the new leader serves", lambda: wires[0]("SET", "probe", 1) == "+OK")
+        replies = wires[0].pipeline([["MULTI"], debit, debit, ["INCRBY", "to", 2], ["EXEC"]])
+        assert replies[-1] == [1 - 2 * turn, -2 * turn, 2 * turn]
+
+
+def test_a_script_follows_its_connection_until_it_is_flushed(wires: list[Wire]) -> None:
+    wire, name = wires[0], wires[0]("SCRIPT", "LOAD", "return redis.call('incr', 'runs') and 7")
+    assert wire.pipeline([["SELECT", 2], ["EVALSHA", name, 0]]) == ["+OK", 7]
+    assert wire.pipeline([["RESET"], ["SELECT", 3], ["EVALSHA", name, 0]]) == ["+RESET", "+OK", 7]
+    assert "read-only" in wire("EVALSHA_RO", name, 0)
+    assert wire.pipeline([["SCRIPT", "FLUSH"], ["EVALSHA", name, 0]])[1].startswith("-NOSCRIPT")
+
+
+def test_a_connection_whose_script_was_dropped_ends_before_its_transaction(cluster: Cluster, wires: list[Wire]) -> None:
+    name = wires[0]("SCRIPT", "LOAD", "return 'dropped'")
+    neighbor = Wire(cluster.redis_addresses[0])
+    for number in range(140):
+        neighbor("SCRIPT", "LOAD", f"return {number} --" + "x" * 127_000)
+    replies = wires[0].pipeline([["MULTI"], ["EVALSHA", name, 0], ["SET", "half", 1], ["EXEC"]])
+    assert "connect again" in replies[-1]
+    assert wires[0].read() is None
+    assert wires[1]("EXISTS", "half") == 0
