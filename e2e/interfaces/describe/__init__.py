@@ -6,7 +6,7 @@ Invariant: the same code describes a release and today's build, so the wording o
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from describe import commands, errors, metrics, protos, python_api, rust_api, scenario, schemas
+from describe import commands, errors, go_api, metrics, protos, python_api, rust_api, scenario, schemas
 
 KINDS: dict[str, Callable[[Path], Iterable[str]]] = {
     "protos": protos.public,
@@ -20,6 +20,7 @@ KINDS: dict[str, Callable[[Path], Iterable[str]]] = {
     "operator-metrics": metrics.of_operator,
     "crds": schemas.crds,
     "helm": schemas.helm,
+    "go": go_api.describe,
     "python": python_api.describe,
     "rust": rust_api.describe,
 }

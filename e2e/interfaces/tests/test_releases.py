@@ -1,6 +1,7 @@
 """Today's interfaces keep everything that a release has offered."""
 
 import functools
+import shutil
 from pathlib import Path
 
 import pytest
@@ -32,6 +33,8 @@ def name(file: Path) -> str:
 
 @pytest.mark.parametrize("file", RECORDED, ids=name)
 def test_nothing_that_was_released_breaks(file: Path) -> None:
+    if file.stem == "go" and not shutil.which("go"):
+        pytest.skip("there is no Go")
     release = file.parents[1].name
     broken = facts.breaks(facts.read(file), today(file.stem))
     if release == FIRST:

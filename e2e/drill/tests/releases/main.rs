@@ -8,6 +8,8 @@ mod migration;
 #[cfg(test)]
 mod old_clients;
 #[cfg(test)]
+mod ports;
+#[cfg(test)]
 mod stored;
 #[cfg(test)]
 mod testdata;

@@ -9,7 +9,10 @@ use lockstep_harness::{
 };
 use serde_json::Value;
 
-use crate::testdata::{folder, releases};
+use crate::{
+    ports,
+    testdata::{folder, releases},
+};
 
 /// For a scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(150);
@@ -43,7 +46,12 @@ impl Recorded {
 
     /// Starts this build's nodes on a copy of the directories.
     pub(crate) async fn open(&self) -> anyhow::Result<Cluster> {
-        let mut cluster = Cluster::prepare(ClusterOptions::new("stored").with_shards(4)).await?;
+        let mut cluster = Cluster::prepare(
+            ClusterOptions::new("stored")
+                .with_shards(4)
+                .with_front_ends(),
+        )
+        .await?;
         let archive = self.file(&format!("{}.tar.gz", self.name));
         let mut tar = Command::new("tar");
         tar.args(["-xzf", &archive]).current_dir(cluster.dir());
@@ -85,7 +93,7 @@ impl Recorded {
         started.await.map_err(|error| cluster.explain(error))
     }
 
-    /// The arguments that the release's `lockstepctl` was given, and its answers.
+    /// What the release was asked, as [`ask`] takes it, and its answers.
     fn answers(&self) -> anyhow::Result<Vec<(String, Value)>> {
         let lines = fs::read_to_string(self.file(&format!("{}.jsonl", self.name)))?;
         let answers = lines.lines().map(|line| {
@@ -99,7 +107,9 @@ impl Recorded {
     /// Checks that the cluster answers as the release did.
     pub(crate) async fn check_answers(&self, cluster: &Cluster) -> anyhow::Result<()> {
         for (asked, mut then) in self.answers()? {
-            name_origins(&asked, &mut then);
+            if self.release == "d300cc9" {
+                name_origins(&asked, &mut then);
+            }
             let now = ask(cluster, &asked).await?;
             ensure!(
                 includes(&now, &then),
@@ -128,6 +138,10 @@ impl Recorded {
             let take = ["queue", "consume", queue, "--count", "51", "--wait", "20s"];
             let taken = cluster.lockstepctl(&take).await?;
             ensure!(taken.lines().eq(&expected), "{queue} gave {taken}");
+            // That release had neither these ports nor topics.
+            if self.release != "d300cc9" {
+                ports::check_goes_on(cluster, queue).await?;
+            }
         }
         Ok(())
     }
@@ -159,8 +173,14 @@ async fn wait_described(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What `lockstepctl` answers, as JSON.
+/// What `lockstepctl` answers, as JSON; after `redis` or `sqs`, what that port does.
 pub(crate) async fn ask(cluster: &Cluster, asked: &str) -> anyhow::Result<Value> {
+    if let Some(command) = asked.strip_prefix("redis ") {
+        return Ok(ports::redis(cluster, command).await?.into());
+    }
+    if let Some((action, request)) = asked.strip_prefix("sqs ").and_then(|it| it.split_once(' ')) {
+        return ports::sqs(cluster, action, &serde_json::from_str(request)?).await;
+    }
     let arguments: Vec<_> = asked.split(' ').chain(["-o", "json"]).collect();
     Ok(serde_json::from_str(
         &cluster.lockstepctl(&arguments).await?,
@@ -216,16 +236,30 @@ async fn directories_open(name: &'static str) -> anyhow::Result<()> {
 
 async fn backups_restore(name: &'static str) -> anyhow::Result<()> {
     for recorded in Recorded::all(name) {
-        with_cluster(ClusterOptions::new("restored"), LIMIT, async |cluster| {
+        let options = ClusterOptions::new("restored").with_front_ends();
+        with_cluster(options, LIMIT, async |cluster| {
             let (backup, keys) = (recorded.file(&format!("{name}.backup")), recorded.keys());
             let mut restore = vec!["backup", "restore", &backup];
             restore.extend(keys.iter().flat_map(|keys| ["--encryption-key-file", keys]));
             cluster.lockstepctl(&restore).await?;
             // Versions, sequences and times are given anew.
             for (asked, then) in recorded.answers()? {
-                let (list, fields) = match asked.split(' ').nth(1) {
-                    Some("scan") => ("keys", ["key", "value"]),
-                    Some("peek") => ("messages", ["key", "data"]),
+                let (list, fields) = match asked.split(' ').collect::<Vec<_>>()[..] {
+                    ["cache", "scan", ..] => ("keys", ["key", "value"]),
+                    ["queue", "peek", ..] => ("messages", ["key", "data"]),
+                    ["cache", "ns", ..] => {
+                        let now = &ask(cluster, &asked).await?["settings"];
+                        ensure!(
+                            includes(now, &then["settings"]),
+                            "{asked}\n was {then}\n is {now}"
+                        );
+                        continue;
+                    }
+                    ["redis" | "sqs" | "topic", ..] => {
+                        let now = ask(cluster, &asked).await?;
+                        ensure!(includes(&now, &then), "{asked}\n was {then}\n is {now}");
+                        continue;
+                    }
                     _ => continue,
                 };
                 let contents = |answer: &Value| -> Option<Vec<[Value; 2]>> {
