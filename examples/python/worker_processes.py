@@ -11,7 +11,13 @@ if __name__ == "__main__":
     workers = [multiprocessing.Process(target=work) for _ in range(2)]
     for worker in workers:
         worker.start()
-    signal.signal(signal.SIGTERM, lambda *_: [worker.terminate() for worker in workers])
+
+    def stop(*_: object) -> None:
+        """Pass SIGTERM on, so that each finishes its running jobs."""
+        for worker in workers:
+            worker.terminate()
+
+    signal.signal(signal.SIGTERM, stop)
     for worker in workers:
         worker.join()
     raise SystemExit(any(worker.exitcode for worker in workers))

@@ -18,6 +18,8 @@ from lockstep.connection import fork
 __all__ = ["Face", "begin", "blocking", "each", "wait_for"]
 
 A = TypeVar("A")
+# The face of a lock is also that of a hold, whose methods it inherits.
+A_co = TypeVar("A_co", covariant=True)
 P = ParamSpec("P")
 R = TypeVar("R")
 
@@ -80,10 +82,10 @@ def each(items: AsyncIterator[R]) -> Iterator[R]:
             yield wait_for(anext(items))
 
 
-class Face(Generic[A]):
+class Face(Generic[A_co]):
     """The blocking face of something that lives on the loop."""
 
-    def __init__(self, inner: A) -> None:
+    def __init__(self, inner: A_co) -> None:
         """Remember in which process that is."""
         self._inner = inner
         self._process = os.getpid()
@@ -93,7 +95,7 @@ class Face(Generic[A]):
         return self._process != os.getpid()
 
     @property
-    def inner(self) -> A:
+    def inner(self) -> A_co:
         """What is behind the face."""
         if self._is_inherited:
             raise RuntimeError(fork.FORKED)
