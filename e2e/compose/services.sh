@@ -42,7 +42,7 @@ scenario_redis() {
     local container password
     password=$(<"$LOCKSTEP_REDIS_PASSWORD_FILE")
     "$docker" build --quiet --tag "$LOCKSTEP_REDIS_IMAGE" - <e2e/compose/redis.Dockerfile >/dev/null ||
-        { echo "redis: skipped: Debian's redis-server cannot be had"; return; }
+        skip "Debian's redis-server cannot be had"
     compose --profile redis up -d --no-build redis
     container=$(compose --profile redis ps --quiet redis)
     await 30 'Redis answers' redis_unlike OK set backed:theirs old
