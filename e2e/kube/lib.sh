@@ -9,7 +9,7 @@ readonly namespace=lockstep-e2e${lane:+-$lane} release=lockstep
 readonly crds_namespace=lockstep-system operator_namespace=lockstep-system${own_operator:+-$lane}
 readonly tenant=$namespace-tenant elsewhere=$namespace-elsewhere
 readonly logs=data/e2e-kube${lane:+/$lane}
-failures=0 skipped=0 short=0
+failures=0 skip_reasons='' short=0
 
 now() { date +%s.%N; }
 # since START: seconds.
@@ -53,9 +53,10 @@ check() {
         failures=$((failures + 1))
     fi
 }
+# skip REASON: the scenario counts as skipped, unless something fails.
 skip() {
     echo "skipped: $1"
-    skipped=$((skipped + 1))
+    skip_reasons+=${skip_reasons:+; }${1#"$scenario: "}
 }
 
 # await SECONDS WHAT COMMAND...: until the command succeeds and prints nothing; at last fails, with what it

@@ -58,13 +58,15 @@ run_lanes() {
         names+=("$name")
         echo "=== the lane $name ($SECONDS s): $words"
         # shellcheck disable=SC2086 # they are words
-        LANE=$name KEEP='' LOAD_CLIENTS=${LOAD_CLIENTS:-$lane_clients} e2e/kube/run $words 2>&1 | tee "$logs/$name.log" | sed --unbuffered "s/^/$name | /" &
+        LANE=$name KEEP='' LOAD_CLIENTS=${LOAD_CLIENTS:-$lane_clients} e2e/kube/run $words 2>&1 | tee "$logs/$name.log" |
+            sed --unbuffered "/^SKIPPED /d; s/^/$name | /" &
         ((at == 1)) || running+=($!)
     done
     wait
     for name in "${names[@]}"; do
         read -r p f < <(sed -nE 's/^([0-9]+) passed, ([0-9]+) failed, .*/\1 \2/p' "$logs/$name.log") || p=0 f=1
         passed=$((passed + p)) failed=$((failed + f))
+        mapfile -t -O "${#skipped[@]}" skipped < <(sed -n 's/^SKIPPED kube: //p' "$logs/$name.log")
         short=$((short + $(grep --count '^figure .* short$' "$logs/$name.log" || true)))
     done
 }
