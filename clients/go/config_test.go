@@ -55,8 +55,8 @@ func TestTLSTokensAndCertificates(t *testing.T) {
 	auth, ca := t.TempDir(), pki+"/ca.crt"
 	write(auth+"/rights", "ops * admin *\norders lock use orders/*\n")
 	token := ctl("token", "new", "orders", "--add-to", auth+"/tokens")
-	node := startCluster(t, 1, ca, "LOCKSTEP_TLS_DIR="+pki+"/node-1", "LOCKSTEP_AUTH_DIR="+auth)
-	t.Setenv("LOCKSTEP_HTTP_ENDPOINTS", node.addresses(2)[0])
+	node := startCluster(t, 1, "TLS_DIR="+pki+"/node-1", "AUTH_DIR="+auth)
+	t.Setenv("LOCKSTEP_HTTP_ENDPOINTS", node.HTTP[0])
 	t.Setenv("LOCKSTEP_CA", ca)
 
 	tokenFile := write(pki+"/token", "orders.0000")
@@ -87,7 +87,7 @@ func TestTLSTokensAndCertificates(t *testing.T) {
 }
 
 func TestTheProgramsOfTheManualRun(t *testing.T) {
-	node, dir := startCluster(t, 1, ""), t.TempDir()
+	node, dir := startCluster(t, 1), t.TempDir()
 	manual := string(must(os.ReadFile("../../docs/use/go.md")))
 	examples := regexp.MustCompile("(?s)```go run\n(.*?)```").FindAllStringSubmatch(manual, -1)
 	if len(examples) == 0 {
@@ -95,7 +95,7 @@ func TestTheProgramsOfTheManualRun(t *testing.T) {
 	}
 	for _, example := range examples {
 		command := exec.CommandContext(testContext(t), "go", "run", write(dir+"/main.go", example[1]))
-		command.Env = append(os.Environ(), "LOCKSTEP_HTTP_ENDPOINTS="+node.addresses(2)[0])
+		command.Env = append(os.Environ(), "LOCKSTEP_HTTP_ENDPOINTS="+node.HTTP[0])
 		if output, err := command.CombinedOutput(); err != nil || !strings.Contains(string(output), "token") {
 			t.Errorf("%v: %s", err, output)
 		}

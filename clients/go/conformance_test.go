@@ -1,5 +1,3 @@
-//go:build unix
-
 package lockstep
 
 import (
@@ -11,7 +9,6 @@ import (
 	"reflect"
 	"sort"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -52,7 +49,7 @@ type run struct {
 const watchCase = "a watch reports holders, then changes"
 
 func TestConformance(t *testing.T) {
-	cluster := startCluster(t, 3, "")
+	cluster := startCluster(t, 3)
 	for _, file := range []string{"locks", "faults"} {
 		var cases map[string]json.RawMessage
 		if err := json.Unmarshal(must(os.ReadFile("../conformance/"+file+".json")), &cases); err != nil {
@@ -104,7 +101,7 @@ func (r *run) steps(ctx context.Context, steps []step, node int) {
 		switch s.Do {
 		case "watch", "next_change":
 		case "each_node":
-			for at := range r.cluster.nodes {
+			for at := range r.cluster.HTTP {
 				r.steps(ctx, s.Steps, at)
 			}
 		case "kill", "start", "pause", "resume":
@@ -120,22 +117,15 @@ func (r *run) steps(ctx context.Context, steps []step, node int) {
 
 func (r *run) fault(what string, node int) {
 	delete(r.broken, node)
+	r.cluster.do(r.t, what, node)
 	switch what {
 	case "kill":
-		r.cluster.kill(node)
 		r.broken[node] = "start"
 	case "pause":
-		_ = r.cluster.nodes[node].Process.Signal(syscall.SIGSTOP)
-		// Its other threads run on until the one that takes the signal gets a core.
-		_, _ = syscall.Wait4(r.cluster.nodes[node].Process.Pid, nil, syscall.WUNTRACED, nil)
 		r.broken[node] = "resume"
-	case "start":
-		r.cluster.start(node)
-	case "resume":
-		_ = r.cluster.nodes[node].Process.Signal(syscall.SIGCONT)
 	}
 	if len(r.broken) == 0 {
-		r.cluster.waitReady()
+		r.cluster.do(r.t, "wait_ready")
 	}
 }
 

@@ -23,7 +23,7 @@ type interceptor func(method string, w http.ResponseWriter, forward func(http.Re
 
 // through returns a client whose requests all pass the interceptor.
 func (c *cluster) through(t *testing.T, intercept interceptor) *Client {
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.addresses(2)[0]})
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.HTTP[0]})
 	proxy.Transport, proxy.ErrorLog = &http.Transport{}, log.New(io.Discard, "", 0)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		intercept(path.Base(r.URL.Path), w, func(w http.ResponseWriter) { proxy.ServeHTTP(w, r) })
@@ -56,7 +56,7 @@ func isClosed(done <-chan struct{}) bool {
 }
 
 func TestFaults(t *testing.T) {
-	node := startCluster(t, 1, "")
+	node := startCluster(t, 1)
 	for name, test := range map[string]func(*testing.T, *cluster){
 		"a holder that is cut off knows before the next one is granted": cutOffHolder,
 		"an operation whose answer is lost takes effect once":           lostAnswers,

@@ -1,29 +1,45 @@
-"""A real cluster of three nodes, which tests may break.
+"""A cluster of real nodes, which tests may break. It needs only the standard library.
 
-Invariant: a signal goes only to a process that was started here and has not ended.
+Python's tests import it. Those of the Go client and the console run it as a program: see `main`.
+
+Invariant: a signal goes only to a process that was started here and has not ended, and `stop` fails if a node has
+panicked.
 """
 
+import argparse
+import contextlib
+import http.client
+import json
 import os
 import random
+import re
 import signal
 import socket
 import ssl
 import subprocess
+import sys
 import time
-import urllib.request
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 NODES = 3
 # A node that starts again may have to wait for an election and for a snapshot.
 READY_LIMIT = 60.0
+# Blocks of ports, each for a guard and six nodes. No outgoing connection gets them, so a node that starts again finds
+# its own free. The Rust harness has those above.
+_BLOCKS = range(8_192, 10_240, 32)
+
+
+class NodePanicError(AssertionError):
+    """A node's log has a panic."""
 
 
 def program(name: str) -> Path:
     """A program of the build that is tested."""
     target = os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/lockstep/target")
-    return Path(os.environ.get("LOCKSTEP_BIN", Path(target) / "release")) / name
+    return Path(os.environ.get("LOCKSTEP_BIN", Path(target) / "checked")) / name
 
 
 def until(what: str, condition: Callable[[], Any], limit: float = READY_LIMIT) -> Any:
@@ -36,7 +52,10 @@ def until(what: str, condition: Callable[[], Any], limit: float = READY_LIMIT) -
 
 
 class Cluster:
-    """The nodes, numbered from 0. Ctrl-C does not reach `detached` ones. `front_ends` opens SQS and Redis ports."""
+    """The nodes, numbered from 0. Ctrl-C does not reach `detached` ones. `front_ends` opens SQS and Redis ports.
+
+    `settings` are variables without the prefix `LOCKSTEP_`. In their values, `{name}` stands for the node's name.
+    """
 
     def __init__(
         self,
@@ -50,7 +69,7 @@ class Cluster:
         self._detached = detached
         self.directory = directory
         self._front_ends = front_ends
-        self._ports = _free_ports(5 * nodes)
+        self._guard, self._ports = _reserve_ports(5 * nodes)
         self._settings = settings or {}
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         self._size = nodes
@@ -78,6 +97,13 @@ class Cluster:
     def redis_addresses(self) -> list[str]:
         return [f"127.0.0.1:{port}" for port in self._ports[4 * self._size :]]
 
+    @property
+    def pids(self) -> list[int]:
+        return [process.pid for process in self._processes.values()]
+
+    def log(self, at: int) -> Path:
+        return self.directory / f"node-{at + 1}.log"
+
     def start(self, at: int) -> None:
         client, peer, http, sqs, redis = (f"127.0.0.1:{port}" for port in self._ports[at :: self._size])
         peers = [f"127.0.0.1:{port}" for port in self._ports[self._size : 2 * self._size]]
@@ -92,22 +118,20 @@ class Cluster:
         }
         if self._front_ends:
             settings |= {"SQS_LISTEN": sqs, "REDIS_LISTEN": redis}
-        environment = {f"LOCKSTEP_{key}": value for key, value in {**settings, **self._settings}.items()}
-        with (self.directory / f"node-{at + 1}.log").open("ab") as log:
+        environment = {f"LOCKSTEP_{key}": value for key, value in (settings | self._settings_of(at)).items()}
+        with self.log(at).open("ab") as log:
             self._processes[at] = subprocess.Popen(
                 [program("lockstep-node"), "serve"],
                 env=os.environ | environment,
+                stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 start_new_session=self._detached,
             )
 
     def wait_ready(self) -> None:
-        tls = self._settings.get("TLS_DIR")
-        context = ssl.create_default_context(cafile=f"{tls}/ca.crt") if tls else None
         for at in self._processes:
-            url = f"http{'s' if tls else ''}://{self.http_addresses[at]}/readyz"
-            until(f"node-{at + 1} is ready (logs: {self.directory})", lambda url=url: _is_ok(url, context))
+            until(f"node-{at + 1} is ready (logs: {self.directory})", partial(self._is_ready, at))
 
     def signal(self, at: int, number: signal.Signals) -> None:
         self._processes[at].send_signal(number)
@@ -125,9 +149,18 @@ class Cluster:
         self.wait_ready()
 
     def stop(self) -> None:
-        for process in self._processes.values():
-            process.kill()
-            process.wait()
+        """End all nodes, and raise `NodePanicError` if one has ever panicked. A second call does nothing."""
+        for at in self._processes:
+            self.kill(at)
+        self._guard.close()
+        started, self._processes = self._processes, {}
+        panics = [
+            f"a node panicked: {self.log(at)}: {found[1]} {found[2]}"
+            for at in started
+            if (found := re.search(r"(?m)^(.* panicked at .*)\n?(.*)", self.log(at).read_text(errors="replace")))
+        ]
+        if panics:
+            raise NodePanicError("\n".join(panics))
 
     def ctl(self, *arguments: str) -> str:
         """What `lockstepctl` says."""
@@ -135,26 +168,73 @@ class Cluster:
         command = [program("lockstepctl"), *arguments]
         return subprocess.run(command, env=environment, check=True, capture_output=True, text=True, timeout=60).stdout
 
+    def _settings_of(self, at: int) -> dict[str, str]:
+        return {key: value.replace("{name}", f"node-{at + 1}") for key, value in self._settings.items()}
 
-def _is_ok(url: str, context: ssl.SSLContext | None) -> bool:
-    try:
-        with urllib.request.urlopen(url, timeout=1, context=context):
-            return True
-    except OSError:
-        return False
-
-
-def _free_ports(count: int) -> list[int]:
-    """Ports that no outgoing connection gets, so that a node finds its own again."""
-    while True:
-        first = random.randrange(8_192, 10_240 - count)  # the Rust harness has those above
-        sockets = [socket.socket() for _ in range(count)]
+    def _is_ready(self, at: int) -> bool:
+        code = self._processes[at].poll()
+        assert code is None, f"node-{at + 1} has exited with {code}: {self.log(at).read_text(errors='replace')[-2000:]}"
+        connect: Callable[..., http.client.HTTPConnection] = http.client.HTTPConnection
+        if tls := self._settings_of(at).get("TLS_DIR"):
+            connect = partial(http.client.HTTPSConnection, context=ssl.create_default_context(cafile=f"{tls}/ca.crt"))
         try:
-            for port, taken in enumerate(sockets, first):
-                taken.bind(("127.0.0.1", port))
-            return list(range(first, first + count))
-        except OSError:
-            continue
-        finally:
-            for taken in sockets:
-                taken.close()
+            with contextlib.closing(connect(self.http_addresses[at], timeout=1)) as connection:
+                connection.request("GET", "/readyz")
+                return connection.getresponse().status == http.client.OK
+        except (OSError, http.client.HTTPException):
+            return False
+
+
+def _reserve_ports(count: int) -> tuple[socket.socket, list[int]]:
+    """Free ports, and a guard: while it listens, no other cluster takes them, even those of a node that is down."""
+    assert count < _BLOCKS.step, "a block of ports is too small for so many nodes"
+    for first in random.sample(_BLOCKS, len(_BLOCKS)):
+        ports = list(range(first + 1, first + 1 + count))
+        with contextlib.suppress(OSError), contextlib.ExitStack() as on_failure:
+            guard = on_failure.enter_context(socket.create_server(("127.0.0.1", first)))
+            for port in ports:
+                socket.create_server(("127.0.0.1", port)).close()
+            on_failure.pop_all()
+            return guard, ports
+    raise OSError(f"no block of ports is free between {_BLOCKS.start} and {_BLOCKS.stop}")
+
+
+def main() -> None:
+    """Start a cluster, and print its addresses and process ids as a line of JSON once it is ready.
+
+    Then carry out one command for each line of the input, and answer `ok`: `kill N`, `start N`, `pause N`, `resume N`
+    or `wait_ready`. The nodes end with the input, and so with the parent process. Exits with 1 if one has panicked.
+    """
+    parser = argparse.ArgumentParser(description=main.__doc__)
+    parser.add_argument("--front-ends", action="store_true", help="open the SQS and Redis ports")
+    parser.add_argument("directory", type=Path, help="for data and logs")
+    parser.add_argument("nodes", type=int)
+    parser.add_argument("settings", nargs="*", metavar="SETTING=VALUE")
+    asked = parser.parse_args()
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    settings = dict(setting.split("=", 1) for setting in asked.settings)
+    cluster = Cluster(asked.directory, asked.nodes, settings, front_ends=asked.front_ends)
+    commands: dict[str, Callable[..., None]] = {
+        "kill": cluster.kill,
+        "start": cluster.start,
+        "pause": partial(cluster.signal, number=signal.SIGSTOP),
+        "resume": partial(cluster.signal, number=signal.SIGCONT),
+        "wait_ready": cluster.wait_ready,
+    }
+    try:
+        addresses = {"endpoints": cluster.endpoints, "http": cluster.http_addresses, "redis": cluster.redis_addresses}
+        print(json.dumps(addresses | {"pids": cluster.pids}), flush=True)
+        for line in sys.stdin:
+            command, *nodes = line.split()
+            commands[command](*map(int, nodes))
+            print("ok", flush=True)
+    finally:
+        cluster.stop()
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except NodePanicError as panic:
+        sys.exit(str(panic))

@@ -135,10 +135,12 @@ class Conductor:
             for of in self._environment.stats.entries.values()
         ]
         problems = self._problems + [f"a user raised {error['msg']}" for error in self._runner.exceptions.values()]
+        if self._nodes is not None:
+            problems += self._nodes.stop()
         max_p99 = options.max_p99 or (_P99_WITH_KILLS if self._kills else _P99)
         code, why = verdict.judge(rows, problems, max_p99=max_p99, max_failures=options.max_failures)
         self._environment.process_exit_code = code
         # Last, below Locust's own tables.
         self._environment.events.quit.add_listener(lambda **_: print(f"{verdict.table(rows)}\n\n{why}"))
         if self._nodes is not None:
-            self._nodes.stop(keep=code == verdict.VIOLATED or bool(problems))
+            self._nodes.clean_up(keep=code == verdict.VIOLATED or bool(problems))

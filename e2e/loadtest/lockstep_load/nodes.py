@@ -11,7 +11,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from cluster import NODES, Cluster  # of the Python client's tests
+from cluster import NODES, Cluster, NodePanicError  # of the Python client's tests
 from gevent.event import Event
 
 # Seconds that a node stays down: longer than elections and the cache's leases take, so that the others take over.
@@ -41,9 +41,16 @@ class Nodes:
             until.wait(_DOWN)
             self._cluster.restart(at)
 
-    def stop(self, *, keep: bool) -> None:
-        """End the nodes, and remove their data and logs unless somebody has to look at them."""
-        self._cluster.stop()
+    def stop(self) -> list[str]:
+        """End the nodes, and return their panics."""
+        try:
+            self._cluster.stop()
+        except NodePanicError as panics:
+            return str(panics).splitlines()
+        return []
+
+    def clean_up(self, *, keep: bool) -> None:
+        """Remove the nodes' data and logs, unless somebody has to look at them."""
         if keep:
             logging.info("the nodes' data and logs stay in %s", self._cluster.directory)
         else:

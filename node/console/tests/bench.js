@@ -1,10 +1,11 @@
-// How long each page takes on three nodes with many queues and keys: `make bench-console`.
+// What a viewer costs a node, and how long each page takes on three nodes with many queues and keys: `make bench-console`.
 //
 // A page's time runs from the change of address until all its calls are answered and drawn. The first visit counts too.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdir, writeFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { Agent, request } from 'node:http';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
@@ -15,6 +16,8 @@ import { launch, loaded, open, signIn } from './browser.js';
 import { Cluster, skip } from './nodes.js';
 
 const GOAL_MS = 300;
+const VIEWER_GOAL_MS = 50;
+const VIEWER_SECONDS = 10;
 const KEYS_PER_CALL = 1_000;
 const MAX_TRIES = 60;
 
@@ -99,6 +102,27 @@ async function visit([path, words]) {
 const figure = (name, value, unit, goal) =>
   console.log(`figure ${name} ${Math.round(value)} ${unit}${goal ? ` goal <= ${goal} ${value <= goal ? 'met' : 'short'}` : ''}`);
 
+/** Milliseconds of a processor that the first node uses in a second. */
+async function processorTime() {
+  const used = async () => {
+    const fields = (await readFile(`/proc/${cluster.nodes[0].firstPid}/stat`, 'utf8')).split(') ')[1].split(' ');
+    // In ticks of 10 ms.
+    return 10 * (Number(fields[11]) + Number(fields[12]));
+  };
+  const before = await used();
+  await pause(VIEWER_SECONDS * 1_000);
+  return ((await used()) - before) / VIEWER_SECONDS;
+}
+
+async function measureViewer(browser) {
+  const alone = await processorTime();
+  const { page } = await open(browser, cluster.nodes[0].url);
+  await signIn(page, token);
+  await loaded(page);
+  figure('viewer_processor_time', Math.max(0, (await processorTime()) - alone), 'ms/s', VIEWER_GOAL_MS);
+  await page.close();
+}
+
 async function measure(browser) {
   const { page, wrong } = await open(browser, `${cluster.nodes[0].url}#/cluster`);
   await signIn(page, token);
@@ -120,10 +144,11 @@ try {
   await mkdir(join(cluster.dir, 'auth'));
   await writeFile(join(cluster.dir, 'auth/rights'), 'ops * admin *\n');
   token = (await cluster.ctl('token', 'new', 'ops', '--add-to', 'auth/tokens')).stdout.trim();
-  await cluster.found(() => ({ LOCKSTEP_AUTH_DIR: join(cluster.dir, 'auth') }));
+  await cluster.found({ AUTH_DIR: join(cluster.dir, 'auth') });
+  browser = await launch();
+  if (existsSync('/proc/self/stat')) await measureViewer(browser);
   console.error(`creating ${queues} queues and ${keys} keys`);
   await fill();
-  browser = await launch();
   const times = await measure(browser);
   figure('queues', queues, 'count');
   figure('keys', keys, 'count');

@@ -2,15 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { Agent, request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
-import { setTimeout as pause } from 'node:timers/promises';
 
 import { isAccessible, launch, loaded, open } from './browser.js';
-import { Cluster, START_MS, skip } from './nodes.js';
+import { Cluster, START_MS, skip, until } from './nodes.js';
 
 const CTL_INPUT = new URL('../package.json', import.meta.url).pathname;
 
@@ -106,35 +103,39 @@ test('the sentence follows nodes that die, and the page loads without a majority
   await sentence.getByText('No shard has a majority').waitFor({ timeout: 10_000 });
   await page.reload();
   await sentence.getByText('No shard has a majority').waitFor({ timeout: 10_000 });
-  cluster.start(1);
-  cluster.start(2);
+  await cluster.start(1);
+  await cluster.start(2);
   await sentence.getByText('All 3 nodes are ready').waitFor({ timeout: START_MS });
   await page.close();
 });
 
-/** Seconds of a processor that a process has used. */
-async function used(pid) {
-  const fields = (await readFile(`/proc/${pid}/stat`, 'utf8')).split(') ')[1].split(' ');
-  return (Number(fields[11]) + Number(fields[12])) / 100;
-}
-
-test('a viewer costs a node at most a few hundredths of a processor', { skip: skip || !existsSync('/proc/self/stat') }, async (test) => {
-  const { pid } = cluster.nodes[0].process;
-  const measure = async () => {
-    const before = await used(pid);
-    await pause(10_000);
-    return (await used(pid)) - before;
-  };
-  const alone = await measure();
-  const { page } = await open(browser, url);
-  await page.getByRole('status').waitFor();
-  const watched = await measure();
+test('a viewer of the overview asks for one summary every two seconds, and nothing else', { skip }, async () => {
+  const { page } = await open(browser, 'about:blank');
+  // By the page's own clock, which a slow machine can only stretch.
+  await page.addInitScript(() => {
+    const { fetch } = globalThis;
+    globalThis.calls = [];
+    globalThis.fetch = (path, options) => {
+      globalThis.calls.push({ path, at: performance.now() });
+      return fetch(path, options);
+    };
+  });
+  await page.goto(url);
+  const summariesOf = (calls) => calls.filter(({ path }) => path === 'api/queues');
+  const calls = await until(async () => {
+    const made = await page.evaluate(() => globalThis.calls);
+    return summariesOf(made).length >= 3 && made;
+  }, 'three summaries');
   await page.close();
-  test.diagnostic(`in 10 s: ${alone.toFixed(2)} s of a processor alone, ${watched.toFixed(2)} s with a viewer`);
-  assert.ok(watched - alone < 0.5);
+  const summaries = summariesOf(calls);
+  // Browsers round their clocks.
+  for (const [at, next] of summaries.slice(1).entries()) assert.ok(next.at - summaries[at].at > 1_990, JSON.stringify(summaries));
+  // The status is asked for only if its stream falls silent, and the caller every 30 s.
+  const others = calls.filter((call) => !summaries.includes(call) && !/(GetStatus|WhoAmI)$/.test(call.path));
+  assert.deepEqual(others, []);
 });
 
-test('ten thousand queues are listed at once', { skip }, async (test) => {
+test('the list of ten thousand queues loads one page, and does not wait for their totals', { skip }, async () => {
   const numbers = Array(10_000).keys();
   // A node bounds its HTTP connections.
   const agent = new Agent({ keepAlive: true, maxSockets: 40 });
@@ -147,18 +148,22 @@ test('ten thousand queues are listed at once', { skip }, async (test) => {
   };
   await Promise.all(Array.from({ length: agent.maxSockets }, create));
   agent.destroy();
-  // Nobody has looked at this node's queues, so it has no summary of them yet.
   const { page } = await open(browser, `${cluster.nodes[1].url}#/cluster`);
   await loaded(page);
-  const took = await page.evaluate(async () => {
-    const began = performance.now();
-    location.hash = '#/queues?prefix=tenant/';
-    while (!document.querySelector('.pager, .problem')) await new Promise(requestAnimationFrame);
-    return performance.now() - began;
-  });
+  let allowTotals;
+  const totalsAllowed = new Promise((allow) => (allowTotals = allow));
+  await page.route('**/api/queues', (route) => totalsAllowed.then(() => route.continue()));
+  const pagesAskedFor = new Set();
+  page.on('request', (call) => call.url().endsWith('/api/queue-page') && pagesAskedFor.add(call.postData()));
+  const answered = page.waitForResponse('**/api/queue-page');
+  await page.goto(`${cluster.nodes[1].url}#/queues?prefix=tenant/`);
+  const { rows } = await (await answered).json();
+  const firstPage = Array.from({ length: 10_000 }, (_, number) => `tenant/${number}`).sort().slice(0, 50);
+  assert.deepEqual(rows.map(({ name }) => name), firstPage);
+  await page.getByRole('link', { name: firstPage.at(-1), exact: true }).waitFor();
+  await page.getByText('Queues–').waitFor();
+  allowTotals();
   await page.getByText('Queues10,000').waitFor();
   await page.close();
-  test.diagnostic(`listed after ${Math.round(took)} ms`);
-  // The goal is 200 ms where nothing else runs.
-  assert.ok(took < 3_000);
+  assert.deepEqual([...pagesAskedFor].map((body) => JSON.parse(body)), [{ prefix: 'tenant/', after: '', rows: 50 }]);
 });

@@ -15,7 +15,6 @@ const path = (name) => join(cluster.dir, name);
 const ctl = async (...args) => (await cluster.ctl(...args)).stdout.trim();
 const tokens = {};
 let browser;
-let redisPort;
 
 before(async () => {
   if (skip) return;
@@ -26,11 +25,7 @@ before(async () => {
   tokens.ops = await ctl('token', 'new', 'ops', '--add-to', 'auth/tokens');
   await writeFile(path('ops.token'), tokens.ops);
   cluster.client = { LOCKSTEP_CA: 'pki/ca.crt', LOCKSTEP_TOKEN_FILE: 'ops.token' };
-  await cluster.found((name, spare) => {
-    if (name === 'node-1') redisPort = spare;
-    const redis = name === 'node-1' && { LOCKSTEP_REDIS_LISTEN: `127.0.0.1:${spare}` };
-    return { LOCKSTEP_TLS_DIR: path(`pki/${name}`), LOCKSTEP_AUTH_DIR: path('auth'), LOCKSTEP_AUDIT_FILE: path(`${name}.audit`), ...redis };
-  });
+  await cluster.found({ TLS_DIR: path('pki/{name}'), AUTH_DIR: path('auth'), AUDIT_FILE: path('{name}.audit') }, { frontEnds: true });
   await ctl('role', 'add', 'viewer', '--allow', '* read *');
   await ctl('user', 'add', 'ada', '--role', 'viewer');
   tokens.ada = await ctl('token', 'new', 'ada');
@@ -166,7 +161,8 @@ test('a key is added, edited, given a TTL and deleted, and an edit never overwri
   }));
 
 test('a hash of a Redis client is shown by field', { skip }, async () => {
-  const socket = connect({ host: '127.0.0.1', port: redisPort, rejectUnauthorized: false });
+  const [host, port] = cluster.nodes[0].redis.split(':');
+  const socket = connect({ host, port, rejectUnauthorized: false });
   const ask = async (...words) => {
     socket.write(`*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`);
     return String((await once(socket, 'data'))[0]).trim();
