@@ -1,7 +1,7 @@
 """A pytest plugin for redis-py's own tests.
 
 Invariant: they reach only the server under test. A test that fails after that server has refused a command by name is
-reported as skipped, because it is not about what Lockstep serves.
+left out, because it is not about what Lockstep serves.
 """
 
 import inspect
@@ -73,7 +73,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     if report.failed:
         _outcomes[name] = f"failed: {report.longreprtext[-600:]}"
     elif report.when == "call" or report.skipped:
-        _outcomes.setdefault(name, report.outcome)
+        _outcomes.setdefault(name, "left out" if report.skipped else "passed")
     return report
 
 

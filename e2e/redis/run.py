@@ -1,7 +1,8 @@
 """Runs the tests of the Redis port: run.py DIRECTORY [SUITE...], where `prepare` has filled the directory.
 
-Invariant: a test of an outside suite may fail only if expected-failures.txt gives a reason. Tests that need a command
-which Lockstep refuses by name count as skipped, so each suite also has a least number of passes.
+Invariant: a test of an outside suite may fail only if expected-failures.txt gives a reason, and never by a node's
+panic. Tests that need a command which Lockstep refuses by name are left out, so each suite also has a least number of
+passes.
 """
 
 import json
@@ -12,13 +13,14 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from xml.etree import ElementTree
 
-from cluster import Cluster
+from cluster import Cluster, NodePanicError
 
 HERE = Path(__file__).resolve().parent
 WORK = Path(sys.argv[1]).resolve()
@@ -27,18 +29,26 @@ LIMIT = 900
 TCL_UNITS = "type/string type/incr type/hash expire keyspace scan multi scripting protocol"
 TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save -slow -large-memory"
 
-# By the name of a test: "passed", "skipped", or "failed: " and why.
+# By the name of a test: "passed", "failed: " and why, "skipped: " and why, or LEFT_OUT.
 Outcomes = dict[str, str]
+# An outside suite skips the test by itself, or it needs a command that Lockstep refuses by name.
+LEFT_OUT = "left out"
 
 
-@contextmanager
-def node(scratch: Path) -> Iterator[str]:
-    """The Redis address of a cluster of its own, because suites flush it."""
+def on_own_node(suite: Callable[[Path, str], Outcomes], scratch: Path) -> Outcomes:
+    """Run an outside suite on the Redis address of a cluster of its own, because suites flush it."""
     cluster = Cluster(scratch, 1, {"SHARDS": "1"}, front_ends=True)
+    panic = {}
     try:
-        yield cluster.redis_addresses[0]
+        outcomes = suite(scratch, cluster.redis_addresses[0])
     finally:
-        cluster.stop()
+        try:
+            cluster.stop()
+        except NodePanicError as error:
+            # Printed here, because an error of the suite would hide it.
+            say(str(error))
+            panic = {"the node": "failed: it panicked"}
+    return outcomes | panic
 
 
 def output(command: list[str | Path], directory: Path, **variables: str) -> str:
@@ -53,58 +63,53 @@ def own(scratch: Path) -> Outcomes:
     """The tests in this folder."""
     report = scratch / "report.xml"
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--timeout=300", f"--junitxml={report}"]
-    output([*command, f"--basetemp={scratch / 'tests'}"], HERE, REDIS_CLIENTS=str(WORK))
+    output([*command, f"--basetemp={scratch / 'tests'}"], HERE)
     outcomes = {}
     for case in ElementTree.parse(report).iter("testcase"):
         problems = [part.text for part in case if part.tag in {"failure", "error"}]
-        outcome = "passed" if case.find("skipped") is None else "skipped"
+        outcome = "passed" if (skip := case.find("skipped")) is None else f"skipped: {skip.get('message')}"
         outcomes[case.attrib["name"]] = f"failed: {problems[0]}" if problems else outcome
     return outcomes
 
 
-def django(scratch: Path) -> Outcomes:
+def django(scratch: Path, address: str) -> Outcomes:
     """Django's tests of its Redis cache."""
-    with node(scratch) as address:
-        caches = {
-            "default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": f"redis://{address}"}
-        }
-        (scratch / "on_lockstep.py").write_text(f"from test_sqlite import *\nCACHES = {caches}\n")
-        command = [sys.executable, "runtests.py", "--settings=on_lockstep", "--parallel=1", "--verbosity=2"]
-        text = output([*command, "cache.tests.RedisCacheTests"], WORK / "django-source/tests", PYTHONPATH=str(scratch))
+    caches = {"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": f"redis://{address}"}}
+    (scratch / "on_lockstep.py").write_text(f"from test_sqlite import *\nCACHES = {caches}\n")
+    command = [sys.executable, "runtests.py", "--settings=on_lockstep", "--parallel=1", "--verbosity=2"]
+    text = output([*command, "cache.tests.RedisCacheTests"], WORK / "django-source/tests", PYTHONPATH=str(scratch))
     results = re.findall(r"^(test_\w+) \(cache\.tests.*?\.\.\. (\w+)", text, re.MULTILINE | re.DOTALL)
-    words = {"ok": "passed", "skipped": "skipped"}
+    words = {"ok": "passed", "skipped": LEFT_OUT}
     return {name: words.get(word, f"failed: {text[-2000:]}") for name, word in results}
 
 
-def redis_py(scratch: Path) -> Outcomes:
+def redis_py(scratch: Path, address: str) -> Outcomes:
     """redis-py's tests of commands, pipelines, locks, scripts and encodings."""
     files = [f"tests/test_{name}.py" for name in ["commands", "pipeline", "lock", "scripting", "encoding"]]
     report = scratch / "outcomes.json"
-    with node(scratch) as address:
-        urls = [f"--{option}=redis://{address}/0" for option in ["redis-url", "redis-mod-url", "redis-ssl-url"]]
-        command = [
-            sys.executable,
-            "-m",
-            "pytest",
-            "-p",
-            "guest",
-            "--tb=native",
-            "--timeout=60",
-            "-m",
-            "not onlycluster",
-            *urls,
-            *files,
-        ]
-        text = output(command, WORK / "redis-source", PYTHONPATH=str(HERE), OUTCOMES=str(report))
+    urls = [f"--{option}=redis://{address}/0" for option in ["redis-url", "redis-mod-url", "redis-ssl-url"]]
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-p",
+        "guest",
+        "--tb=native",
+        "--timeout=60",
+        "-m",
+        "not onlycluster",
+        *urls,
+        *files,
+    ]
+    text = output(command, WORK / "redis-source", PYTHONPATH=str(HERE), OUTCOMES=str(report))
     return json.loads(report.read_text()) if report.exists() else {"all": f"failed: {text}"}
 
 
-def tcl(scratch: Path) -> Outcomes:
+def tcl(scratch: Path, address: str) -> Outcomes:
     """Redis's own tests."""
     source = WORK / "apt/redis-7.0.15/tests"
     if not source.exists() or not shutil.which("tclsh"):
-        print("tcl: skipped: it needs tclsh and Debian's source packages")
-        return {"all": "skipped"}
+        return {"tcl": "skipped: it needs tclsh and Debian's source packages"}
     units = shutil.copytree(source, scratch / "tests") / "unit"
     # These lines only choose and measure how Redis stores a hash, and would end the whole file.
     hashes, scripting = units / "type/hash.tcl", units / "scripting.tcl"
@@ -112,23 +117,22 @@ def tcl(scratch: Path) -> Outcomes:
     # The file runs twice: first with functions, then with scripts.
     scripting.write_text(scripting.read_text().replace("foreach is_eval {0 1}", "foreach is_eval {1}"))
     outcomes = {}
-    with node(scratch) as address:
-        host, port = address.split(":")
-        command = ["tclsh", "tests/test_helper.tcl", "--host", host, "--port", port, "--clients", "1", "--durable"]
-        command += [
-            "--singledb",
-            "--ignore-encoding",
-            "--ignore-digest",
-            "--tags",
-            TCL_TAGS,
-            "--timeout",
-            "120",
-        ]
-        for unit in TCL_UNITS.split():
-            own_port = str(random.randrange(20_000, 22_000))
-            text = output([*command, "--baseport", own_port, "--single", f"unit/{unit}"], scratch, TERM="dumb")
-            print(f"tcl: {unit}: {text.count('[ok]: ')} ok", flush=True)
-            outcomes |= tcl_outcomes(unit, text)
+    host, port = address.split(":")
+    command = ["tclsh", "tests/test_helper.tcl", "--host", host, "--port", port, "--clients", "1", "--durable"]
+    command += [
+        "--singledb",
+        "--ignore-encoding",
+        "--ignore-digest",
+        "--tags",
+        TCL_TAGS,
+        "--timeout",
+        "120",
+    ]
+    for unit in TCL_UNITS.split():
+        own_port = str(random.randrange(20_000, 22_000))
+        text = output([*command, "--baseport", own_port, "--single", f"unit/{unit}"], scratch, TERM="dumb")
+        say(f"tcl: {unit}: {text.count('[ok]: ')} ok")
+        outcomes |= tcl_outcomes(unit, text)
     return outcomes
 
 
@@ -142,7 +146,7 @@ def tcl_outcomes(unit: str, text: str) -> Outcomes:
         if word == "err" and not (is_refused and " in tests/unit/" in body):
             outcomes[name] = f"failed: {body[:400]}"
         elif not outcomes.get(name, "").startswith("failed"):
-            outcomes[name] = "passed" if word == "ok" else "skipped"
+            outcomes[name] = "passed" if word == "ok" else LEFT_OUT
     return outcomes
 
 
@@ -159,33 +163,43 @@ def expected(suite: str) -> dict[str, str]:
 
 # With the least number of passes. The longest go first.
 SUITES: dict[str, tuple[Callable[[Path], Outcomes], int]] = {
-    "tcl": (tcl, 315),
+    "tcl": (partial(on_own_node, tcl), 315),
     "own": (own, 28),
-    "redis-py": (redis_py, 270),
-    "django": (django, 59),
+    "redis-py": (partial(on_own_node, redis_py), 270),
+    "django": (partial(on_own_node, django), 59),
 }
 
 
-def judge(suite: str) -> tuple[int, int, int]:
-    """Run a suite, and count the tests that passed, failed unexpectedly, and neither."""
+def judge(suite: str) -> Counter[str]:
+    """Run a suite, and count the tests that passed, failed unexpectedly, and were skipped."""
     (run, least), reasons = SUITES[suite], expected(suite)
     with tempfile.TemporaryDirectory() as scratch:
         outcomes = run(Path(scratch))
     failures = {name: outcome for name, outcome in outcomes.items() if outcome.startswith("failed")}
+    skips = {name: outcome for name, outcome in outcomes.items() if outcome.startswith("skipped")}
     passed = sum(outcome == "passed" for outcome in outcomes.values())
     differ = sum(name in reasons and not reasons[name].startswith("needs") for name in failures)
     surprises = {name: outcome for name, outcome in failures.items() if name not in reasons}
-    if passed < least and outcomes != {"all": "skipped"}:
+    left_out = len(outcomes) - passed - differ - len(surprises) - len(skips)
+    if passed < least and suite not in skips:
         surprises["the number of passes"] = f"failed: it is below {least}"
-    for name, outcome in surprises.items():
-        print(f"--- {suite}: {name}\n{outcome}")
     share = 100 * passed / max(passed + differ + len(surprises), 1)
-    print(f"{suite}: {passed} passed ({share:.1f} %), {differ} known differences, {len(surprises)} failed", flush=True)
-    return passed, len(surprises), max(len(outcomes) - passed - len(surprises), 0)
+    lines = [f"FAILED redis: {suite}: {name}\n{outcome}" for name, outcome in surprises.items()]
+    lines += [f"SKIPPED redis: {name} ({outcome.removeprefix('skipped: ')})" for name, outcome in skips.items()]
+    lines.append(f"{suite}: {passed} passed ({share:.1f} %), {len(surprises)} failed")
+    if differ or left_out:
+        lines.append(f"{suite}: {differ} known differences, {left_out} left out")
+    say("\n".join(lines))
+    return Counter(passed=passed, failed=len(surprises), skipped=len(skips))
+
+
+def say(text: str) -> None:
+    """Print in one write, so that suites do not mix their lines."""
+    print(f"{text}\n", end="", flush=True)
 
 
 if __name__ == "__main__":
     with ThreadPoolExecutor(3) as pool:
-        passed, failed, skipped = map(sum, zip(*pool.map(judge, sys.argv[2:] or SUITES), strict=True))
-    print(f"{passed} passed, {failed} failed, {skipped} skipped")
-    sys.exit(failed > 0)
+        total = sum(pool.map(judge, sys.argv[2:] or SUITES), Counter())
+    print(f"{total['passed']} passed, {total['failed']} failed, {total['skipped']} skipped")
+    sys.exit(total["failed"] > 0)

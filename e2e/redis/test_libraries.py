@@ -1,7 +1,6 @@
 """The examples, and libraries that keep caches, sessions, limits and locks in Redis."""
 
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -20,10 +19,12 @@ EXAMPLES = HERE.parent.parent / "examples/redis"
 
 
 def printed(program: Path, url: str) -> list[str]:
-    # Node looks for packages beside the program.
-    is_python = program.suffix == ".py"
-    command = [sys.executable, program] if is_python else ["node", shutil.copy(program, os.environ["REDIS_CLIENTS"])]
-    return subprocess.check_output(command, env=os.environ | {"REDIS_URL": url}, text=True, timeout=120).splitlines()
+    # Node looks for packages beside a program's file, and for those of its input in the working directory.
+    command = [sys.executable, program] if program.suffix == ".py" else ["node", "--input-type=module"]
+    environment = os.environ | {"REDIS_URL": url}
+    with program.open() as source:
+        output = subprocess.check_output(command, stdin=source, cwd=HERE, env=environment, text=True, timeout=120)
+    return output.splitlines()
 
 
 @pytest.mark.parametrize(
