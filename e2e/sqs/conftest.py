@@ -1,8 +1,10 @@
 """One node for the tests that need nothing special."""
 
+import os
 import uuid
 from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import pytest
 from cluster import Cluster
@@ -18,9 +20,16 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     cluster.stop()
 
 
+@pytest.fixture(scope="session", autouse=True)
+def environment(cluster: Cluster) -> Iterator[None]:
+    """Keep the user's AWS settings and credentials from all tests."""
+    with mock.patch.dict(os.environ, sdk.environment(cluster.sqs_addresses[0]), clear=True):
+        yield
+
+
 @pytest.fixture(scope="session")
 def sqs(cluster: Cluster) -> Any:
-    """Return a client of it."""
+    """Return a client of the node."""
     return sdk.client(cluster.sqs_addresses[0])
 
 

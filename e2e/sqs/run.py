@@ -12,7 +12,7 @@ from importlib.metadata import version
 from pathlib import Path
 from xml.etree import ElementTree
 
-from cluster import Cluster
+from cluster import Cluster, NodePanicError
 
 import sdk
 
@@ -60,13 +60,22 @@ def start(suite: str, directory: Path, address: str, scratch: Path) -> subproces
         return subprocess.Popen(command, cwd=folder, env=environment, stdout=log, stderr=log)
 
 
-def count(report: Path, code: int) -> Counter[str]:
-    """Count a suite's cases. Those that fail as expected count as skipped."""
+def count(suite: str, report: Path, code: int) -> Counter[str]:
+    """Count a suite's cases, and name the skipped ones. What an outside suite leaves out is not among those."""
     counts: Counter[str] = Counter()
     for case in ElementTree.parse(report).iter("testcase") if report.exists() else []:
-        tags = {child.tag for child in case}
-        counts["failed" if tags & {"failure", "error"} else "skipped" if "skipped" in tags else "passed"] += 1
-    if code != 0:
+        if {child.tag for child in case} & {"failure", "error"}:
+            counts["failed"] += 1
+        elif (skip := case.find("skipped")) is None:
+            counts["passed"] += 1
+        elif suite in OUTSIDE:
+            counts["expected" if skip.get("type") == "pytest.xfail" else "left out"] += 1
+        else:
+            print(f"SKIPPED sqs: {case.get('name')} ({skip.get('message')})")
+            counts["skipped"] += 1
+    if suite in OUTSIDE:
+        print(f"{suite}: {counts['expected']} expected failures, {counts['left out']} left out")
+    if code != 0 or not counts["passed"]:
         counts["failed"] = max(counts["failed"], 1)
     return counts
 
@@ -84,12 +93,16 @@ def main() -> int:
                 running[suite] = start(suite, directory, cluster.sqs_addresses[0], scratch)
             for suite, process in running.items():
                 code = process.wait(LIMIT)
-                total += count(scratch / f"{suite}.xml", code)
                 print(f"--- {suite}\n{(scratch / f'{suite}.log').read_text()}", flush=True)
+                total += count(suite, scratch / f"{suite}.xml", code)
         finally:
             for process in running.values():
                 process.terminate()
-            cluster.stop()
+            try:
+                cluster.stop()
+            except NodePanicError as panic:
+                print(panic)
+                total["failed"] += 1
     print(f"{total['passed']} passed, {total['failed']} failed, {total['skipped']} skipped")
     return 1 if total["failed"] else 0
 

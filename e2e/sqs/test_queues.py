@@ -3,6 +3,7 @@
 import json
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -169,10 +170,11 @@ def test_a_duplicate_names_the_first_after_a_restart_and_a_restore(tmp_path: Pat
         return sent["MessageId"], sent["SequenceNumber"]
 
     clusters = []
-    try:
+    with ExitStack() as stack:
         for part in ("old", "new"):
             (tmp_path / part).mkdir()
             clusters.append(Cluster(tmp_path / part, 1, {"SNAPSHOT_ENTRIES": "100"}, front_ends=True))
+            stack.callback(clusters[-1].stop)
         old, new = clusters
         sqs = sdk.client(old.sqs_addresses[0])
         given = {"FifoQueue": "true", "ContentBasedDeduplication": "true", "MessageRetentionPeriod": "600"}
@@ -194,6 +196,3 @@ def test_a_duplicate_names_the_first_after_a_restart_and_a_restore(tmp_path: Pat
         assert receive(sqs, "q.fifo")[0]["MessageId"] == first[0]
         with pytest.raises(ClientError, match="ReceiptHandleIsInvalid"):
             sqs.delete_message(QueueUrl="q.fifo", ReceiptHandle=before["ReceiptHandle"])
-    finally:
-        for cluster in clusters:
-            cluster.stop()
