@@ -55,7 +55,7 @@ def test_the_examples(mypy: Mypy) -> None:
 
 
 def test_the_documents(mypy: Mypy, tmp_path: Path) -> None:
-    for example in EXAMPLES:
-        (tmp_path / f"{example.id.replace('.', '_')}.py").write_text(example.values[0])
+    for at, example in enumerate(EXAMPLES):
+        (tmp_path / f"{example.id.replace('.', '_')}-{at}.py").write_text(example.values[0])
     # To stay short, they rely on a key or a message being there, and on what sqlite3 returns.
     mypy("--disable-error-code=union-attr", "--disable-error-code=no-any-return", *tmp_path.glob("*.py"))
