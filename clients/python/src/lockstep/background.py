@@ -17,9 +17,8 @@ from lockstep.connection import fork
 
 __all__ = ["Face", "begin", "blocking", "each", "wait_for"]
 
-A = TypeVar("A")
-# The face of a lock is also that of a hold, whose methods it inherits.
-A_co = TypeVar("A_co", covariant=True)
+# Covariant, because the face of a lock is also that of a hold, whose methods it inherits.
+A = TypeVar("A", covariant=True)  # noqa: PLC0105 - released signatures show this name
 P = ParamSpec("P")
 R = TypeVar("R")
 
@@ -82,10 +81,10 @@ def each(items: AsyncIterator[R]) -> Iterator[R]:
             yield wait_for(anext(items))
 
 
-class Face(Generic[A_co]):
+class Face(Generic[A]):
     """The blocking face of something that lives on the loop."""
 
-    def __init__(self, inner: A_co) -> None:
+    def __init__(self, inner: A) -> None:
         """Remember in which process that is."""
         self._inner = inner
         self._process = os.getpid()
@@ -95,7 +94,7 @@ class Face(Generic[A_co]):
         return self._process != os.getpid()
 
     @property
-    def inner(self) -> A_co:
+    def inner(self) -> "A":  # unquoted, the signature would read `+A`
         """What is behind the face."""
         if self._is_inherited:
             raise RuntimeError(fork.FORKED)
