@@ -106,7 +106,7 @@ test-programs: rocksdb
 	$(ONLY) --bins --examples --tests
 
 ifeq ($(ARGS),)
-test: test-tools python-client node-modules typescript-example redis-clients sqs-clients test-programs ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": Rust's whose names contain NAME)
+test: test-tools python-client node-modules typescript-example port-clients test-programs ## Run all tests that need no Kubernetes or container (ARGS="-- NAME": Rust's whose names contain NAME)
 	@$(WITH_REDIS) $(WITH_PROMETHEUS) $(SUITES)
 else
 test: rocksdb nextest python-environment
@@ -176,7 +176,13 @@ loadtest-ui: build locust ## Start three nodes, and Locust's web interface at ht
 test-loadtest: build locust ## Test the load test
 	@$(SUITES) loadtest $(ARGS)
 
-.PHONY: test-redis
+.PHONY: port-clients test-redis
+# What our own tests of the Redis and SQS ports connect with.
+port-clients: python-environment
+	'$(PYTHON)/bin/pip' install --quiet --disable-pip-version-check --requirement .ci/requirements.txt \
+		--requirement e2e/redis/requirements.txt --requirement e2e/sqs/requirements-own.txt
+	npm --prefix e2e/redis install --no-package-lock --ignore-scripts --no-audit --no-fund
+
 test-redis: build ## Test the Redis port with Django's, redis-py's and Redis's own suites (ARGS="own django redis-py tcl")
 	@.ci/setup.sh python node tcl
 	@e2e/redis/prepare '$(CARGO_TARGET_DIR)/redis-clients'

@@ -33,8 +33,8 @@ GRACE = 20
 # the last only computes, at the lowest priority, so that it takes the processor time that the others leave.
 LANES = (
     ("workspace",),
-    ("console", "python"),
-    ("go", "loadtest", "monitoring", "interfaces", "ci"),
+    ("console", "python", "sqs"),
+    ("go", "loadtest", "monitoring", "interfaces", "redis", "ci"),
     ("check", "operator", "doctests"),
 )
 
@@ -128,6 +128,8 @@ def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
         "monitoring": lambda: pytest("e2e/monitoring", report, arguments, prometheus),
         # On a new machine one of its tests compiles the SDK's dependencies.
         "interfaces": lambda: pytest("e2e/interfaces", report, [f"--timeout={3 * TEST_LIMIT}", *arguments]),
+        "redis": lambda: pytest("e2e/redis", report, arguments),
+        "sqs": lambda: pytest("e2e/sqs", report, arguments),
         "ci": lambda: pytest(".ci/tests", report, arguments),
         "console": lambda: console(report, arguments),
     }[name]()
