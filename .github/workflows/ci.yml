@@ -34,7 +34,8 @@ jobs:
       - run: |
           mkdir -p ~/.cache/lockstep
           docker run --rm --init --privileged --volume /dev:/dev --volume "$PWD:/src" --workdir /src \
-            --volume ~/.cache/lockstep:/root/.cache/lockstep --env CI_SKIP_CONTAINERS=1 "rust:$RUSTUP_TOOLCHAIN-bookworm" \
+            --volume ~/.cache/lockstep:/root/.cache/lockstep --env CI --env CI_SKIP_CONTAINERS=1 \
+            "rust:$RUSTUP_TOOLCHAIN-bookworm" \
             bash -ec 'git config --global safe.directory /src; rustup component add clippy rustfmt; .ci/run; make deny ARGS=advisories'
       - run: sudo chown -R "$(id -u)" ~/.cache/lockstep
 
