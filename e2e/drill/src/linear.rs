@@ -4,11 +4,12 @@
 //! The search is that of Wing and Gong (1993) with Lowe's memory of what was tried ("Testing for linearizability",
 //! 2017), as Knossos and Porcupine do it: it extends an order by any operation that may come next, and goes back where
 //! none fits. What only looks comes as early as it fits: no order is missed by that. An operation of unknown
-//! outcome may take effect at any time after its beginning, or never.
+//! outcome may take effect at any time after its beginning, or never. Each would double the search, so they are tried
+//! last, only where they make a difference, and of equal ones only the earliest.
 //!
 //! Invariant: it never cries wolf. What it could not decide within its bound is told apart from a violation.
 
-use std::{collections::HashSet, hash::Hash};
+use std::{collections::HashSet, hash::Hash, iter, mem};
 
 use crate::history::Moment;
 
@@ -30,7 +31,7 @@ pub struct Span<D> {
 /// An object, as it is where one thing happens after the other.
 pub trait Object: Clone + Eq + Hash {
     /// What is done to it, and what was answered.
-    type Deed;
+    type Deed: PartialEq;
 
     /// What becomes of it; none if the answer cannot be.
     #[must_use]
@@ -79,76 +80,73 @@ pub fn linearize<O: Object>(start: O, spans: &[Span<O::Deed>]) -> Result<(), Obs
     let mut state = start;
     let mut placed = Placed::new(spans.len());
     let mut tried = HashSet::new();
-    let mut order: Vec<Placing<O>> = Vec::new();
+    let mut order: Vec<Placing<'_, O>> = Vec::new();
     let mut longest: Option<(usize, usize, O)> = None;
-    let mut at = events.after(HEAD);
-    // At the end of the list only operations of unknown outcome are left.
-    while at != HEAD {
-        let Some(&Event {
-            operation, is_end, ..
-        }) = events.0.get(at)
-        else {
-            break;
-        };
-        if !is_end {
-            let span = spans.get(operation);
-            let next = span.and_then(|it| state.after(&it.deed));
-            if let Some(next) = next {
-                let is_certain = span.is_some_and(|it| O::only_looks(&it.deed));
-                placed.flip(operation);
-                if is_certain || tried.insert((placed.clone(), next.clone())) {
-                    if tried.len() > MAX_TRIED {
-                        return Err(Obstacle::TooHard);
-                    }
-                    order.push(Placing {
-                        operation,
-                        before: std::mem::replace(&mut state, next),
-                        is_certain,
-                    });
-                    events.take_out(places.get(operation));
-                    at = events.after(HEAD);
-                    continue;
-                }
-                placed.flip(operation);
+    let mut untried = events.candidates(spans, &state);
+    // Without an end in the list, only operations of unknown outcome are left.
+    while let Some(due) = events.first_to_end() {
+        let Some((operation, span)) = untried.pop() else {
+            // Nothing fits before that operation ends: something else has to come earlier.
+            if longest
+                .as_ref()
+                .is_none_or(|(_, most, _)| order.len() > *most)
+            {
+                longest = Some((due, order.len(), state.clone()));
             }
-            at = events.after(at);
-            continue;
-        }
-        // The operation has ended, and is not in the order: something else has to come earlier.
-        if longest
-            .as_ref()
-            .is_none_or(|(_, most, _)| order.len() > *most)
-        {
-            longest = Some((operation, order.len(), state.clone()));
-        }
-        at = loop {
             let Some(last) = order.pop() else {
-                let (stuck, placed, state) = longest.unwrap_or((operation, 0, state));
+                let (stuck, placed, state) = longest.unwrap_or((due, 0, state));
                 return Err(Obstacle::Impossible {
                     stuck,
                     placed,
                     state,
                 });
             };
-            let place = places.get(last.operation);
-            state = last.before;
+            (state, untried) = (last.before, last.untried);
             placed.flip(last.operation);
-            events.put_back(place);
-            if !last.is_certain {
-                break events.after(place.map_or(HEAD, |place| place.0));
-            }
+            events.put_back(places.get(last.operation));
+            continue;
         };
+        let Some(next) = state.after(&span.deed) else {
+            continue;
+        };
+        let (is_look, is_unknown) = (O::only_looks(&span.deed), span.ended == Moment::NEVER);
+        // If this overwrites an operation of unknown outcome, the order without that one is as good.
+        let overwrites = |last: &Placing<'_, O>| {
+            last.is_unknown && last.before.after(&span.deed).as_ref() == Some(&next)
+        };
+        if (is_unknown && next == state) || (!is_look && order.last().is_some_and(overwrites)) {
+            continue;
+        }
+        placed.flip(operation);
+        if !is_look && !tried.insert((placed.clone(), next.clone())) {
+            placed.flip(operation);
+            continue;
+        }
+        if tried.len() > MAX_TRIED {
+            return Err(Obstacle::TooHard);
+        }
+        events.take_out(places.get(operation));
+        order.push(Placing {
+            operation,
+            is_unknown,
+            untried: mem::replace(&mut untried, events.candidates(spans, &next)),
+            before: mem::replace(&mut state, next),
+        });
     }
     Ok(())
 }
 
+/// Operations with their places in the history; the last is tried first.
+type Candidates<'a, D> = Vec<(usize, &'a Span<D>)>;
+
 /// An operation in the order.
-struct Placing<O> {
+struct Placing<'a, O: Object> {
     operation: usize,
+    is_unknown: bool,
     /// What the object was before.
     before: O,
-    /// True if it only looked: then there is no use in placing it later.
-    is_certain: bool,
+    /// What else may come in its place.
+    untried: Candidates<'a, O::Deed>,
 }
 
 /// Where an operation's beginning and end are in the list; no end if it has none.
@@ -190,8 +188,38 @@ impl Events {
         (Self(events), places)
     }
 
-    fn after(&self, at: usize) -> usize {
-        self.0.get(at).map_or(HEAD, |event| event.after)
+    fn iter(&self) -> impl Iterator<Item = &Event> {
+        let next = move |event: &&Event| self.0.get(event.after).filter(|_| event.after != HEAD);
+        iter::successors(self.0.get(HEAD), next).skip(1)
+    }
+
+    fn first_to_end(&self) -> Option<usize> {
+        let end = self.iter().find(|event| event.is_end)?;
+        Some(end.operation)
+    }
+
+    /// The operations that may come next: those that begin before any other ends.
+    fn candidates<'a, O: Object>(
+        &self,
+        spans: &'a [Span<O::Deed>],
+        state: &O,
+    ) -> Candidates<'a, O::Deed> {
+        let (mut known, mut unknown) = (Candidates::new(), Candidates::<O::Deed>::new());
+        let begun = self.iter().take_while(|event| !event.is_end);
+        for (operation, span) in
+            begun.filter_map(|event| Some((event.operation, spans.get(event.operation)?)))
+        {
+            if span.ended == Moment::NEVER {
+                if unknown.iter().all(|(_, other)| other.deed != span.deed) {
+                    unknown.push((operation, span));
+                }
+            } else if !O::only_looks(&span.deed) {
+                known.push((operation, span));
+            } else if state.after(&span.deed).is_some() {
+                return vec![(operation, span)];
+            }
+        }
+        known.into_iter().chain(unknown).rev().collect()
     }
 
     fn take_out(&mut self, place: Option<&Place>) {

@@ -2,7 +2,7 @@
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 
-use super::{Obstacle, Span, linearize};
+use super::{Object as _, Obstacle, Span, linearize};
 use crate::{
     caches::key::{Deed, Key},
     history::Moment,
@@ -94,7 +94,6 @@ fn what_has_no_answer_happens_once_or_never() {
 
 /// A history as clients see it of an object that does one thing after the other.
 fn honest(rng: &mut StdRng, clients: u64, count: u64) -> Vec<Span<Deed>> {
-    use super::Object as _;
     let mut key = Key::default();
     let mut spans = Vec::new();
     for at in 0..count {
@@ -126,6 +125,73 @@ fn honest(rng: &mut StdRng, clients: u64, count: u64) -> Vec<Span<Deed>> {
     }
     spans.shuffle(rng);
     spans
+}
+
+/// As when a node dies under clients that cannot repeat their writes.
+#[test]
+fn many_writes_without_an_answer_are_judged() {
+    let seed = rand::random();
+    println!("seed {seed}");
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut spans = honest(&mut rng, 8, 2_000);
+    for nth in 0..24_i64 {
+        let deed = [Deed::Add(None), Deed::Put(-100 * nth), Deed::Delete(None)];
+        spans.push(span(50_000, u64::MAX, deed[nth as usize % 3]));
+    }
+    // The last of them has taken effect long after.
+    spans.push(span(900_000, 900_001, Deed::Get(Some(-2_200))));
+    judge(&spans).unwrap();
+}
+
+/// Tries every order.
+fn has_order(key: Key, spans: &[Span<Deed>]) -> bool {
+    let due = spans.iter().map(|span| span.ended).min();
+    let Some(due) = due.filter(|due| *due < Moment::NEVER) else {
+        return true;
+    };
+    (0..spans.len()).any(|at| {
+        let mut rest = spans.to_vec();
+        let first = rest.remove(at);
+        first.begun <= due
+            && key
+                .after(&first.deed)
+                .is_some_and(|key| has_order(key, &rest))
+    })
+}
+
+#[test]
+fn the_search_agrees_with_trying_every_order() {
+    let seed = rand::random();
+    println!("seed {seed}");
+    let mut rng = StdRng::seed_from_u64(seed);
+    for _ in 0..20_000 {
+        let mut draw = || {
+            let (from, to, done) = (
+                rng.random_range(1..4),
+                rng.random_range(1..4),
+                Some(rng.random()),
+            );
+            let deed = [
+                Deed::Get((from > 1).then_some(to)),
+                Deed::Put(to),
+                Deed::Swap { from, to, done },
+                Deed::Add(Some(to)),
+                Deed::Delete(done),
+            ][rng.random_range(0..5_usize)];
+            let begun = rng.random_range(0..12);
+            if matches!(deed, Deed::Get(_)) || rng.random() {
+                span(begun, begun + rng.random_range(1..5), deed)
+            } else {
+                span(begun, u64::MAX, deed.without_answer())
+            }
+        };
+        let spans: Vec<_> = (0..7).map(|_| draw()).collect();
+        assert_eq!(
+            judge(&spans).is_ok(),
+            has_order(Key::default(), &spans),
+            "{spans:?}"
+        );
+    }
 }
 
 #[test]
