@@ -5,18 +5,28 @@
 use std::{future::Future, process::ExitCode};
 
 use anyhow::{Context, bail};
-use lockstep_harness::console::say;
+use lockstep_harness::{
+    console::say,
+    violation::{Violated, catch},
+};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Carries a benchmark out: 0 if it ran to its end, whether or not the goals are met, and 2 if it could not.
+/// Carries a benchmark out: 0 if it ran to its end, whether or not the goals are met; 1 if a node panicked or
+/// a figure is beyond its hard limit; and 2 if it could not run.
 pub async fn end(run: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
     // Whatever is measured ends its servers when it is dropped.
-    let ran = tokio::select! {
-        ran = run => ran,
-        stopped = stopped() => stopped,
-    };
-    match ran {
+    let ran = catch(async {
+        tokio::select! {
+            ran = run => ran,
+            stopped = stopped() => stopped,
+        }
+    });
+    match ran.await {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.is::<Violated>() => {
+            say(error);
+            ExitCode::FAILURE
+        }
         Err(error) => {
             say(format_args!(
                 "the benchmark could not be carried out: {error:#}"

@@ -6,6 +6,7 @@
 mod client;
 pub mod key;
 mod ledger;
+mod loss;
 mod near;
 pub mod redis;
 

@@ -38,9 +38,9 @@ mod upgrade;
 use std::{fmt, path::PathBuf};
 
 use lockstep_harness::{
-    cluster::{ClusterOptions, Medium},
+    cluster::{Cluster, ClusterOptions, Medium},
     console::say,
-    figure::Figures,
+    figure::{Figures, Goal},
 };
 
 pub use self::{
@@ -74,7 +74,7 @@ pub use self::{
     topic_rate::topic_rate,
     upgrade::upgrade,
 };
-use crate::checker::Verdict;
+use crate::checker::{Verdict, Violation};
 
 /// The volume of a node whose disk is to fill up.
 const SMALL_VOLUME: Medium = Medium::Memory(300);
@@ -106,6 +106,34 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Adds the figures that are beyond their hard limits to the violations, and the number of those to the figures.
+    fn new(mut figures: Figures, mut verdict: Verdict) -> Self {
+        for figure in figures.beyond_limits() {
+            verdict.report(Violation::BeyondLimit(figure));
+        }
+        let violations = verdict.violation_count as f64;
+        figures.judge("violations", violations, "count", Goal::exactly(0.0));
+        Self {
+            figures,
+            verdict,
+            kept: None,
+        }
+    }
+
+    /// As [`Self::new`], with the panics of the drill's own cluster. Ends that, and keeps its directory if something
+    /// was found.
+    fn of_cluster(mut cluster: Cluster, figures: Figures, mut verdict: Verdict) -> Self {
+        for panic in cluster.end() {
+            verdict.report(Violation::Panic(panic));
+        }
+        let mut outcome = Self::new(figures, verdict);
+        if !outcome.verdict.is_clean() {
+            cluster.keep();
+            outcome.kept = Some(cluster.dir().to_owned());
+        }
+        outcome
+    }
+
     /// The outcome of a drill whose volumes cannot be had on this machine; none if they can.
     fn skipped(cluster: &ClusterOptions) -> Option<Self> {
         let obstacle = cluster.volumes?.obstacle()?;

@@ -1,7 +1,8 @@
 //! A cluster of real `lockstep-node` processes on this machine.
 //!
 //! Invariant: it ends only processes that it started, by their own handles, and it ends all of
-//! them. If anything fails, the directory with data and logs is kept and named.
+//! them. If anything fails, the directory with data and logs is kept and named. A node's panic fails
+//! whatever uses the cluster, however that ends.
 
 mod binary;
 mod clock;
@@ -10,6 +11,7 @@ mod members;
 mod metrics;
 mod node;
 mod options;
+mod panics;
 mod ports;
 mod protection;
 mod report;
@@ -42,7 +44,7 @@ pub use self::{
     volume::Medium,
 };
 use self::{node::Node, volume::Volume};
-use crate::{link::Links, poll::until};
+use crate::{link::Links, poll::until, violation::Violated};
 
 /// How long a node may take from its start until it is ready: it starts in about a second; the
 /// rest is for busy machines and long logs.
@@ -463,6 +465,19 @@ impl Cluster {
         }
     }
 
+    /// Kills the nodes that still run, and returns the first panic of each node that had one, for the caller to
+    /// report. The directory is then kept. Dropping a cluster with a panic that nobody has taken unwinds.
+    #[must_use]
+    pub fn end(&mut self) -> Vec<String> {
+        self.nodes.iter_mut().for_each(Node::end);
+        self.nodes.iter_mut().for_each(Node::see_end);
+        let panics: Vec<_> = self.nodes.iter_mut().filter_map(Node::take_panic).collect();
+        if !panics.is_empty() {
+            self.keep();
+        }
+        panics
+    }
+
     fn keep_and_report(&mut self) -> String {
         self.keep();
         report::logs(&self.dir, &self.nodes)
@@ -471,17 +486,12 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        let panics = self.end().join("\n");
         if thread::panicking() {
             let report = self.keep_and_report();
-            let _unwritable = writeln!(io::stderr().lock(), "{report}");
-        }
-        self.nodes.iter_mut().for_each(Node::end);
-        self.nodes.iter_mut().for_each(Node::see_end);
-        // A node that is killed and restarted all the time can panic unnoticed. .ci/drills looks for this line.
-        if let Some(panic) = self.nodes.iter().find_map(report::panic) {
-            self.keep();
-            let dir = self.dir.display();
-            crate::console::say(format_args!("a node panicked, see {dir}: {panic}"));
+            let _unwritable = writeln!(io::stderr().lock(), "{report}\n{panics}");
+        } else if !panics.is_empty() {
+            Violated(panics).raise();
         }
     }
 }
@@ -490,7 +500,7 @@ impl Drop for Cluster {
 /// of the logs.
 ///
 /// # Errors
-/// If the cluster does not start, the scenario fails, or it takes longer than `limit`.
+/// If the cluster does not start, a node panics, the scenario fails, or it takes longer than `limit`.
 pub async fn with_cluster<T>(
     options: ClusterOptions,
     limit: Duration,
@@ -500,6 +510,12 @@ pub async fn with_cluster<T>(
     let outcome = match timeout(limit, scenario(&mut cluster)).await {
         Ok(outcome) => outcome,
         Err(_elapsed) => Err(anyhow!("the scenario did not end within {limit:?}")),
+    };
+    let panics = cluster.end().join("\n");
+    let outcome = match outcome {
+        outcome if panics.is_empty() => outcome,
+        Ok(_) => Err(Violated(panics).into()),
+        Err(error) => Err(error.context(Violated(panics))),
     };
     outcome.map_err(|error| cluster.explain(error))
 }

@@ -1,7 +1,7 @@
 //! What a benchmark or drill measured, printed one figure per line and kept as JSON.
 //!
-//! Invariant: output and file agree, and a missed goal is a fact to read, not a failed run: whether
-//! a run *ended* and whether it *met* its goals are two questions.
+//! Invariant: output and file agree. A missed goal is a fact to read; a figure beyond its hard limit
+//! fails the run.
 
 use std::{
     collections::BTreeMap,
@@ -12,6 +12,13 @@ use std::{
 };
 
 use serde::Serialize;
+
+use crate::violation::Violated;
+
+/// The limit of a timing, in multiples of its goal: a busy machine with debug assertions stays below it.
+const TIME_LIMIT_FACTOR: f64 = 5.0;
+/// The least such limit, in seconds: a busy machine can add an election or two to anything.
+const MIN_TIME_LIMIT: f64 = 5.0;
 
 /// Which side of its value a goal allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -25,6 +32,17 @@ pub enum Comparison {
     /// The figure is the goal, exactly.
     #[serde(rename = "=")]
     Exactly,
+}
+
+impl Comparison {
+    /// What is not a number is on no side.
+    fn holds(self, measured: f64, bound: f64) -> bool {
+        match self {
+            Self::AtMost => measured <= bound,
+            Self::AtLeast => measured >= bound,
+            Self::Exactly => (measured - bound).abs() < f64::EPSILON,
+        }
+    }
 }
 
 impl fmt::Display for Comparison {
@@ -44,38 +62,55 @@ pub struct Goal {
     pub op: Comparison,
     /// In the figure's unit.
     pub value: f64,
+    /// The hard limit, on the same side: a figure beyond it fails the run.
+    pub limit: Option<f64>,
 }
 
 impl Goal {
     /// At most `value`.
     #[must_use]
     pub const fn at_most(value: f64) -> Self {
-        let op = Comparison::AtMost;
-        Self { op, value }
+        let (op, limit) = (Comparison::AtMost, None);
+        Self { op, value, limit }
     }
 
     /// At least `value`.
     #[must_use]
     pub const fn at_least(value: f64) -> Self {
-        let op = Comparison::AtLeast;
-        Self { op, value }
+        let (op, limit) = (Comparison::AtLeast, None);
+        Self { op, value, limit }
     }
 
-    /// Exactly `value`.
+    /// Exactly `value`, as for a count that must be zero. Anything else fails the run.
     #[must_use]
     pub const fn exactly(value: f64) -> Self {
-        let op = Comparison::Exactly;
-        Self { op, value }
+        let (op, limit) = (Comparison::Exactly, Some(value));
+        Self { op, value, limit }
+    }
+
+    /// At most so many seconds. Five times as many fail the run, but never fewer than five.
+    #[must_use]
+    pub const fn seconds(value: f64) -> Self {
+        Self::at_most(value).with_limit((TIME_LIMIT_FACTOR * value).max(MIN_TIME_LIMIT))
+    }
+
+    /// For a figure that has no goal but its hard limit: at most `limit`.
+    #[must_use]
+    pub const fn never_above(limit: f64) -> Self {
+        Self::at_most(limit).with_limit(limit)
+    }
+
+    /// With this hard limit.
+    #[must_use]
+    pub const fn with_limit(mut self, limit: f64) -> Self {
+        self.limit = Some(limit);
+        self
     }
 
     /// Whether `measured` is as it should be. What is not a number meets no goal.
     #[must_use]
     pub fn is_met_by(&self, measured: f64) -> bool {
-        match self.op {
-            Comparison::AtMost => measured <= self.value,
-            Comparison::AtLeast => measured >= self.value,
-            Comparison::Exactly => (measured - self.value).abs() < f64::EPSILON,
-        }
+        self.op.holds(measured, self.value)
     }
 }
 
@@ -164,7 +199,8 @@ impl Figures {
         self.push(name, value, unit, None);
     }
 
-    fn push(&mut self, name: &str, value: f64, unit: &str, goal: Option<Goal>) {
+    /// Adds a figure that may have a goal.
+    pub fn push(&mut self, name: &str, value: f64, unit: &str, goal: Option<Goal>) {
         self.figures.push(Figure {
             name: name.to_owned(),
             value,
@@ -180,14 +216,32 @@ impl Figures {
         &self.figures
     }
 
+    /// One sentence for each figure that is beyond its hard limit, or has one and was not measured.
+    #[must_use]
+    pub fn beyond_limits(&self) -> Vec<String> {
+        let beyond = self.figures.iter().filter_map(|figure| {
+            let Goal { op, limit, .. } = figure.goal?;
+            let limit = limit.filter(|limit| !op.holds(figure.value, *limit))?;
+            let (name, value, unit) = (&figure.name, Shown(figure.value), &figure.unit);
+            Some(format!(
+                "{name} is {value} {unit}, and must be {op} {}",
+                Shown(limit)
+            ))
+        });
+        beyond.collect()
+    }
+
     /// Prints one line a figure on stdout and writes the JSON: how every run ends.
     ///
     /// # Errors
-    /// If stdout or the file cannot be written.
-    pub fn publish(&self) -> io::Result<()> {
+    /// If stdout or the file cannot be written; after both, [`Violated`] if a figure is beyond its hard limit.
+    pub fn publish(&self) -> anyhow::Result<()> {
         self.print()?;
         let path = self.save_under(&workspace_root())?;
-        writeln!(io::stdout().lock(), "written to {}", path.display())
+        writeln!(io::stdout().lock(), "written to {}", path.display())?;
+        let beyond = self.beyond_limits();
+        anyhow::ensure!(beyond.is_empty(), Violated(beyond.join("; ")));
+        Ok(())
     }
 
     /// Prints one line a figure on stdout, and no more: where nothing can be written.
@@ -263,6 +317,34 @@ mod tests {
                 "figure gap_after_leader_death_p99 3.1235 s goal <= 3 short",
                 "figure pairs 12000 pairs/s goal >= 10000 met",
                 "figure operations 1234567 count",
+            ]
+        );
+    }
+
+    #[test]
+    fn a_limit_is_broken_only_by_what_is_beyond_it() {
+        let goodput = Goal::at_least(0.8).with_limit(0.4);
+        let mut figures = Figures::new("kill");
+        for (name, value, goal) in [
+            ("none_lost", 0.0, Goal::exactly(0.0)),
+            ("lost", 1.0, Goal::exactly(0.0)),
+            ("slow", 7.0, Goal::seconds(1.5)),
+            ("stuck", 30.0, Goal::seconds(1.5)),
+            ("brief", 4.0, Goal::seconds(0.2)),
+            ("unmeasured", f64::NAN, Goal::seconds(0.2)),
+            ("low", 0.5, goodput),
+            ("starved", 0.2, goodput),
+            ("unlimited", 99.0, Goal::at_most(1.0)),
+        ] {
+            figures.judge(name, value, "x", goal);
+        }
+        assert_eq!(
+            figures.beyond_limits(),
+            [
+                "lost is 1 x, and must be = 0",
+                "stuck is 30 x, and must be <= 7.5",
+                "unmeasured is NaN x, and must be <= 5",
+                "starved is 0.2 x, and must be >= 0.4",
             ]
         );
     }

@@ -5,7 +5,7 @@
 //! - [`credentials`]: how clients get into a protected cluster.
 //! - [`redis`]: a real Redis, for namespaces that have one behind them.
 //! - [`sqs`]: a client for Amazon SQS's protocol.
-//! - [`figure`]: how every drill and benchmark reports.
+//! - [`figure`]: how every drill and benchmark reports; [`violation`]: how one fails.
 //!
 //! Invariant: nothing here is linked into a node or a client: what is tested is what is shipped.
 
@@ -17,3 +17,4 @@ pub mod link;
 pub mod poll;
 pub mod redis;
 pub mod sqs;
+pub mod violation;

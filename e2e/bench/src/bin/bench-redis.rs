@@ -148,7 +148,7 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     figures.set("connections", cli.connections);
     figures.set("keys", cli.keys);
     rates.add_figures(&mut figures);
-    Ok(figures.publish()?)
+    figures.publish()
 }
 
 /// The targets of [`LOCKSTEP`].

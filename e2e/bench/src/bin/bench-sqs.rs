@@ -45,5 +45,5 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
     let mut figures = Figures::new("sqs");
     figures.set("lockstep", env!("CARGO_PKG_VERSION"));
     Box::pin(sqs::run(size, &mut figures)).await?;
-    Ok(figures.publish()?)
+    figures.publish()
 }

@@ -78,7 +78,7 @@ async fn measure(cluster: &mut Cluster, bulk: &Bulk, figures: &mut Figures) -> a
     cluster.spawn_all()?;
     cluster.wait_all_ready().await?;
     let opened = killed.elapsed().as_secs_f64();
-    figures.judge("backlog_open", opened, "s", Goal::at_most(5.0));
+    figures.judge("backlog_open", opened, "s", Goal::seconds(5.0));
 
     let drained = bulk.consume().await?;
     let rates = drained.rates();

@@ -31,7 +31,7 @@ const TOGETHER: u64 = 64;
 /// The longest that there is: nobody keeps the sessions alive.
 const TTL_MS: u64 = 3_600_000;
 /// What was agreed, for a million of each.
-const GOAL: Goal = Goal::at_most(3.0);
+const GOAL: Goal = Goal::seconds(3.0);
 
 /// Opens so many sessions on a node of its own and takes as many locks, kills the node, and starts it again.
 ///

@@ -5,7 +5,10 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Parser;
 use lockstep_drill::demo::{Demo, DemoOptions};
-use lockstep_harness::console::{Style, say, styled};
+use lockstep_harness::{
+    console::{Style, say, styled},
+    violation::catch,
+};
 
 /// Starts three nodes and shows what their locks, queues and cache promise, with nodes killed on the way.
 #[derive(Parser)]
@@ -25,7 +28,7 @@ struct Cli {
 #[tokio::main]
 async fn main() -> ExitCode {
     let cli = Cli::parse();
-    match run(&cli).await {
+    match catch(run(&cli)).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             say(format_args!("{} {error:#}", styled(Style::Bad, "failed:")));

@@ -1,7 +1,7 @@
 //! `lockstep-drill NAME`: a fault exercise under load on real processes, with a checker's verdict.
 //!
 //! Exits with 0 when the drill ran to its end and nothing was violated, 1 when something was, and 2
-//! when the drill itself could not be carried out.
+//! when the drill itself could not be carried out. A node's panic and a figure beyond its hard limit are violations.
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
@@ -16,6 +16,7 @@ use lockstep_drill::drill::{
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},
     console::say,
+    violation::{Violated, catch},
 };
 
 /// Breaks a cluster on purpose, again and again, and judges what its clients saw.
@@ -295,14 +296,20 @@ impl Asked {
 #[tokio::main]
 async fn main() -> ExitCode {
     let cli = Cli::parse();
-    let ran = tokio::select! {
-        ran = run(&cli) => ran,
-        stopped = tokio::signal::ctrl_c() => {
-            stopped.context("waiting for Ctrl-C").and(Err(anyhow::anyhow!("stopped by Ctrl-C")))
+    let ran = catch(async {
+        tokio::select! {
+            ran = run(&cli) => ran,
+            stopped = tokio::signal::ctrl_c() => {
+                stopped.context("waiting for Ctrl-C").and(Err(anyhow::anyhow!("stopped by Ctrl-C")))
+            }
         }
-    };
-    match ran.and_then(|outcome| conclude(&cli.drill, &outcome)) {
+    });
+    match ran.await.and_then(|outcome| conclude(&cli.drill, &outcome)) {
         Ok(code) => code,
+        Err(error) if error.is::<Violated>() => {
+            say(error);
+            ExitCode::FAILURE
+        }
         Err(error) => {
             say(format_args!(
                 "the drill could not be carried out: {error:#}"

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use super::{
     HOT,
     key::{Deed, Key},
+    loss::{never_written, seen_before},
 };
 use crate::{
     history::Moment,
@@ -60,6 +61,8 @@ struct State {
     seen: BTreeMap<KeyName, Vec<Span<Deed>>>,
     places: [Place; HOT],
     redis_writes: u64,
+    /// By cycle: from when on acknowledged writes to its keys, and to earlier ones, may be lost.
+    losses: BTreeMap<u32, Moment>,
     /// What clients have seen that no history of a single key shows.
     violations: Vec<String>,
     violation_count: u64,
@@ -82,6 +85,8 @@ pub struct Summary {
     pub unknown: u64,
     /// Additions that were acknowledged and are not in the sum.
     pub lost: u64,
+    /// The same where [`Ledger::allow_loss`] allows it; they are not in `lost`.
+    pub lost_in_faults: u64,
     /// Histories that could not be judged.
     pub undecided: u64,
     /// What should not have happened, at most the first few.
@@ -126,6 +131,14 @@ impl Ledger {
     /// Other keys are hot from now on.
     pub fn next_cycle(&self) {
         self.state.lock().cycle += 1;
+    }
+
+    /// A fault begins in which the write policy may lose acknowledged writes. What was seen so far still has to be
+    /// linearizable, and no later answer may show a value that nobody wrote.
+    pub fn allow_loss(&self) {
+        let now = self.now();
+        let state = &mut *self.state.lock();
+        state.losses.entry(state.cycle).or_insert(now);
     }
 
     /// How many writes were answered at each place.
@@ -195,13 +208,24 @@ impl Ledger {
             violation_count: state.violation_count,
             ..Summary::default()
         };
-        for (key, spans) in state.seen {
+        for (key, mut spans) in state.seen {
             let known = spans.iter().filter(|span| span.ended < Moment::NEVER);
             let known = known.count() as u64;
             summary.answered += known;
             summary.unknown += spans.len() as u64 - known;
-            if key.is_counter() {
-                summary.lost += lost(&spans);
+            let name = String::from_utf8_lossy(&key.bytes()).into_owned();
+            let lost = if key.is_counter() { lost(&spans) } else { 0 };
+            if let Some((_, fault)) = state.losses.range(key.cycle..).next() {
+                summary.lost_in_faults += lost;
+                if let Some(at) = never_written(&spans) {
+                    let told = tell(&spans, at);
+                    summary.violate(format!(
+                        "{name}: no writes lead to the value marked:\n{told}"
+                    ));
+                }
+                spans = seen_before(spans, *fault);
+            } else {
+                summary.lost += lost;
             }
             match linearize(Key::default(), &spans) {
                 Ok(()) => {}
@@ -210,20 +234,23 @@ impl Ledger {
                     stuck,
                     placed,
                     state,
-                }) => {
-                    summary.violation_count += 1;
-                    if summary.violations.len() < MAX_TOLD {
-                        let name = String::from_utf8_lossy(&key.bytes()).into_owned();
-                        let told = tell(&spans, stuck);
-                        summary.violations.push(format!(
-                            "{name}: no order explains what clients saw; {placed} operations fit and leave {state}, \
-                             then the one marked does not:\n{told}"
-                        ));
-                    }
-                }
+                }) => summary.violate(format!(
+                    "{name}: no order explains what clients saw; {placed} operations fit and leave {state}, \
+                     then the one marked does not:\n{}",
+                    tell(&spans, stuck)
+                )),
             }
         }
         summary
+    }
+}
+
+impl Summary {
+    fn violate(&mut self, what: String) {
+        self.violation_count += 1;
+        if self.violations.len() < MAX_TOLD {
+            self.violations.push(what);
+        }
     }
 }
 
@@ -287,6 +314,28 @@ mod tests {
         assert_eq!((summary.lost, summary.violation_count), (2, 1));
         let told = summary.violations.concat();
         assert!(told.contains("hot/0/1") && told.contains("> ["), "{told}");
+    }
+
+    #[test]
+    fn an_allowed_loss_excuses_nothing_else() {
+        let judge = |before: Deed, after: Deed| {
+            let ledger = Ledger::new();
+            record(&ledger, 1, 0, Deed::Add(Some(1)));
+            record(&ledger, 1, 2, Deed::Add(Some(2)));
+            record(&ledger, 1, 4, before);
+            ledger.state.lock().losses.insert(0, Moment(6));
+            record(&ledger, 1, 8, after);
+            let summary = ledger.judge();
+            (
+                summary.lost,
+                summary.lost_in_faults,
+                summary.violation_count,
+            )
+        };
+        let read = |sum| Deed::Get(Some(sum));
+        assert_eq!(judge(read(2), read(1)), (0, 1, 0), "lost in the fault");
+        assert_eq!(judge(read(1), read(2)), (0, 0, 1), "stale before it");
+        assert_eq!(judge(read(2), read(3)), (0, 0, 1), "added twice");
     }
 
     #[test]

@@ -155,6 +155,12 @@ pub enum Violation {
         /// Who holds and waits.
         left: String,
     },
+    /// A node panicked, whether or not a client noticed.
+    #[error("{0}")]
+    Panic(String),
+    /// A figure is beyond its hard limit.
+    #[error("{0}")]
+    BeyondLimit(String),
     /// Something that the cluster as a whole promises did not come true in time.
     #[error("the cluster broke a promise: {what}")]
     Unmet {
@@ -178,7 +184,11 @@ impl Violation {
             | Self::HolderRefused { lock, .. }
             | Self::PassedEarly { lock, .. }
             | Self::Forgotten { lock, .. } => Some(*lock),
-            Self::SessionLost { .. } | Self::LeftOver { .. } | Self::Unmet { .. } => None,
+            Self::SessionLost { .. }
+            | Self::LeftOver { .. }
+            | Self::Panic(_)
+            | Self::BeyondLimit(_)
+            | Self::Unmet { .. } => None,
         }
     }
 }

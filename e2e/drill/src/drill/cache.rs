@@ -37,6 +37,8 @@ const OWNER_GOAL: f64 = 2.5;
 const HOME_GOAL: f64 = 4.7;
 /// Longest silence of a key in a roll: a node that stops in order makes nobody wait for a lease.
 const ROLL_GOAL: f64 = 0.2;
+/// Its hard limit: on a busy machine a roll may cost as much as the loss of a home.
+const ROLL_LIMIT: f64 = 2.0 * HOME_GOAL;
 
 /// Most clients of the Redis port: each fault leaves writes of theirs unknown, and judging takes exponential time in those.
 const MAX_REDIS_CLIENTS: usize = 12;
@@ -86,7 +88,7 @@ const EACH: [CacheFault; 8] = [
 pub enum CachePolicy {
     /// The owner, when it is committed.
     Back,
-    /// The owner, at once: lost writes are counted, and are no violation.
+    /// The owner, at once: writes that a crash, a pause or a cut loses are counted, and are no violation.
     BackLocal,
     /// The home's node, when it is committed.
     Through,
@@ -148,6 +150,10 @@ pub async fn cache(
         };
         load.ledger().next_cycle();
         sleep(CALM).await;
+        let is_orderly = matches!(fault, CacheFault::Roll | CacheFault::Scale);
+        if policy == CachePolicy::BackLocal && !is_orderly {
+            load.ledger().allow_loss();
+        }
         let silence = inflict(&mut cluster, &load, fault, &mut rng).await?;
         silences.push((fault, silence.as_secs_f64()));
         cluster.wait_all_ready().await?;
@@ -166,17 +172,12 @@ pub async fn cache(
     figures.set("seed", options.seed);
     figures.set("fault", format!("{fault:?}"));
     figures.set("policy", format!("{policy:?}"));
-    let verdict = judge(&mut figures, summary, policy);
+    if policy == CachePolicy::BackLocal {
+        figures.note("lost_in_faults", summary.lost_in_faults as f64, "count");
+    }
+    let verdict = judge(&mut figures, summary);
     figure_silences(&mut figures, &silences);
-    let kept = (!verdict.is_clean()).then(|| {
-        cluster.keep();
-        cluster.dir().to_owned()
-    });
-    Ok(Outcome {
-        figures,
-        verdict,
-        kept,
-    })
+    Ok(Outcome::of_cluster(cluster, figures, verdict))
 }
 
 fn figures_of(load: &CacheLoad, has_redis: bool) -> Figures {
@@ -226,26 +227,18 @@ async fn redis_serving(load: &CacheLoad) -> anyhow::Result<()> {
 }
 
 /// What the histories show, in figures and words.
-pub(super) fn judge(figures: &mut Figures, summary: Summary, policy: CachePolicy) -> Verdict {
-    let lost = summary.lost as f64;
-    let mut verdict = Verdict::default();
-    if policy == CachePolicy::BackLocal {
-        // What was lost was seen before: that is no violation here.
-        figures.note("lost", lost, "count");
-    } else {
-        figures.judge("lost", lost, "count", Goal::exactly(0.0));
-        let violations = summary.violations.into_iter();
-        let violations = violations.map(|what| Violation::Unmet { what });
-        verdict.violations = violations.collect();
-        verdict.violation_count = summary.violation_count;
-    }
-    let broken = verdict.violation_count as f64;
-    figures.judge("violations", broken, "count", Goal::exactly(0.0));
+pub(super) fn judge(figures: &mut Figures, summary: Summary) -> Verdict {
+    figures.judge("lost", summary.lost as f64, "count", Goal::exactly(0.0));
     let undecided = summary.undecided as f64;
     figures.judge("undecided", undecided, "histories", Goal::exactly(0.0));
     figures.note("answered", summary.answered as f64, "count");
     figures.note("unknown_outcomes", summary.unknown as f64, "count");
-    verdict
+    let violations = summary.violations.into_iter();
+    Verdict {
+        violations: violations.map(|what| Violation::Unmet { what }).collect(),
+        violation_count: summary.violation_count,
+        ..Verdict::default()
+    }
 }
 
 /// The longest time without an answer, for each fault that happened.
@@ -261,7 +254,7 @@ fn figure_silences(figures: &mut Figures, silences: &[(CacheFault, f64)]) {
         }
         let name = format!("{fault:?}").to_lowercase();
         let goal = match fault {
-            CacheFault::KillOwner | CacheFault::PauseOwner => OWNER_GOAL,
+            CacheFault::KillOwner | CacheFault::PauseOwner => Goal::seconds(OWNER_GOAL),
             CacheFault::KillHome
             | CacheFault::KillBoth
             | CacheFault::PauseHome
@@ -269,8 +262,8 @@ fn figure_silences(figures: &mut Figures, silences: &[(CacheFault, f64)]) {
             | CacheFault::CutOneWay
             | CacheFault::Scale
             | CacheFault::PowerLoss
-            | CacheFault::Any => HOME_GOAL,
-            CacheFault::Roll => ROLL_GOAL,
+            | CacheFault::Any => Goal::seconds(HOME_GOAL),
+            CacheFault::Roll => Goal::at_most(ROLL_GOAL).with_limit(ROLL_LIMIT),
         };
         figures.note(
             &format!("silence_{name}_p50"),
@@ -278,12 +271,7 @@ fn figure_silences(figures: &mut Figures, silences: &[(CacheFault, f64)]) {
             "s",
         );
         let p99 = quantile(&of_fault, 0.99);
-        figures.judge(
-            &format!("silence_{name}_p99"),
-            p99,
-            "s",
-            Goal::at_most(goal),
-        );
+        figures.judge(&format!("silence_{name}_p99"), p99, "s", goal);
     }
 }
 

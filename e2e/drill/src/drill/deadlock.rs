@@ -31,10 +31,14 @@ use crate::checker::{Expectations, Violation};
 
 /// What breaking a circle may take beside [`PER_EDGE`], in milliseconds.
 const BASE_GOAL: f64 = 100.0;
+/// Its hard limit: a busy machine can add an election or two.
+const BASE_LIMIT: f64 = 5_000.0;
 /// What each edge may add, in milliseconds.
 const PER_EDGE: f64 = 20.0;
 /// How long after the cluster serves again a circle may stand.
 const AFTER_OUTAGE: Duration = Duration::from_secs(3);
+/// The hard limit of that time.
+const AFTER_OUTAGE_LIMIT: Duration = Duration::from_secs(15);
 /// From one death to the next.
 const BETWEEN_DEATHS: Duration = Duration::from_secs(5);
 /// Acquisitions without a circle for each cycle that is asked for: a million for a hundred.
@@ -103,7 +107,7 @@ async fn calm(
     figures.note("circles", f64::from(cycles), "count");
     figures.note("deadlock_p50", quantile(&took, 0.5), "ms");
     figures.note("deadlock_p99", quantile(&took, 0.99), "ms");
-    let goal = || Goal::at_most(BASE_GOAL);
+    let goal = || Goal::at_most(BASE_GOAL).with_limit(BASE_LIMIT);
     let name = "deadlock_without_20ms_an_edge";
     figures.judge(&format!("{name}_p50"), quantile(&beyond, 0.5), "ms", goal());
     figures.judge(
@@ -155,12 +159,13 @@ async fn disturbed(
     }
     over.send_replace(true);
     let (parties, circles) = circles.await??;
-    let mut late = 0;
+    let (mut late, mut overdue) = (0, 0);
     for broken in &circles {
         for what in broken.wrong() {
             exercise.report(Violation::Unmet { what });
         }
-        if is_late(broken, &outages) {
+        overdue += u32::from(is_late(broken, &outages, AFTER_OUTAGE_LIMIT));
+        if is_late(broken, &outages, AFTER_OUTAGE) {
             late += 1;
             say(format_args!("late: {broken}"));
         }
@@ -173,23 +178,22 @@ async fn disturbed(
     let figures = exercise.figures();
     figures.note("deaths", outages.len() as f64, "count");
     figures.note("circles_during_deaths", circles.len() as f64, "count");
-    let none = Goal::exactly(0.0);
-    figures.judge(
-        "circles_beyond_3s_of_serving",
-        f64::from(late),
-        "count",
-        none,
-    );
+    for (name, count, goal) in [
+        ("circles_beyond_3s_of_serving", late, Goal::at_most(0.0)),
+        ("circles_beyond_15s_of_serving", overdue, Goal::exactly(0.0)),
+    ] {
+        figures.judge(name, f64::from(count), "count", goal);
+    }
     parties.part().await;
     Ok(())
 }
 
-/// True if a circle stood for longer than [`AFTER_OUTAGE`] while the cluster served.
-fn is_late(broken: &Broken, outages: &[Outage]) -> bool {
-    let mut limit = broken.closed + AFTER_OUTAGE;
+/// True if a circle stood for longer than `allowed` while the cluster served.
+fn is_late(broken: &Broken, outages: &[Outage], allowed: Duration) -> bool {
+    let mut limit = broken.closed + allowed;
     for outage in outages {
         if outage.served >= broken.closed && outage.began <= limit {
-            limit = limit.max(outage.served + AFTER_OUTAGE);
+            limit = limit.max(outage.served + allowed);
         }
     }
     broken.first.is_none_or(|first| first > limit)

@@ -80,9 +80,14 @@ pub async fn disk_full(options: DrillOptions, cluster: ClusterOptions) -> anyhow
         "serves_after_relief",
         slowest,
         "s",
-        Goal::at_most(RECOVERY_GOAL),
+        Goal::seconds(RECOVERY_GOAL),
     );
-    figures.judge("log_of_budget", logs, "ratio", Goal::at_most(1.0));
+    figures.judge(
+        "log_of_budget",
+        logs,
+        "ratio",
+        Goal::at_most(1.0).with_limit(2.0),
+    );
     exercise.finish().await
 }
 

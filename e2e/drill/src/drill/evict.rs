@@ -134,11 +134,11 @@ pub async fn evict(options: EvictOptions, cluster: ClusterOptions) -> anyhow::Re
         Some(peer) => figures.note("redis_values", peer.keys().await? as f64, "count"),
         None => say("no redis-server: LOCKSTEP_REDIS names one to compare with"),
     }
-    Ok(Outcome {
+    Ok(Outcome::of_cluster(
+        cluster,
         figures,
-        verdict: run.verdict.into_inner(),
-        kept: None,
-    })
+        run.verdict.into_inner(),
+    ))
 }
 
 fn key(rank: u64) -> String {
@@ -250,7 +250,12 @@ impl Run {
         figures.note("written_over_limit", written / limit, "ratio");
         figures.judge("refused_requests", count(&self.refusals), "count", none);
         let peak = seen.peak_bytes as f64 / limit;
-        figures.judge("peak_bytes_over_limit", peak, "ratio", Goal::at_most(1.1));
+        figures.judge(
+            "peak_bytes_over_limit",
+            peak,
+            "ratio",
+            Goal::at_most(1.1).with_limit(1.5),
+        );
         figures.note("locks", seen.locks as f64, "count");
         figures.judge("refused_locks", seen.refused_locks as f64, "count", none);
         figures.note("peak_memory", seen.peak_memory, "MiB");
@@ -262,7 +267,7 @@ impl Run {
                 "hit_ratio_behind_redis",
                 behind,
                 "points",
-                Goal::at_most(5.0),
+                Goal::at_most(5.0).with_limit(25.0),
             );
         }
         figures

@@ -31,6 +31,9 @@ const CYCLES_PER_ROUND: u32 = 10;
 /// How long a shard may take to grant again before the cluster counts as broken: ten elections.
 pub const SERVE_LIMIT: Duration = Duration::from_secs(30);
 
+/// The hard limit of the slowest failovers, in seconds: ten times what is promised.
+const FAILOVER_LIMIT: f64 = 15.0;
+
 /// Whether a drill can go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Going {
@@ -264,12 +267,14 @@ impl Exercise {
         Ok(file.flush()?)
     }
 
-    /// Median and 99th percentile of some times in seconds, as figures with goals.
-    pub fn figure_spread(&mut self, name: &str, samples: &[f64], goals: [f64; 2]) {
-        for (q, percent, goal) in [(0.5, "p50", goals[0]), (0.99, "p99", goals[1])] {
+    /// Median and 99th percentile of the times of failovers in seconds, as figures with goals and hard limits.
+    pub fn figure_spread(&mut self, name: &str, samples: &[f64], [p50, p99]: [f64; 2]) {
+        for (q, percent, goal) in [
+            (0.5, "p50", Goal::seconds(p50)),
+            (0.99, "p99", Goal::at_most(p99).with_limit(FAILOVER_LIMIT)),
+        ] {
             let name = format!("{name}_{percent}");
-            let value = quantile(samples, q);
-            self.figures.judge(&name, value, "s", Goal::at_most(goal));
+            self.figures.judge(&name, quantile(samples, q), "s", goal);
         }
     }
 
@@ -295,24 +300,17 @@ impl Exercise {
                 what: format!("every node stops in an orderly way: {error:#}"),
             });
         }
-        let verdict = self.verdict;
-        let counts = verdict.counts;
-        let violations = verdict.violation_count as f64;
-        let figures = &mut self.figures;
-        figures.judge("violations", violations, "count", Goal::exactly(0.0));
+        let (counts, mut figures) = (self.verdict.counts, self.figures);
         figures.note("operations", counts.operations as f64, "count");
         figures.note("grants", counts.grants as f64, "count");
         figures.note("unknown_outcomes", counts.unknown as f64, "count");
-        figures.note("refused", counts.refused as f64, "count");
+        let refused = counts.refused as f64;
+        // Only a full disk is a reason to refuse a request of this load. A false deadlock victim counts here too.
+        match self.cluster.options().volumes {
+            Some(_) => figures.note("refused", refused, "count"),
+            None => figures.judge("refused", refused, "count", Goal::exactly(0.0)),
+        }
         figures.note("lost_sessions", counts.lost_sessions as f64, "count");
-        let kept = (!verdict.is_clean()).then(|| {
-            self.cluster.keep();
-            self.cluster.dir().to_owned()
-        });
-        Ok(Outcome {
-            figures: self.figures,
-            verdict,
-            kept,
-        })
+        Ok(Outcome::of_cluster(self.cluster, figures, self.verdict))
     }
 }

@@ -75,10 +75,10 @@ pub async fn flood(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Re
             &format!("{name}_p99_over_calm"),
             p99 / calm,
             "ratio",
-            Goal::at_most(5.0),
+            Goal::at_most(5.0).with_limit(50.0),
         );
     }
-    Ok(steady.finish(figures))
+    Ok(steady.finish(cluster, figures))
 }
 
 impl Attack {

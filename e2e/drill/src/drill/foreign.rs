@@ -10,7 +10,7 @@ use anyhow::Context;
 use lockstep_harness::{
     console::say,
     credentials,
-    figure::{Figures, Goal},
+    figure::Figures,
     poll::{TimedOut, until},
 };
 use lockstep_proto::cache::v1::WritePolicy;
@@ -23,7 +23,7 @@ use tokio::{
 use tonic::transport::{Channel, Endpoint};
 
 use super::{
-    CachePolicy, Outcome, cache,
+    Outcome, cache,
     exercise::{LOCKS_PER_SHARD, SERVE_LIMIT},
     queue,
 };
@@ -113,13 +113,7 @@ async fn measure_gaps(options: ForeignOptions, terminate: Signal) -> anyhow::Res
             }),
         }
     }
-    let violations = verdict.violation_count as f64;
-    figures.judge("violations", violations, "count", Goal::exactly(0.0));
-    Ok(Outcome {
-        figures,
-        verdict,
-        kept: None,
-    })
+    Ok(Outcome::new(figures, verdict))
 }
 
 async fn load_queue(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
@@ -129,12 +123,8 @@ async fn load_queue(options: ForeignOptions, terminate: Signal) -> anyhow::Resul
     last(options.limit, terminate).await;
     load.serving().await?;
     let mut figures = Figures::new("load");
-    let verdict = queue::judge(&mut figures, load.finish().await?);
-    Ok(Outcome {
-        figures,
-        verdict,
-        kept: None,
-    })
+    let verdict = queue::judge(&mut figures, load.finish().await?, None);
+    Ok(Outcome::new(figures, verdict))
 }
 
 async fn load_cache(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
@@ -150,12 +140,8 @@ async fn load_cache(options: ForeignOptions, terminate: Signal) -> anyhow::Resul
     let mut figures = Figures::new("load");
     figures.note("longest_gap", cache::longest(&load).as_secs_f64(), "s");
     let summary = load.finish(StdRng::seed_from_u64(!seed)).await?;
-    let verdict = cache::judge(&mut figures, summary, CachePolicy::Back);
-    Ok(Outcome {
-        figures,
-        verdict,
-        kept: None,
-    })
+    let verdict = cache::judge(&mut figures, summary);
+    Ok(Outcome::new(figures, verdict))
 }
 
 async fn load_locks(options: ForeignOptions, terminate: Signal) -> anyhow::Result<Outcome> {
@@ -190,18 +176,13 @@ async fn load_locks(options: ForeignOptions, terminate: Signal) -> anyhow::Resul
         verdict.report(left_over);
     }
 
-    Ok(Outcome {
-        figures: figures(&verdict, end.since(begin), longest_gap),
-        verdict,
-        kept: None,
-    })
+    let figures = figures(&verdict, end.since(begin), longest_gap);
+    Ok(Outcome::new(figures, verdict))
 }
 
 fn figures(verdict: &Verdict, lasted: Duration, longest_gap: Duration) -> Figures {
     let mut figures = Figures::new("load");
     let counts = verdict.counts;
-    let violations = verdict.violation_count as f64;
-    figures.judge("violations", violations, "count", Goal::exactly(0.0));
     figures.note("longest_gap", longest_gap.as_secs_f64(), "s");
     figures.note("lasted", lasted.as_secs_f64(), "s");
     figures.note("operations", counts.operations as f64, "count");

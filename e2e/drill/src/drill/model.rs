@@ -57,13 +57,16 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
     let one = async |seed| (seed, run(&options.program(seed), &cluster).await);
     let mut endings = std::pin::pin!(seeds.map(one).buffer_unordered(options.jobs.max(1)));
     let (mut programs, mut steps, mut inconclusive) = (0_u32, 0, 0_u32);
-    let (mut found, mut kept) = (Vec::new(), None);
+    let (mut found, mut kept, mut verdict) = (Vec::new(), None, Verdict::default());
     while let Some((seed, ending)) = endings.next().await {
         let Ending {
             checked,
             stop,
             mut cluster,
         } = ending?;
+        for panic in cluster.end() {
+            verdict.report(Violation::Panic(format!("seed {seed}: {panic}")));
+        }
         programs += 1;
         steps += checked;
         match stop {
@@ -91,12 +94,15 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
     figures.set("seed", options.seed);
     figures.note("seconds", began.elapsed().as_secs_f64(), "s");
     figures.note("programs", programs.into(), "count");
-    figures.note("programs_inconclusive", inconclusive.into(), "count");
+    // A busy machine can make a step too slow to be judged, but not in most programs.
+    let few = Goal::at_most(0.0).with_limit((programs / 2).into());
+    figures.judge("programs_inconclusive", inconclusive.into(), "count", few);
     figures.note("steps_checked", steps as f64, "count");
     figures.judge("findings", found.len() as f64, "count", Goal::exactly(0.0));
-    anyhow::ensure!(steps > 0 || !found.is_empty(), "no step could be judged");
+    let has_found = !found.is_empty() || !verdict.is_clean();
+    anyhow::ensure!(steps > 0 || has_found, "no step could be judged");
 
-    let (mut verdict, mut rules) = (Verdict::default(), BTreeSet::new());
+    let mut rules = BTreeSet::new();
     for (seed, checked, finding) in found {
         let mut what = format!(
             "{finding} (--seed {seed} --cycles 1 --steps {})",
@@ -112,9 +118,8 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
         verdict.report(Violation::Unmet { what });
     }
     Ok(Outcome {
-        figures,
-        verdict,
         kept,
+        ..Outcome::new(figures, verdict)
     })
 }
 
@@ -130,7 +135,9 @@ async fn shortest(
         finding.rule
     ));
     let fails = async |shorter: &[Step]| {
-        let ending = run(shorter, cluster).await.ok()?;
+        let mut ending = run(shorter, cluster).await.ok()?;
+        // The drill has failed already, and the finding is still to be shown.
+        ending.cluster.end().into_iter().for_each(say);
         let is_same =
             matches!(ending.stop, Some(Stop::Finding(again)) if again.rule == finding.rule);
         is_same.then_some(ending.checked + 1)

@@ -33,6 +33,10 @@ pub async fn overload(options: DrillOptions, cluster: ClusterOptions) -> anyhow:
         .with_protection(Protection::Tls)
         .with_env("LOCKSTEP_LIMIT_REQUESTS_PER_SECOND", LIMIT);
     let cluster = Cluster::start(cluster).await?;
+    // A new cluster still hands leaders over, which would count as changes.
+    cluster
+        .wait_settled("the leaders are placed", cluster.size())
+        .await?;
     let mut steady = Steady::start(&cluster).await?;
     let (before, mut figures) = (terms(&cluster).await?, Figures::new("overload"));
     let times = steady
@@ -45,8 +49,13 @@ pub async fn overload(options: DrillOptions, cluster: ClusterOptions) -> anyhow:
         "count",
         Goal::exactly(0.0),
     );
-    figures.judge("memory", peak_mib(&cluster)?, "MiB", Goal::at_most(1_024.0));
-    Ok(steady.finish(figures))
+    figures.judge(
+        "memory",
+        peak_mib(&cluster)?,
+        "MiB",
+        Goal::at_most(1_024.0).with_limit(2_048.0),
+    );
+    Ok(steady.finish(cluster, figures))
 }
 
 /// The most memory that any node has had resident.
@@ -120,7 +129,7 @@ async fn press(cluster: &Cluster, seconds: u32, figures: &mut Figures) -> anyhow
         "goodput_over_limit",
         f64::from(done) / allowed,
         "ratio",
-        Goal::at_least(0.8),
+        Goal::at_least(0.8).with_limit(0.4),
     );
     Ok(())
 }

@@ -28,6 +28,9 @@ const LASTS: Duration = Duration::from_secs(4);
 /// Few, so that logs are purged and bodies outlive them within seconds.
 const SNAPSHOT_ENTRIES: u32 = 500;
 
+/// The hard limit of a producer's wait, in seconds: a fault that [`LASTS`], a restart and an election, several times over.
+pub(super) const GAP_LIMIT: Goal = Goal::never_above(25.0);
+
 /// What happens to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum QueueFault {
@@ -109,16 +112,8 @@ pub async fn queue(
     let mut figures = Figures::new(name);
     figures.set("seed", options.seed);
     figures.set("fault", format!("{fault:?}"));
-    let verdict = judge(&mut figures, load.finish().await?);
-    let kept = (!verdict.is_clean()).then(|| {
-        cluster.keep();
-        cluster.dir().to_owned()
-    });
-    Ok(Outcome {
-        figures,
-        verdict,
-        kept,
-    })
+    let verdict = judge(&mut figures, load.finish().await?, gap_limit(fault));
+    Ok(Outcome::of_cluster(cluster, figures, verdict))
 }
 
 /// The cluster that a fault needs.
@@ -150,17 +145,26 @@ pub(super) fn draw(fault: QueueFault, rng: &mut StdRng) -> anyhow::Result<QueueF
     Ok(fault)
 }
 
+/// None for full disks, which stay so for as long as the nodes take to notice.
+pub(super) fn gap_limit(fault: QueueFault) -> Option<Goal> {
+    (fault != QueueFault::DiskFull).then_some(GAP_LIMIT)
+}
+
 /// What the ledger shows, in figures and words.
-pub(super) fn judge(figures: &mut Figures, summary: Summary) -> Verdict {
+pub(super) fn judge(figures: &mut Figures, summary: Summary, gap_limit: Option<Goal>) -> Verdict {
     let none = Goal::exactly(0.0);
     figures.judge("lost", summary.lost as f64, "count", none);
     figures.judge("out_of_order", summary.out_of_order as f64, "count", none);
     figures.judge("unexpected", summary.unexpected as f64, "count", none);
-    figures.judge("violations", summary.violation_count as f64, "count", none);
     figures.note("acknowledged", summary.acknowledged as f64, "count");
     figures.note("delivered_again", summary.again as f64, "count");
     figures.note("asked_again", summary.asked_again as f64, "count");
-    figures.note("longest_gap", summary.longest_stall.as_secs_f64(), "s");
+    figures.push(
+        "longest_gap",
+        summary.longest_stall.as_secs_f64(),
+        "s",
+        gap_limit,
+    );
     let violations = summary.violations.into_iter();
     Verdict {
         violations: violations.map(|what| Violation::Unmet { what }).collect(),

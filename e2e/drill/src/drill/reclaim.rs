@@ -210,10 +210,6 @@ pub async fn reclaim(load: MostlyDead, cluster: ClusterOptions) -> anyhow::Resul
         let what = format!("what is alive stays: {error:#}");
         verdict.report(Violation::Unmet { what });
     }
-    let kept = (!verdict.is_clean()).then(|| {
-        cluster.keep();
-        cluster.dir().to_owned()
-    });
 
     let mut figures = Figures::new("reclaim");
     figures.set("load", format_args!("{load:?}"));
@@ -226,11 +222,5 @@ pub async fn reclaim(load: MostlyDead, cluster: ClusterOptions) -> anyhow::Resul
     let took = within.map_or(f64::NAN, |took| took.as_secs_f64());
     let soon = Goal::at_most(LIMIT.as_secs_f64());
     figures.judge("until_within_bound", took, "s", soon);
-    let violations = verdict.violation_count as f64;
-    figures.judge("violations", violations, "count", Goal::exactly(0.0));
-    Ok(Outcome {
-        figures,
-        verdict,
-        kept,
-    })
+    Ok(Outcome::of_cluster(cluster, figures, verdict))
 }

@@ -10,7 +10,7 @@ use super::{DrillOptions, Exercise, Going, Outcome};
 use crate::checker::Expectations;
 
 /// How long a shard may go without a grant in a step, in seconds, nearly always.
-const GAP_GOAL: f64 = 0.2;
+pub(super) const GAP_GOAL: f64 = 0.2;
 
 /// Each cycle restarts each node: it hands its leads over, stops, starts, and is ready before the
 /// next one's turn.
@@ -51,6 +51,6 @@ pub async fn roll(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Res
     figures.note("steps", gaps.len() as f64, "count");
     figures.note("longest_gap_p50", quantile(&gaps, 0.5), "s");
     let p99 = quantile(&gaps, 0.99);
-    figures.judge("longest_gap_p99", p99, "s", Goal::at_most(GAP_GOAL));
+    figures.judge("longest_gap_p99", p99, "s", Goal::seconds(GAP_GOAL));
     exercise.finish().await
 }

@@ -20,6 +20,8 @@ pub(super) const NODES: usize = 5;
 const CALM_GRANTS: usize = 4_000;
 /// How much longer an acquisition may take while replicas move: 99th percentiles, moving to calm.
 const SLOWDOWN_GOAL: f64 = 5.0;
+/// The hard limit is on the time itself, because one election on a busy machine multiplies that ratio.
+const MOVING_LIMIT_MS: f64 = 5_000.0;
 
 /// State of each shard besides what the load holds: enough that it decides what a move costs.
 const BALLAST_BYTES: usize = 1 << 20;
@@ -91,12 +93,18 @@ pub async fn scale(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Re
     figures.note("grow_p50", quantile(&grown, 0.5), "s");
     figures.note("shrink_p50", quantile(&shrunk, 0.5), "s");
     figures.note("calm_acquire_p99", quantile(&calm, 0.99) * 1e3, "ms");
-    figures.note("moving_acquire_p99", quantile(&moving, 0.99) * 1e3, "ms");
+    let limit = Goal::never_above(MOVING_LIMIT_MS);
+    figures.judge(
+        "moving_acquire_p99",
+        quantile(&moving, 0.99) * 1e3,
+        "ms",
+        limit,
+    );
     figures.note("replicas_moved", moved.replicas as f64, "count");
     figures.note("snapshots_sent", moved.snapshots, "count");
     figures.note("snapshot_bytes_sent", moved.sent / 1e6, "MB");
     let over = moved.sent / moved.ideal.max(f64::MIN_POSITIVE);
-    let goal = Goal::at_most(SENT_OVER_IDEAL_GOAL);
+    let goal = Goal::at_most(SENT_OVER_IDEAL_GOAL).with_limit(5.0 * SENT_OVER_IDEAL_GOAL);
     figures.judge("bytes_moved_over_ideal", over, "x", goal);
     figures.judge("slowdown_p99", slowdown, "x", Goal::at_most(SLOWDOWN_GOAL));
     exercise.finish().await

@@ -11,7 +11,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::{
     DrillOptions, Outcome, QueueFault,
-    queue::{cluster_for, draw, inflict, judge},
+    queue::{cluster_for, draw, gap_limit, inflict, judge},
     scale::FOUNDERS,
 };
 use crate::queues::{QueueLoad, TopicLoad};
@@ -54,14 +54,6 @@ pub async fn topic(
     figures.set("seed", options.seed);
     figures.set("fault", format!("{fault:?}"));
     figures.set("subscriptions", queues.len());
-    let verdict = judge(&mut figures, load.finish().await?);
-    let kept = (!verdict.is_clean()).then(|| {
-        cluster.keep();
-        cluster.dir().to_owned()
-    });
-    Ok(Outcome {
-        figures,
-        verdict,
-        kept,
-    })
+    let verdict = judge(&mut figures, load.finish().await?, gap_limit(fault));
+    Ok(Outcome::of_cluster(cluster, figures, verdict))
 }

@@ -7,12 +7,12 @@ use anyhow::{Context as _, bail, ensure};
 use lockstep_harness::{
     cluster::{ClusterOptions, READY_LIMIT},
     console::say,
-    figure::{Figures, Goal, quantile},
+    figure::{Figures, Goal},
 };
 use lockstep_proto::cache::v1::WritePolicy;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
-use super::{CachePolicy, DrillOptions, Exercise, Going, Outcome, cache, queue};
+use super::{DrillOptions, Exercise, Going, Outcome, cache, queue, roll};
 use crate::{
     caches::CacheLoad,
     checker::{Expectations, Verdict},
@@ -225,12 +225,12 @@ impl Upgrade {
     async fn finish(mut self) -> anyhow::Result<Outcome> {
         let rng = StdRng::from_rng(&mut self.exercise.rng);
         let (mut of_queue, mut of_cache) = (Figures::new("queue"), Figures::new("cache"));
-        let queue = queue::judge(&mut of_queue, self.queue.finish().await?);
-        let cache = cache::judge(
-            &mut of_cache,
-            self.cache.finish(rng).await?,
-            CachePolicy::Back,
+        let queue = queue::judge(
+            &mut of_queue,
+            self.queue.finish().await?,
+            Some(queue::GAP_LIMIT),
         );
+        let cache = cache::judge(&mut of_cache, self.cache.finish(rng).await?);
         for Verdict { violations, .. } in [queue, cache] {
             violations
                 .into_iter()
@@ -240,22 +240,17 @@ impl Upgrade {
         for (service, all) in [("queue", of_queue), ("cache", of_cache)] {
             for figure in all.all() {
                 let name = format!("{service}_{}", figure.name);
-                match figure.goal {
-                    Some(goal) => figures.judge(&name, figure.value, &figure.unit, goal),
-                    None => figures.note(&name, figure.value, &figure.unit),
-                }
+                figures.push(&name, figure.value, &figure.unit, figure.goal);
             }
         }
         for (to, way) in [(Release::This, "forward"), (Release::Earlier, "back")] {
             let gaps = self.gaps.iter().filter(|(release, _)| *release == to);
             let gaps: Vec<f64> = gaps.map(|(_, gap)| *gap).collect();
             figures.note(&format!("steps_{way}"), gaps.len() as f64, "count");
-            figures.note(&format!("longest_gap_{way}"), quantile(&gaps, 1.0), "s");
+            let longest = gaps.into_iter().fold(0.0, f64::max);
+            let goal = Goal::seconds(roll::GAP_GOAL);
+            figures.judge(&format!("longest_gap_{way}"), longest, "s", goal);
         }
-        let mut outcome = self.exercise.finish().await?;
-        let lost = outcome.verdict.counts.lost_sessions as f64;
-        let figures = &mut outcome.figures;
-        figures.judge("sessions_lost_in_rolls", lost, "count", Goal::exactly(0.0));
-        Ok(outcome)
+        self.exercise.finish().await
     }
 }

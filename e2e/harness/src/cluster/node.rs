@@ -7,6 +7,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
     io::{self, ErrorKind, Write},
+    mem,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
     thread,
@@ -20,7 +21,7 @@ use rustix::{
 };
 use tokio::process::{Child, Command};
 
-use super::{options::node_name, ports::NodeAddresses};
+use super::{options::node_name, panics::first_panic, ports::NodeAddresses};
 
 /// How long a killed process may take to be gone; one that waits for its disk can take a while.
 const END_LIMIT: Duration = Duration::from_secs(5);
@@ -32,6 +33,8 @@ pub(super) struct Node {
     pub(super) program: PathBuf,
     data: PathBuf,
     log: PathBuf,
+    /// Bytes of the log that were searched for panics, or that an earlier cluster in this directory wrote.
+    searched: usize,
     addresses: NodeAddresses,
     env: BTreeMap<String, String>,
     own_group: bool,
@@ -52,9 +55,11 @@ impl Node {
         let name = node_name(at);
         let data = dir.join(&name);
         fs::create_dir_all(&data)?;
+        let log = dir.join(format!("{name}.log"));
         Ok(Self {
             program: program.to_owned(),
-            log: dir.join(format!("{name}.log")),
+            searched: fs::metadata(&log).map_or(0, |log| log.len() as usize),
+            log,
             name,
             data,
             addresses,
@@ -75,6 +80,17 @@ impl Node {
 
     pub(super) fn log(&self) -> &Path {
         &self.log
+    }
+
+    /// The first panic in its log since the last call.
+    pub(super) fn take_panic(&mut self) -> Option<String> {
+        let log = fs::read(&self.log).ok()?;
+        let searched = mem::replace(&mut self.searched, log.len());
+        let panic = first_panic(log.get(searched..)?)?;
+        Some(format!(
+            "a node panicked, see {}: {panic}",
+            self.log.display()
+        ))
     }
 
     pub(super) fn spawn(&mut self, env: &[(&str, &str)]) -> anyhow::Result<()> {
@@ -193,6 +209,10 @@ impl Node {
     fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         kill_process(self.pid()?, signal)?;
         Ok(())
+    }
+
+    pub(super) fn set_env(&mut self, key: &str, value: &str) {
+        self.env.insert(key.to_owned(), value.to_owned());
     }
 
     pub(super) fn wipe(&mut self) -> anyhow::Result<()> {

@@ -2,7 +2,7 @@
 
 use std::{
     fmt::Write as _,
-    fs::{self, File},
+    fs::File,
     io::{Read, Seek, SeekFrom},
     path::Path,
 };
@@ -20,17 +20,6 @@ pub(super) fn logs(dir: &Path, nodes: &[Node]) -> String {
         let _infallible = write!(report, "\n--- the end of {shown}:\n{}", tail.trim_end());
     }
     report
-}
-
-/// The first panic in a node's log that `LOCKSTEP_BREAK` has not asked for, with its message.
-pub(super) fn panic(node: &Node) -> Option<String> {
-    let log = fs::read(node.log()).ok()?;
-    let log = String::from_utf8_lossy(&log);
-    let mut pairs = log.lines().zip(log.lines().skip(1));
-    let (place, message) = pairs.find(|(place, message)| {
-        place.contains(" panicked at ") && !message.starts_with("a test breaks ")
-    })?;
-    Some(format!("{place} {message}"))
 }
 
 fn tail(path: &Path) -> std::io::Result<String> {

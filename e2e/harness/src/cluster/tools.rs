@@ -1,18 +1,19 @@
 //! Runs programs and scripts on a cluster and its directories, as an operator would.
 //!
 //! Invariant: the programs come from the same build as the nodes, and each run takes a bounded
-//! time.
+//! time. A panic of one of them unwinds, because callers often expect an error.
 
 use std::{
     env,
     path::{Path, PathBuf},
+    process::Output,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use tokio::{process::Command, time::timeout};
 
-use super::{Cluster, Protection, READY_LIMIT, binary};
-use crate::credentials;
+use super::{Cluster, Protection, READY_LIMIT, binary, options::node_name, panics::first_panic};
+use crate::{credentials, violation::Violated};
 
 impl Cluster {
     /// The data directory of a node.
@@ -55,14 +56,29 @@ impl Cluster {
             .kill_on_drop(true);
         let ran = timeout(READY_LIMIT, command.output()).await;
         let ran = ran.context("it takes too long")?.context("starting bash")?;
-        let said = String::from_utf8_lossy(&ran.stdout).into_owned();
-        ensure!(
-            ran.status.success(),
-            "{}: {said}{}",
-            ran.status,
-            String::from_utf8_lossy(&ran.stderr)
-        );
-        Ok(said)
+        stdout(&ran)
+    }
+
+    /// Fills the nodes' directories from an archive of `e2e/testdata/releases`. From their next start on, the nodes go
+    /// by the addresses that those directories know.
+    ///
+    /// # Errors
+    /// If the archive cannot be unpacked.
+    pub async fn unpack(&mut self, archive: &Path) -> anyhow::Result<()> {
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf").arg(archive).arg("-C").arg(&self.dir);
+        stdout(&tar.output().await?).context("tar")?;
+        let known = (0..self.size()).map(|at| format!("{}.invalid:7401", node_name(at)));
+        let known: Vec<_> = known.collect();
+        let dial = known.iter().zip(&self.nodes);
+        let dial = dial.map(|(known, node)| format!("{known}={}", node.addresses().peer));
+        let dial = dial.collect::<Vec<_>>().join(",");
+        for (node, own) in self.nodes.iter_mut().zip(&known) {
+            node.set_env("LOCKSTEP_PEER_ADVERTISE", own);
+            node.set_env("LOCKSTEP_INITIAL_NODES", &known.join(","));
+            node.set_env("LOCKSTEP_DIAL", &dial);
+        }
+        Ok(())
     }
 
     /// Makes a new cluster of the directories of these nodes, which must not run.
@@ -98,10 +114,18 @@ pub(super) async fn lockstepctl(arguments: &[&str], endpoints: &str) -> anyhow::
     let ran = timeout(READY_LIMIT, command.output()).await;
     let ran = ran.with_context(|| format!("lockstepctl {arguments:?} takes too long"))?;
     let ran = ran.with_context(|| format!("starting {}", program.display()))?;
+    stdout(&ran).map_err(|error| anyhow!("lockstepctl {arguments:?}: {error}"))
+}
+
+/// What a program printed, if it succeeded.
+fn stdout(ran: &Output) -> anyhow::Result<String> {
+    if let Some(panic) = first_panic(&ran.stderr).or_else(|| first_panic(&ran.stdout)) {
+        Violated(format!("a program panicked: {panic}")).raise();
+    }
     let said = String::from_utf8_lossy(&ran.stdout).into_owned();
     ensure!(
         ran.status.success(),
-        "lockstepctl {arguments:?}: {}: {said}{}",
+        "{}: {said}{}",
         ran.status,
         String::from_utf8_lossy(&ran.stderr)
     );

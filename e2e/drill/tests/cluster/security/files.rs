@@ -81,7 +81,8 @@ const MISCONFIGURED: &str = r#"
     printf 'shrads = 3\nzoen = "a"\n' >wrong.toml
     if LOCKSTEP_SHARDS=four LOCKSTEP_HEARTBEAT_MS=soon LOCKSTEP_LOG_FORMAT=xml lockstep-node serve --config wrong.toml 2>said
     then false; fi
-    for words in shrads zoen wrong.toml LOCKSTEP_SHARDS LOCKSTEP_HEARTBEAT_MS log_format; do grep -q $words said; done"#;
+    for words in shrads zoen wrong.toml LOCKSTEP_SHARDS LOCKSTEP_HEARTBEAT_MS log_format; do grep -q $words said; done
+    cat said >&2"#;
 
 fn windows(text: &str) -> String {
     format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"))
