@@ -76,7 +76,14 @@ mod tests {
         drop(signal(SignalKind::hangup()).unwrap());
         let stop = CancellationToken::new();
         stop_on_signals(&stop).unwrap();
+        // Without a handler, the first one ends this process. The second is seen by every handler at once.
         kill_process(getpid(), Signal::USR1).unwrap();
+        let mut delivered = signal(SignalKind::user_defined1()).unwrap();
+        kill_process(getpid(), Signal::USR1).unwrap();
+        delivered.recv().await.unwrap();
+        // This runtime has one thread: the tasks that the signal has woken run before a later one.
+        tokio::spawn(async {}).await.unwrap();
+        assert!(!stop.is_cancelled(), "SIGUSR1 stops the node");
         kill_process(getpid(), Signal::HUP).unwrap();
         let stopped = tokio::time::timeout(Duration::from_secs(60), stop.cancelled());
         stopped.await.expect("SIGHUP stops the node");
