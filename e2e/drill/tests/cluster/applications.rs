@@ -14,14 +14,16 @@ use std::{
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use lockstep_client::{
-    Cache, Client, ClientConfig, Delivery, LoadError, Message, NamespaceSettings, QueueSettings,
-    Release, shutdown_signal,
+    Cache, Client, Delivery, LoadError, Message, NamespaceSettings, QueueSettings, Release,
+    shutdown_signal,
 };
-use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
+use lockstep_harness::cluster::{ClusterOptions, with_cluster};
 use tokio::{
     sync::{Notify, oneshot},
     time::sleep,
 };
+
+use crate::clients::connect_to;
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -36,14 +38,6 @@ fn one_node(name: &str) -> ClusterOptions {
             .with_shards(1)
             .with_env("LOCKSTEP_REPLICATION_FACTOR", 1)
     }
-}
-
-async fn connect(cluster: &Cluster) -> anyhow::Result<Client> {
-    let config = ClientConfig {
-        request_timeout: Duration::from_secs(30),
-        ..ClientConfig::new(cluster.endpoints())
-    };
-    Ok(Client::connect(config).await?)
 }
 
 /// Waits until so many sessions wait for the lock of a load.
@@ -115,7 +109,7 @@ async fn a_waiter_takes_over_from_a_lost_loader(client: &Client) -> anyhow::Resu
 async fn a_missing_value_is_loaded_once() -> anyhow::Result<()> {
     let options = one_node("load-once");
     with_cluster(options, LIMIT, async |cluster| {
-        let client = connect(cluster).await?;
+        let client = connect_to(cluster.endpoints()).await?;
         let settings = NamespaceSettings::default();
         client.namespaces().create(NAME, &settings).await?;
         Box::pin(callers_share_one_load(&client)).await?;
@@ -132,7 +126,7 @@ async fn a_missing_value_is_loaded_once() -> anyhow::Result<()> {
 async fn a_worker_survives_panics_and_drains_on_sigterm() -> anyhow::Result<()> {
     let options = one_node("worker");
     with_cluster(options, LIMIT, async |cluster| {
-        let queues = connect(cluster).await?.queues();
+        let queues = connect_to(cluster.endpoints()).await?.queues();
         let queue = queues.declare(NAME, &QueueSettings::default()).await?;
         let other = QueueSettings {
             max_deliveries: 1,

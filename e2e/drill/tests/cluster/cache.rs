@@ -18,7 +18,7 @@ use lockstep_harness::{
 use lockstep_proto::cache::v1::{self as pb, cache_service_client::CacheServiceClient};
 use tokio::{sync::mpsc, task::JoinSet, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -28,22 +28,15 @@ const NAMESPACE: &str = "sessions";
 struct Client(CacheServiceClient<Channel>);
 
 impl Client {
-    async fn connect(cluster: &Cluster, at: usize) -> anyhow::Result<Self> {
-        let endpoint = cluster.endpoints().into_iter().nth(at);
-        let endpoint = endpoint.context("no such node")?;
-        let endpoint = match endpoint.contains("://") {
-            true => endpoint,
-            false => format!("http://{endpoint}"),
-        };
-        let channel = Endpoint::from_shared(endpoint)?.connect().await?;
-        let client = CacheServiceClient::new(channel);
+    fn of_node(cluster: &Cluster, at: usize) -> anyhow::Result<Self> {
+        let client = CacheServiceClient::new(cluster.channel(at, LIMIT)?);
         Ok(Self(client.max_decoding_message_size(64 << 20)))
     }
 
-    async fn all(cluster: &Cluster) -> anyhow::Result<Vec<Self>> {
+    fn all(cluster: &Cluster) -> anyhow::Result<Vec<Self>> {
         let mut clients = Vec::new();
         for at in 0..3 {
-            clients.push(Self::connect(cluster, at).await?);
+            clients.push(Self::of_node(cluster, at)?);
         }
         Ok(clients)
     }
@@ -147,7 +140,7 @@ fn keys() -> impl Iterator<Item = String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_reads_sees_the_latest_value() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("cache"), LIMIT, async |cluster| {
-        let mut clients = Client::all(cluster).await?;
+        let mut clients = Client::all(cluster)?;
         clients[0].create(pb::NamespaceSettings::default()).await?;
         for round in 0..4 {
             for key in keys() {
@@ -169,7 +162,7 @@ async fn whoever_reads_sees_the_latest_value() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_acknowledged_outlives_its_owner() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("cache-kill"), LIMIT, async |cluster| {
-        let mut clients = Client::all(cluster).await?;
+        let mut clients = Client::all(cluster)?;
         clients[0].create(pb::NamespaceSettings::default()).await?;
         for key in keys() {
             clients[2].put(&key, "first").await?;
@@ -206,7 +199,7 @@ async fn states(
 async fn a_line_is_shared_by_readers_and_its_writer_has_it_alone() -> anyhow::Result<()> {
     use pb::LineState::{Exclusive, Invalid, Shared};
     with_cluster(ClusterOptions::new("cache-lines"), LIMIT, async |cluster| {
-        let mut clients = Client::all(cluster).await?;
+        let mut clients = Client::all(cluster)?;
         clients[0].create(pb::NamespaceSettings::default()).await?;
         for key in keys().take(8) {
             // On a machine that stops processes for seconds, a lease may end in between.
@@ -252,7 +245,7 @@ async fn every_policy_counts_right_and_stops_in_order() -> anyhow::Result<()> {
             ClusterOptions::new("cache-policy"),
             LIMIT,
             async |cluster| {
-                let mut clients = Client::all(cluster).await?;
+                let mut clients = Client::all(cluster)?;
                 let settings = pb::NamespaceSettings {
                     write_policy: policy.into(),
                     // Longer than the test: nothing is committed but by what the test does.
@@ -297,7 +290,7 @@ async fn every_policy_counts_right_and_stops_in_order() -> anyhow::Result<()> {
 async fn values_outlive_their_log_and_end_when_they_are_due() -> anyhow::Result<()> {
     let options = ClusterOptions::new("cache-log").with_env("LOCKSTEP_SNAPSHOT_ENTRIES", 20);
     with_cluster(options, LIMIT, async |cluster| {
-        let mut clients = Client::all(cluster).await?;
+        let mut clients = Client::all(cluster)?;
         clients[0].create(pb::NamespaceSettings::default()).await?;
         for key in keys() {
             clients[0].put(&key, &key).await?;
@@ -312,7 +305,7 @@ async fn values_outlive_their_log_and_end_when_they_are_due() -> anyhow::Result<
         cluster.wipe(2)?;
         cluster.spawn(2)?;
         cluster.wait_ready(2).await?;
-        let mut clients = Client::all(cluster).await?;
+        let mut clients = Client::all(cluster)?;
         for client in &mut clients {
             for key in keys() {
                 let found = client.get(&key).await?;
@@ -341,7 +334,7 @@ async fn values_outlive_their_log_and_end_when_they_are_due() -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_reader_neither_stops_writers_nor_shows_old_values() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("cache-pause"), LIMIT, async |cluster| {
-        let mut clients = Client::all(cluster).await?;
+        let mut clients = Client::all(cluster)?;
         clients[0].create(pb::NamespaceSettings::default()).await?;
         for key in keys() {
             clients[0].put(&key, "old").await?;
@@ -384,7 +377,7 @@ async fn a_write_that_was_given_up_does_not_come_over_a_newer_one() -> anyhow::R
     /// How long the client waits.
     const PATIENCE: Duration = Duration::from_millis(500);
     with_cluster(ClusterOptions::new("cache-late"), LIMIT, async |cluster| {
-        let mut clients = Client::all(cluster).await?;
+        let mut clients = Client::all(cluster)?;
         clients[0].create(pb::NamespaceSettings::default()).await?;
         clients[0].put("key", "old").await?;
         let (asking, asked) = mpsc::channel(2);
@@ -420,7 +413,7 @@ async fn a_write_that_was_given_up_does_not_come_over_a_newer_one() -> anyhow::R
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_asked_on_a_stream_that_ended_is_given_up() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("cache-left"), LIMIT, async |cluster| {
-        let mut clients = Client::all(cluster).await?;
+        let mut clients = Client::all(cluster)?;
         clients[0].create(pb::NamespaceSettings::default()).await?;
         let mut found = None;
         for key in keys() {
@@ -469,7 +462,7 @@ async fn what_was_asked_on_a_stream_that_ended_is_given_up() -> anyhow::Result<(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_namespace_that_is_gone_or_full_takes_nothing() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("cache-gone"), LIMIT, async |cluster| {
-        let mut clients = Client::all(cluster).await?;
+        let mut clients = Client::all(cluster)?;
         clients[0].create(pb::NamespaceSettings::default()).await?;
         for key in keys() {
             clients[2].put(&key, "old").await?;

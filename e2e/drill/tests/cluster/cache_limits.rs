@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use futures::future::{join_all, try_join_all};
 use lockstep_client::{
-    Cache, CacheError, Client, ClientConfig, Eviction, NamespaceSettings, QueueSettings, Reason,
-    RequestError, SessionOptions, WritePolicy,
+    Cache, CacheError, Client, Eviction, NamespaceSettings, QueueSettings, Reason, RequestError,
+    SessionOptions, WritePolicy,
 };
 use lockstep_drill::drill::{EvictOptions, evict};
 use lockstep_harness::{
@@ -14,6 +14,8 @@ use lockstep_harness::{
     poll::until,
 };
 use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use crate::clients::{connect, connect_node};
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -24,14 +26,8 @@ const MAX_BYTES: u64 = 100_000;
 /// With a key of [`key`], 1,000 bytes.
 const VALUE: &[u8] = &[7; 994];
 
-/// A client of each node.
-async fn connect(cluster: &Cluster) -> anyhow::Result<[Client; 3]> {
-    let clients = cluster.endpoints().into_iter().map(|endpoint| {
-        Client::connect(ClientConfig {
-            only_endpoints: true,
-            ..ClientConfig::new([endpoint])
-        })
-    });
+async fn client_of_each(cluster: &Cluster) -> anyhow::Result<[Client; 3]> {
+    let clients = (0..cluster.size()).map(|at| connect_node(cluster, at));
     let clients = try_join_all(clients).await?;
     clients.try_into().ok().context("not three nodes")
 }
@@ -96,7 +92,7 @@ const POLICIES: [(&str, WritePolicy); 3] = [
 async fn a_full_namespace_refuses_only_what_does_not_fit() -> anyhow::Result<()> {
     let options = ClusterOptions::new("cache-full").with_shards(1);
     with_cluster(options, LIMIT, async |cluster| {
-        let clients = connect(cluster).await?;
+        let clients = client_of_each(cluster).await?;
         let namespaces = clients[0].namespaces();
         for (name, policy) in POLICIES {
             namespaces.create(name, &limited(policy)).await?;
@@ -145,7 +141,7 @@ async fn a_full_namespace_refuses_only_what_does_not_fit() -> anyhow::Result<()>
 async fn an_evicting_namespace_takes_every_write_and_keeps_its_size() -> anyhow::Result<()> {
     let options = ClusterOptions::new("cache-evict").with_shards(1);
     with_cluster(options, LIMIT, async |cluster| {
-        let clients = connect(cluster).await?;
+        let clients = client_of_each(cluster).await?;
         let namespaces = clients[0].namespaces();
         let unlimited = NamespaceSettings::default();
         let refused = namespaces
@@ -177,7 +173,7 @@ async fn an_evicting_namespace_takes_every_write_and_keeps_its_size() -> anyhow:
         cluster.terminate_all().await?;
         cluster.spawn_all()?;
         cluster.wait_all_ready().await?;
-        let [client, ..] = connect(cluster).await?;
+        let [client, ..] = client_of_each(cluster).await?;
         let namespaces = client.namespaces();
         namespaces
             .change("through", |it| it.max_bytes = Some(20_000))
@@ -192,7 +188,7 @@ async fn an_evicting_namespace_takes_every_write_and_keeps_its_size() -> anyhow:
 async fn reads_at_any_node_and_in_near_caches_save_keys_from_eviction() -> anyhow::Result<()> {
     let options = ClusterOptions::new("cache-lru").with_shards(1);
     with_cluster(options, LIMIT, async |cluster| {
-        let clients = connect(cluster).await?;
+        let clients = client_of_each(cluster).await?;
         let (namespaces, settings) = (clients[0].namespaces(), limited(WritePolicy::Back));
         namespaces
             .create_with_eviction("n", &settings, Eviction::Lru)
@@ -247,7 +243,7 @@ async fn a_flooded_cache_leaves_memory_to_locks_and_gives_its_own_back() -> anyh
     };
     let options = options.with_shards(1).with_env("LOCKSTEP_MEMORY_MIB", 256);
     with_cluster(options, LIMIT, async |cluster| {
-        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        let client = connect(cluster).await?;
         client
             .namespaces()
             .create("n", &NamespaceSettings::default())
@@ -326,7 +322,7 @@ async fn keys_that_fill_the_memory_stop_the_cache_and_no_lock() -> anyhow::Resul
     };
     let options = options.with_shards(4).with_env("LOCKSTEP_MEMORY_MIB", 160);
     with_cluster(options, LIMIT, async |cluster| {
-        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        let client = connect(cluster).await?;
         for name in ["n", "other"] {
             client
                 .namespaces()
@@ -385,7 +381,7 @@ async fn snapshots_a_backup_and_a_restart_of_a_full_cache_leave_memory_to_locks(
         .with_env("LOCKSTEP_MEMORY_MIB", MEMORY_MIB)
         .with_env("LOCKSTEP_SNAPSHOT_ENTRIES", 300);
     with_cluster(options, LIMIT, async |cluster| {
-        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        let client = connect(cluster).await?;
         client
             .namespaces()
             .create("n", &NamespaceSettings::default())

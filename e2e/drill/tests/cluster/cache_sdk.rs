@@ -5,25 +5,19 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::{bail, ensure};
 use bytes::Bytes;
 use lockstep_client::{
-    Cache, CacheEntry, CacheEvent, CacheWatch, Client, ClientConfig, NamespaceSettings, Reason,
-    RequestError,
+    Cache, CacheEntry, CacheEvent, CacheWatch, Client, NamespaceSettings, Reason, RequestError,
 };
 use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
+
+use crate::clients::connect_node;
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(180);
 const NAMESPACE: &str = "flags";
 
-/// A client of these nodes alone. The namespace exists.
-async fn connect(cluster: &Cluster, nodes: &[usize]) -> anyhow::Result<Client> {
-    let all = cluster.endpoints();
-    let endpoints = nodes.iter().filter_map(|at| all.get(*at).cloned());
-    let config = ClientConfig {
-        only_endpoints: true,
-        request_timeout: Duration::from_secs(30),
-        ..ClientConfig::new(endpoints)
-    };
-    let client = Client::connect(config).await?;
+/// A client of one node. The namespace exists.
+async fn with_namespace(cluster: &Cluster, at: usize) -> anyhow::Result<Client> {
+    let client = connect_node(cluster, at).await?;
     let settings = NamespaceSettings::default();
     client.namespaces().create(NAMESPACE, &settings).await?;
     Ok(client)
@@ -35,11 +29,11 @@ async fn writes_share_a_commit_and_reads_count_as_hits() -> anyhow::Result<()> {
     let options = ClusterOptions::new("cache-counts").with_shards(1);
     with_cluster(options, LIMIT, async |cluster| {
         cluster.wait_settled("the leaders are placed", 3).await?;
-        let cache = connect(cluster, &[0]).await?.cache(NAMESPACE);
+        let cache = with_namespace(cluster, 0).await?.cache(NAMESPACE);
         cache.put("key", "first").await?;
         cache.put_many([("key", "next"); 20]).await?;
         cache.get_many(["key"; 5]).await?;
-        let other = connect(cluster, &[1]).await?.cache(NAMESPACE);
+        let other = with_namespace(cluster, 1).await?.cache(NAMESPACE);
         other.get("key").await?;
         other.put("key", "last").await?;
         let metrics = cluster.metrics(0).await?;
@@ -97,7 +91,10 @@ async fn a_watch_outlives_its_node_and_the_leaders() -> anyhow::Result<()> {
     let options = ClusterOptions::new("cache-watch").with_shards(3);
     with_cluster(options, LIMIT, async |cluster| {
         cluster.wait_settled("the leaders are placed", 3).await?;
-        let (stays, moves) = (connect(cluster, &[1]).await?, connect(cluster, &[0]).await?);
+        let (stays, moves) = (
+            with_namespace(cluster, 1).await?,
+            with_namespace(cluster, 0).await?,
+        );
         let cache = stays.cache(NAMESPACE);
         cache.put("on/earlier", "not reported").await?;
         let mut mirrors = Vec::new();
@@ -141,7 +138,7 @@ async fn a_watch_outlives_its_node_and_the_leaders() -> anyhow::Result<()> {
 async fn the_command_line_watches_a_restarted_cluster() -> anyhow::Result<()> {
     let options = ClusterOptions::new("cache-watch-cli").with_shards(3);
     with_cluster(options, LIMIT, async |cluster| {
-        let cache = connect(cluster, &[0]).await?.cache(NAMESPACE);
+        let cache = with_namespace(cluster, 0).await?.cache(NAMESPACE);
         cluster.terminate_all().await?;
         cluster.spawn_all()?;
         cluster.wait_all_ready().await?;

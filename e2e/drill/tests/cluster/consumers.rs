@@ -16,6 +16,8 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
+use crate::clients::connect;
+
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
 /// For what takes a lease of a second or two: well below the minute for which a partition remembers a silent consumer.
@@ -23,8 +25,8 @@ const SOON: Duration = Duration::from_secs(25);
 
 type Raw = QueueServiceClient<Channel>;
 
-async fn connect(cluster: &Cluster) -> anyhow::Result<(Queues, Raw)> {
-    let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+async fn queues_and_raw(cluster: &Cluster) -> anyhow::Result<(Queues, Raw)> {
+    let client = connect(cluster).await?;
     Ok((client.queues(), Raw::new(cluster.channel(0, LIMIT)?)))
 }
 
@@ -92,7 +94,7 @@ async fn a_redrive_into_a_full_queue_keeps_the_order_of_a_key() -> anyhow::Resul
         ClusterOptions::new("redrive-order"),
         LIMIT,
         async |cluster| {
-            let (queues, mut raw) = connect(cluster).await?;
+            let (queues, mut raw) = queues_and_raw(cluster).await?;
             create(&mut raw, "dead", pb::QueueSettings::default()).await?;
             let settings = pb::QueueSettings {
                 max_bytes: 1_000,
@@ -240,7 +242,7 @@ async fn a_client_that_is_gone_frees_its_place() -> anyhow::Result<()> {
         ClusterOptions::new("gone"),
         LIMIT,
         async |cluster| {
-            let (queues, raw) = connect(cluster).await?;
+            let (queues, raw) = queues_and_raw(cluster).await?;
             let results = tokio::join!(
                 a_standby_follows_a_stream_that_is_cut_off(&queues, raw.clone()),
                 a_standby_follows_a_caller_that_calls_no_more(&queues, raw.clone()),
@@ -263,7 +265,7 @@ async fn listings_leave_a_frozen_node_alone() -> anyhow::Result<()> {
         ClusterOptions::new("frozen-listings"),
         LIMIT,
         async |cluster| {
-            let (queues, _) = connect(cluster).await?;
+            let (queues, _) = queues_and_raw(cluster).await?;
             queues.create("listed", &QueueSettings::default()).await?;
             cluster.pause(2)?;
             cluster.wait_leaders("others lead", |at| at != 2).await?;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use lockstep_client::{Client, ClientConfig, Depth, Message, QueueSettings, Queues};
+use lockstep_client::{Depth, Message, QueueSettings, Queues};
 use lockstep_harness::{
     cluster::{ClusterOptions, with_cluster},
     poll::until,
@@ -20,18 +20,12 @@ use parking_lot::Mutex;
 use tokio::{runtime, sync::oneshot, task::spawn_blocking};
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::clients::connect_to;
+
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(150);
 const POISON: &str = "poison";
 const GOOD: usize = 20;
-
-async fn connect(endpoints: Vec<String>) -> anyhow::Result<Queues> {
-    let config = ClientConfig {
-        request_timeout: Duration::from_secs(30),
-        ..ClientConfig::new(endpoints)
-    };
-    Ok(Client::connect(config).await?.queues())
-}
 
 async fn until_depth(
     queues: &Queues,
@@ -59,7 +53,10 @@ async fn work(
     prefetch: u32,
     seen: Seen,
 ) -> anyhow::Result<impl Sized + use<>> {
-    let mut consumer = connect(endpoints).await?.consumer(name, prefetch);
+    let mut consumer = connect_to(endpoints)
+        .await?
+        .queues()
+        .consumer(name, prefetch);
     loop {
         let delivery = consumer.next().await?;
         let data = String::from_utf8(delivery.message.data.to_vec())?;
@@ -80,7 +77,7 @@ async fn poison(
     prefetch: u32,
     hangs: bool,
 ) -> anyhow::Result<Vec<u32>> {
-    let queues = connect(endpoints.clone()).await?;
+    let queues = connect_to(endpoints.clone()).await?.queues();
     let settings = QueueSettings {
         visibility: Duration::from_secs(2),
         max_deliveries,
@@ -183,7 +180,7 @@ async fn dead_letters_are_seen_sent_back_and_dropped() -> anyhow::Result<()> {
         ClusterOptions::new("dead-letters"),
         LIMIT,
         async |cluster| {
-            let queues = connect(cluster.endpoints()).await?;
+            let queues = connect_to(cluster.endpoints()).await?.queues();
             let mut settings = QueueSettings {
                 partitions: 1,
                 max_length: Some(3),
@@ -230,7 +227,7 @@ async fn dead_letters_are_seen_sent_back_and_dropped() -> anyhow::Result<()> {
 async fn priorities_ttls_and_creation_hold_for_the_whole_queue() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("whole-queue"), LIMIT, async |cluster| {
         cluster.wait_settled("the leaders are placed", 3).await?;
-        let queues = connect(cluster.endpoints()).await?;
+        let queues = connect_to(cluster.endpoints()).await?.queues();
         let settings = QueueSettings::default();
         queues.create("jobs", &settings).await?;
         queues.pause("jobs").await?;
@@ -323,7 +320,7 @@ async fn a_dead_letter_that_can_never_fit_stays_dead_in_its_queue() -> anyhow::R
     let options = ClusterOptions::new("oversize-dead-letter").with_shards(1);
     with_cluster(options, Duration::from_secs(120), async |cluster| {
         cluster.script(SCRIPT, cluster.dir()).await?;
-        let queues = connect(cluster.endpoints()).await?;
+        let queues = connect_to(cluster.endpoints()).await?.queues();
         until_depth(&queues, "small", |depth| depth.ready == 1).await?;
         until_depth(&queues, "jobs", |depth| {
             (depth.dead, depth.moving) == (1, 0)

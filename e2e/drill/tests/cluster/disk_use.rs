@@ -8,12 +8,13 @@ use std::{
 };
 
 use anyhow::ensure;
-use lockstep_client::{Client, ClientConfig};
 use lockstep_drill::drill::{MostlyDead, disk_use};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Protection, with_cluster},
     poll::until,
 };
+
+use crate::clients::connect;
 
 const LIMIT: Duration = Duration::from_secs(300);
 const MIB: u64 = 1 << 20;
@@ -47,7 +48,7 @@ async fn one_live_body_in_a_hundred_keeps_only_itself() -> anyhow::Result<()> {
     eprintln!("{load:?}");
     with_cluster(options, LIMIT, async |cluster| {
         cluster.terminate(2).await?;
-        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        let client = connect(cluster).await?;
         load.write(&client).await?;
         shrunk(cluster, 0).await?;
         shrunk(cluster, 1).await?;

@@ -5,26 +5,21 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use lockstep_client::{
-    Cache, Client, ClientConfig, Message, NamespaceSettings, Published, QueueSettings, WritePolicy,
+    Cache, Client, Message, NamespaceSettings, Published, QueueSettings, WritePolicy,
 };
-use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
+use lockstep_harness::{
+    cluster::{Cluster, ClusterOptions, with_cluster},
+    poll::until,
+};
 use tokio::time::sleep;
+
+use crate::clients::connect_node;
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
 const HOUR: Duration = Duration::from_secs(3_600);
 /// Of the namespace, and of the queue.
 const NAME: &str = "logins";
-
-/// A client of one node.
-async fn connect(cluster: &Cluster, at: usize) -> anyhow::Result<Client> {
-    let config = ClientConfig {
-        only_endpoints: true,
-        request_timeout: Duration::from_secs(60),
-        ..ClientConfig::new(cluster.endpoints().into_iter().skip(at).take(1))
-    };
-    Ok(Client::connect(config).await?)
-}
 
 async fn keys(client: &Client, namespace: &str) -> anyhow::Result<Vec<String>> {
     let page = client.cache(namespace).keys("", 10, "").await?;
@@ -36,7 +31,7 @@ async fn keys(client: &Client, namespace: &str) -> anyhow::Result<Vec<String>> {
 
 /// Checks which keys the namespace has, and how many messages are ready and delayed.
 async fn expect(cluster: &Cluster, alive: &[&str], messages: (u64, u64)) -> anyhow::Result<()> {
-    let client = connect(cluster, 0).await?;
+    let client = connect_node(cluster, 0).await?;
     let info = client.queues().get(NAME).await?;
     let depths = info
         .partitions
@@ -72,7 +67,7 @@ async fn downtime_counts_and_wrong_clocks_do_not() -> anyhow::Result<()> {
     }
     let options = ClusterOptions::new("expiry-clock").with_shards(1);
     with_cluster(options.with_own_clocks(), LIMIT, async |cluster| {
-        let client = connect(cluster, 0).await?;
+        let client = connect_node(cluster, 0).await?;
         client
             .namespaces()
             .create(NAME, &NamespaceSettings::default())
@@ -112,7 +107,7 @@ async fn downtime_counts_and_wrong_clocks_do_not() -> anyhow::Result<()> {
         // An hour of downtime.
         restart_all(cluster, [50, 1, 1]).await?;
         expect(cluster, &["long"], (1, 0)).await?;
-        let again = connect(cluster, 1)
+        let again = connect_node(cluster, 1)
             .await?
             .queues()
             .producer(NAME)
@@ -163,7 +158,10 @@ async fn all_find_nothing(cache: &Cache, other: &Cache) -> anyhow::Result<()> {
 async fn an_expired_value_is_absent_at_once() -> anyhow::Result<()> {
     let options = ClusterOptions::new("expiry-exact").with_shards(1);
     with_cluster(options, LIMIT, async |cluster| {
-        let (client, second) = (connect(cluster, 0).await?, connect(cluster, 1).await?);
+        let (client, second) = (
+            connect_node(cluster, 0).await?,
+            connect_node(cluster, 1).await?,
+        );
         let delay = Duration::from_secs(1);
         for (name, policy) in [
             ("back", WritePolicy::Back),
@@ -201,10 +199,15 @@ async fn an_expired_value_is_absent_at_once() -> anyhow::Result<()> {
 /// The write is acknowledged at once, and its home takes it in much later.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_write_back_does_not_extend_a_ttl() -> anyhow::Result<()> {
-    let options = ClusterOptions::new("expiry-write-back").with_shards(1);
+    // Shorter than the writer's lease, so that the home accepts the write that waited for it.
+    const BRIEF: Duration = Duration::from_millis(500);
+    // The home stays the leader while it is paused.
+    let options = ClusterOptions::new("expiry-write-back")
+        .with_shards(1)
+        .with_env("LOCKSTEP_ELECTION_TIMEOUT_MS", 10_000);
     with_cluster(options, LIMIT, async |cluster| {
         cluster.make_leader(1, 1).await?;
-        let client = connect(cluster, 0).await?;
+        let client = connect_node(cluster, 0).await?;
         let delay = Duration::from_millis(10);
         let settings = NamespaceSettings {
             write_policy: WritePolicy::BackLocal { delay },
@@ -217,12 +220,21 @@ async fn a_slow_write_back_does_not_extend_a_ttl() -> anyhow::Result<()> {
         ensure!(keys(&client, NAME).await? == ["code"]);
 
         cluster.pause(1)?;
-        cache.put("code", "new").ttl(TTL).await?;
-        // The passing of time is what is tested. The pause is too short for an election.
-        let over = sleep(TTL);
-        sleep(Duration::from_millis(300)).await;
+        cache.put("code", "new").ttl(BRIEF).await?;
+        // The passing of time is what is tested.
+        sleep(BRIEF).await;
         cluster.resume(1)?;
-        over.await;
+        until("the write is committed", LIMIT, || async {
+            let metrics = cluster
+                .metrics(0)
+                .await
+                .map_err(|error| error.to_string())?;
+            let dirty = metrics.sum("lockstep_cache_dirty_bytes");
+            (dirty == 0.0).then_some(()).ok_or(format!("{dirty} bytes"))
+        })
+        .await?;
+        let left = keys(&client, NAME).await?;
+        ensure!(left.is_empty(), "the home still has {left:?}");
         let found = cache.get("code").await?;
         ensure!(found.is_none(), "{found:?}");
         Ok(())

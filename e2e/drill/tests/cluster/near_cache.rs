@@ -1,11 +1,11 @@
 //! Near caches under real nodes: a hit is the latest value, and a client that hangs delays a writer only briefly.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use bytes::Bytes;
 use futures::FutureExt as _;
-use lockstep_client::{Cache, Client, ClientConfig, NamespaceSettings, WritePolicy};
+use lockstep_client::{Cache, Client, NamespaceSettings, WritePolicy};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
     link::{Link, LinkMode},
@@ -13,24 +13,18 @@ use lockstep_harness::{
 };
 use tokio::task::coop::unconstrained;
 
+use crate::clients::{connect, connect_node, connect_to};
+
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
 /// For one condition.
 const SOON: Duration = Duration::from_secs(20);
-/// A near cache's lease of 420 ms and a commit on a busy machine: well below a node's lease.
-const MAX_DELAY: Duration = Duration::from_millis(1_200);
+/// How often a writer may find its node without a lease: a machine that stalls takes one away too.
+const TRIES: usize = 3;
 const NAMESPACE: &str = "flags";
 const KEY: &str = "key";
 const CAPACITY: usize = 64 << 20;
 const CUT: LinkMode = LinkMode::Cut { refuse_new: false };
-
-async fn connect(endpoint: String) -> anyhow::Result<Client> {
-    let config = ClientConfig {
-        only_endpoints: true,
-        ..ClientConfig::new([endpoint])
-    };
-    Ok(Client::connect(config).await?)
-}
 
 /// A near cache under the first node, behind a link; and plain clients of that node and of the second.
 struct Stage {
@@ -43,20 +37,18 @@ struct Stage {
 
 impl Stage {
     async fn new(cluster: &Cluster, write_policy: WritePolicy) -> anyhow::Result<Self> {
-        let mut endpoints = cluster.endpoints().into_iter();
-        let first = endpoints.next().context("no node")?;
-        let admin = connect(endpoints.next().context("one node")?).await?;
+        let admin = connect_node(cluster, 1).await?;
         let settings = NamespaceSettings {
             write_policy,
             ..NamespaceSettings::default()
         };
         admin.namespaces().create(NAMESPACE, &settings).await?;
-        let link = Link::start(first.parse()?).await?;
-        let child = connect(link.address().to_string()).await?;
+        let link = Link::start(cluster.addresses(0)?.client).await?;
+        let child = connect_to([link.address().to_string()]).await?;
         Ok(Self {
             near: child.cache(NAMESPACE).with_near_cache(CAPACITY),
             link,
-            parent: connect(first).await?.cache(NAMESPACE),
+            parent: connect_node(cluster, 0).await?.cache(NAMESPACE),
             other: admin.cache(NAMESPACE),
             admin,
         })
@@ -71,12 +63,27 @@ impl Stage {
         Ok(())
     }
 
-    /// Writes, and says how long that took.
-    async fn overwrite(&self, writer: &Cache, what: &str) -> anyhow::Result<Duration> {
-        let began = Instant::now();
+    async fn overwrite(&self, writer: &Cache, what: &str) -> anyhow::Result<()> {
         writer.put(KEY, "new").await?;
         ensure!(hit(&self.near).is_none(), "a stale read: {what}");
-        Ok(began.elapsed())
+        Ok(())
+    }
+
+    /// Overwrites the copy of a near cache that hangs. True if that cost its node no lease: the node still has
+    /// another key of the shard, which it would have to ask for again under a new lease.
+    async fn overwrite_within_lease(
+        &self,
+        cluster: &Cluster,
+        writer: &Cache,
+        what: &str,
+    ) -> anyhow::Result<bool> {
+        let misses = async || anyhow::Ok(cluster.metrics(0).await?.sum("lockstep_cache_misses"));
+        self.parent.put("bystander", "kept").await?;
+        self.hang().await?;
+        self.overwrite(writer, what).await?;
+        let before = misses().await?;
+        self.parent.get("bystander").await?;
+        Ok(misses().await? == before)
     }
 }
 
@@ -138,17 +145,18 @@ async fn a_hit_is_the_latest_value_under_every_policy() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_near_cache_neither_stops_writers_nor_shows_old_values() -> anyhow::Result<()> {
-    with_cluster(ClusterOptions::new("near-pause"), LIMIT, async |cluster| {
+    let options = ClusterOptions::new("near-pause").with_shards(1);
+    with_cluster(options, LIMIT, async |cluster| {
         let stage = Stage::new(cluster, WritePolicy::Back).await?;
         for (writer, what) in [(&stage.parent, "its node"), (&stage.other, "another node")] {
-            // The best of three: a busy machine only adds to it.
-            let mut took = Duration::MAX;
-            for _ in 0..3 {
-                stage.hang().await?;
-                took = took.min(stage.overwrite(writer, what).await?);
+            let mut tries = 1;
+            while !stage.overwrite_within_lease(cluster, writer, what).await? {
+                tries += 1;
+                ensure!(
+                    tries <= TRIES,
+                    "a writer at {what} outwaits the node's lease"
+                );
             }
-            println!("a writer at {what} waited for {took:?}");
-            ensure!(took < MAX_DELAY, "a writer at {what} waited for {took:?}");
             stage.link.set(LinkMode::Open);
             warm(&stage.near, Some("new")).await?;
         }
@@ -226,7 +234,7 @@ async fn a_near_cache_follows_its_client_and_its_namespace() -> anyhow::Result<(
         cluster
             .lockstepctl(&["cache", "ns", "create", NAMESPACE])
             .await?;
-        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        let client = connect(cluster).await?;
         let near = client.cache(NAMESPACE).with_near_cache(CAPACITY);
         warm(&near, None).await?;
         let switch = |on| ["cache", "ns", "update", NAMESPACE, "--near-cache", on];

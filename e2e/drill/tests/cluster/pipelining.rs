@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use futures::future::try_join_all;
-use lockstep_client::{Client, ClientConfig, Message, QueueSettings};
+use lockstep_client::{Message, QueueSettings};
 use lockstep_harness::cluster::{ClusterOptions, with_cluster};
 use lockstep_proto::queue::v1::{
     self as pb, publish_result::Result as Told, publish_stream_response::Outcome,
@@ -18,6 +18,8 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 use tokio_stream::wrappers::ReceiverStream;
+
+use crate::clients::connect;
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -52,7 +54,7 @@ fn request(follows: u64, number: u64) -> pb::PublishStreamRequest {
 async fn a_request_does_not_overtake_one_that_found_no_room() -> anyhow::Result<()> {
     let options = ClusterOptions::new("pipelining-raw").with_shards(1);
     with_cluster(options, LIMIT, async |cluster| {
-        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        let client = connect(cluster).await?;
         let queues = client.queues();
         queues.create("q", &limited(1, 1)).await?;
         let mut raw = QueueServiceClient::new(cluster.channel(0, LIMIT)?);
@@ -97,7 +99,7 @@ async fn a_producer_keeps_its_order_at_a_full_queue_while_nodes_die() -> anyhow:
     const EACH: usize = 12;
     let options = ClusterOptions::new("pipelining").with_shards(2);
     with_cluster(options, LIMIT, async |cluster| {
-        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        let client = connect(cluster).await?;
         let queues = client.queues();
         queues.create("q", &limited(2, 3)).await?;
         let (producer, mut consumer) = (queues.producer("q"), queues.consumer("q", 4));

@@ -17,7 +17,7 @@ use lockstep_proto::queue::v1::{
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -26,15 +26,8 @@ const MESSAGES: &str = "lockstep_queue_messages";
 
 type Client = QueueServiceClient<Channel>;
 
-async fn connect(cluster: &Cluster, at: usize) -> anyhow::Result<Client> {
-    let endpoint = cluster.endpoints().into_iter().nth(at);
-    let endpoint = endpoint.context("no such node")?;
-    let endpoint = match endpoint.contains("://") {
-        true => endpoint,
-        false => format!("http://{endpoint}"),
-    };
-    let channel = Endpoint::from_shared(endpoint)?.connect().await?;
-    Ok(Client::new(channel).max_decoding_message_size(64 << 20))
+fn raw(cluster: &Cluster, at: usize) -> anyhow::Result<Client> {
+    Ok(Client::new(cluster.channel(at, LIMIT)?).max_decoding_message_size(64 << 20))
 }
 
 fn message(data: &str, key: &str) -> pb::Message {
@@ -112,13 +105,13 @@ async fn drain(client: &mut Client, queue: &str) -> anyhow::Result<BTreeMap<Stri
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_come_in_the_order_of_their_key_and_only_once() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("queues"), LIMIT, async |cluster| {
-        let mut client = connect(cluster, 0).await?;
+        let mut client = raw(cluster, 0)?;
         create(&mut client, "orders", pb::QueueSettings::default()).await?;
         let keys = ["a", "b", "c", ""];
         let all = (0..200).zip(keys.iter().cycle());
         let all = all.map(|(nth, key)| message(&nth.to_string(), key));
         publish(&mut client, "orders", all.collect()).await?;
-        let mut other = connect(cluster, 1).await?;
+        let mut other = raw(cluster, 1)?;
         let got = drain(&mut other, "orders").await?;
         for (nth, key) in keys.iter().enumerate() {
             let expected: Vec<_> = (nth..200)
@@ -139,7 +132,7 @@ async fn large_messages_come_by_several_calls() -> anyhow::Result<()> {
     const READ: usize = 4 << 20;
     const COUNT: usize = 8;
     with_cluster(ClusterOptions::new("large"), LIMIT, async |cluster| {
-        let mut client = connect(cluster, 0).await?;
+        let mut client = raw(cluster, 0)?;
         let settings = pb::QueueSettings {
             partitions: 1,
             ..pb::QueueSettings::default()
@@ -193,7 +186,7 @@ async fn take_and_cancel(client: &mut Client, queue: &str) -> anyhow::Result<Byt
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_that_is_cut_off_keeps_its_messages() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("cut-off"), LIMIT, async |cluster| {
-        let mut client = connect(cluster, 0).await?;
+        let mut client = raw(cluster, 0)?;
         create(&mut client, "orders", pb::QueueSettings::default()).await?;
         let all = ["first", "second"].map(|data| message(data, "a"));
         publish(&mut client, "orders", all.into()).await?;
@@ -231,7 +224,7 @@ async fn measured(cluster: &Cluster, name: &str, labels: &[&str]) -> anyhow::Res
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_count_each_message_once() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("measured"), LIMIT, async |cluster| {
-        let mut client = connect(cluster, 0).await?;
+        let mut client = raw(cluster, 0)?;
         let small = pb::QueueSettings {
             max_message_bytes: 2_000,
             ..pb::QueueSettings::default()
@@ -326,7 +319,7 @@ async fn a_full_dead_letter_queue_holds_up_no_other() -> anyhow::Result<()> {
     // All partitions are in one shard, whose leader moves the messages.
     options.shards = 1;
     with_cluster(options, LIMIT, async |cluster| {
-        let mut client = connect(cluster, 0).await?;
+        let mut client = raw(cluster, 0)?;
         let settings = |dead_letter: &str, max_length| pb::QueueSettings {
             partitions: 1,
             dead_letter_queue: dead_letter.to_owned(),
@@ -363,7 +356,7 @@ async fn a_full_dead_letter_queue_holds_up_no_other() -> anyhow::Result<()> {
 async fn a_backlog_outlives_its_log() -> anyhow::Result<()> {
     let options = ClusterOptions::new("backlog").with_env("LOCKSTEP_SNAPSHOT_ENTRIES", 20);
     with_cluster(options, LIMIT, async |cluster| {
-        let mut client = connect(cluster, 0).await?;
+        let mut client = raw(cluster, 0)?;
         create(&mut client, "backlog", pb::QueueSettings::default()).await?;
         let mut expected: Vec<String> = Vec::new();
         for round in 0..300 {
@@ -379,7 +372,7 @@ async fn a_backlog_outlives_its_log() -> anyhow::Result<()> {
         cluster.wipe(2)?;
         cluster.spawn(2)?;
         cluster.wait_all_ready().await?;
-        let mut client = connect(cluster, 2).await?;
+        let mut client = raw(cluster, 2)?;
         let mut got = drain(&mut client, "backlog")
             .await?
             .remove("")
@@ -409,7 +402,7 @@ async fn a_backlog_that_filled_the_disk_gives_the_space_back() -> anyhow::Result
             .with_volumes(volume)
     };
     with_cluster(options, LIMIT * 2, async |cluster| {
-        let mut client = connect(cluster, 0).await?;
+        let mut client = raw(cluster, 0)?;
         create(&mut client, "q", pb::QueueSettings::default()).await?;
         // Entries that stay in the journal, and entries that go into tables.
         for bytes in [500_000, 3_500] {
@@ -522,7 +515,7 @@ async fn kill9_at_every_step_of_a_snapshot_loses_no_message() -> anyhow::Result<
         .with_env("LOCKSTEP_SNAPSHOT_ENTRIES", SNAPSHOT_ENTRIES);
     with_cluster(options, 2 * LIMIT, async |cluster| {
         let leader = cluster.leader_of(SHARD).await.context("no leader")?;
-        let mut client = connect(cluster, leader).await?;
+        let mut client = raw(cluster, leader)?;
         let settings = pb::QueueSettings {
             partitions: 1,
             ..pb::QueueSettings::default()
@@ -545,7 +538,7 @@ async fn kill9_at_every_step_of_a_snapshot_loses_no_message() -> anyhow::Result<
             // One that follows: nobody has to wait for an election.
             let leader = cluster.leader_of(SHARD).await.context("no leader")?;
             let victim = (leader + 1) % cluster.size();
-            backlog.client = connect(cluster, leader).await?;
+            backlog.client = raw(cluster, leader)?;
             cluster.kill(victim).await?;
             if point.starts_with("snapshot-install") {
                 // What it lacks is in no log any more.
@@ -591,9 +584,9 @@ async fn delete(client: &mut Client, queue: &str, if_empty: bool) -> Result<(), 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_is_made_anew_is_used_at_once_by_every_node() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("anew"), LIMIT, async |cluster| {
-        let mut first = connect(cluster, 0).await?;
-        let mut second = connect(cluster, 1).await?;
-        let mut third = connect(cluster, 2).await?;
+        let mut first = raw(cluster, 0)?;
+        let mut second = raw(cluster, 1)?;
+        let mut third = raw(cluster, 2)?;
         for partitions in [4, 1, 3] {
             let settings = pb::QueueSettings {
                 partitions,
@@ -629,8 +622,8 @@ async fn a_queue_that_is_deleted_if_it_is_empty_loses_no_message() -> anyhow::Re
     /// Each has a publisher and a deletion at the same time; who comes first differs.
     const ROUNDS: usize = 30;
     with_cluster(ClusterOptions::new("if-empty"), LIMIT, async |cluster| {
-        let mut publisher = connect(cluster, 0).await?;
-        let mut other = connect(cluster, 1).await?;
+        let mut publisher = raw(cluster, 0)?;
+        let mut other = raw(cluster, 1)?;
         for round in 0..ROUNDS {
             create(&mut other, "race", pb::QueueSettings::default()).await?;
             let all = vec![message("data", "")];

@@ -11,13 +11,15 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use lockstep_client::{Cache, CacheError, Client, ClientConfig, NamespaceSettings, Reason, Redis};
+use lockstep_client::{Cache, CacheError, Client, NamespaceSettings, Reason, Redis};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
     poll::until,
     redis::RedisServer,
 };
 use tokio::task::JoinSet;
+
+use crate::clients::connect;
 
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -32,7 +34,7 @@ const KEYS: usize = 5;
 
 /// A client, and a namespace with the Redis behind it.
 async fn create(cluster: &Cluster, redis: &RedisServer) -> anyhow::Result<Client> {
-    let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+    let client = connect(cluster).await?;
     let settings = NamespaceSettings {
         redis: Some(Redis {
             url: format!("redis://{}", redis.address()),

@@ -16,16 +16,14 @@ use lockstep_harness::{
 };
 use tokio::process::Command;
 
+use crate::clients::connect;
+
 /// For a whole scenario: several starts and elections on a busy machine.
 const LIMIT: Duration = Duration::from_secs(150);
 /// For one of them.
 const STEP: Duration = Duration::from_secs(30);
 /// Few enough that snapshots are made and logs are purged within a second of load.
 const SNAPSHOT_ENTRIES: u64 = 100;
-
-async fn client(cluster: &Cluster) -> anyhow::Result<Client> {
-    Ok(Client::connect(ClientConfig::new(cluster.endpoints())).await?)
-}
 
 /// Long enough for any scenario.
 fn patient() -> SessionOptions {
@@ -286,7 +284,7 @@ async fn kill9_at_every_restart_point() -> anyhow::Result<()> {
 async fn all_nodes_at_once_keep_locks_waiters_and_sessions() -> anyhow::Result<()> {
     let options = ClusterOptions::new("test-power-failure").with_shards(4);
     with_cluster(options, LIMIT, async |cluster| {
-        let client = client(cluster).await?;
+        let client = connect(cluster).await?;
         let holder = client.open_session(patient()).await?;
         let waiter = client.open_session(patient()).await?;
         let mut held = vec![];
@@ -366,7 +364,7 @@ async fn orderly_shutdown_hands_over() -> anyhow::Result<()> {
 async fn a_lost_disk_founds_no_second_cluster() -> anyhow::Result<()> {
     let options = ClusterOptions::new("test-lost-disk").with_shards(2);
     with_cluster(options, LIMIT, async |cluster| {
-        let client = client(cluster).await?;
+        let client = connect(cluster).await?;
         let session = client.open_session(patient()).await?;
         let mut held = session.lock("disk/1").acquire().await?;
         let founded = cluster.status(0).await?.cluster_id;

@@ -4,11 +4,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use lockstep_client::{
-    Client, ClientConfig, LineState, Message, NamespaceSettings, Published, QueueSettings,
-};
+use lockstep_client::{LineState, Message, NamespaceSettings, Published, QueueSettings};
 use lockstep_harness::{
-    cluster::{Cluster, ClusterOptions, with_cluster},
+    cluster::{ClusterOptions, with_cluster},
     poll::until,
 };
 use lockstep_proto::cache::v1::{
@@ -18,13 +16,11 @@ use lockstep_proto::cache::v1::{
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::clients::connect;
+
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
 const NAME: &str = "routed";
-
-async fn connect(cluster: &Cluster) -> anyhow::Result<Client> {
-    Ok(Client::connect(ClientConfig::new(cluster.endpoints())).await?)
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_sends_each_key_to_its_home_and_goes_on_when_a_home_dies() -> anyhow::Result<()> {

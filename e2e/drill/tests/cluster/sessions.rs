@@ -3,22 +3,18 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use lockstep_client::{
-    Client, ClientConfig, Loss, Reason, Release, Session, SessionOptions, SessionState,
-};
+use lockstep_client::{Client, Loss, Reason, Release, Session, SessionOptions, SessionState};
 use lockstep_drill::load::ballast;
-use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
+use lockstep_harness::cluster::{ClusterOptions, with_cluster};
 use tokio::time::timeout;
+
+use crate::clients::connect;
 
 /// For a whole scenario: a start and an election on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
 /// A client sends a keep-alive every ten seconds at most; what it hears before the first one, it was told
 /// of.
 const BEFORE_KEEP_ALIVE: Duration = Duration::from_secs(8);
-
-async fn connect(cluster: &Cluster) -> anyhow::Result<Client> {
-    Ok(Client::connect(ClientConfig::new(cluster.endpoints())).await?)
-}
 
 /// A session with a lock that another waits for, who is another client's.
 async fn holder(client: &Client, name: &str, ttl: Duration) -> anyhow::Result<Session> {

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use futures::future::try_join_all;
 use lockstep_client::{
-    ChangeKind as ChangeEvent, Client, ClientConfig, SessionOptions, Target as Watched, WatchEvent,
+    ChangeKind as ChangeEvent, Client, SessionOptions, Target as Watched, WatchEvent,
 };
 use lockstep_drill::drill::Cut;
 use lockstep_harness::cluster::{Cluster, ClusterOptions, with_cluster};
@@ -23,6 +23,8 @@ use lockstep_proto::{
 };
 use tokio::task::JoinSet;
 use tonic::{Code, Streaming, transport::Channel};
+
+use crate::clients::connect;
 
 /// For a whole scenario: a start and an election on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -372,7 +374,7 @@ const LAST: &str = "busy/last";
 async fn a_watch_of_many_busy_locks_begins() -> anyhow::Result<()> {
     let options = ClusterOptions::new("test-busy-watch").with_shards(1);
     with_cluster(options, LIMIT, async |cluster| {
-        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        let client = connect(cluster).await?;
         let session = client.open_session(SessionOptions::default()).await?;
         let names: Vec<String> = (0..STILL).map(|nth| format!("busy/{nth:04}")).collect();
         let mut held = Vec::new();

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use lockstep_client::{Client, ClientConfig, Session, SessionOptions};
+use lockstep_client::{Session, SessionOptions};
 use lockstep_drill::load::ballast;
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
@@ -14,6 +14,8 @@ use lockstep_proto::{
     lock::v1::{AcquireOperation, AcquireRequest, LockMode, LockSpec},
     session::v1::OpenSessionRequest,
 };
+
+use crate::clients::connect;
 
 /// For a whole scenario: several starts and elections on a busy machine.
 const LIMIT: Duration = Duration::from_secs(150);
@@ -40,7 +42,7 @@ fn options(name: &str) -> ClusterOptions {
 }
 
 async fn session(cluster: &Cluster) -> anyhow::Result<Session> {
-    let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+    let client = connect(cluster).await?;
     let options = SessionOptions {
         ttl: Duration::from_secs(60),
         ..SessionOptions::default()

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use lockstep_client::{Client, ClientConfig, QueueSettings, SessionOptions};
+use lockstep_client::{Client, QueueSettings, SessionOptions};
 use lockstep_harness::{
     cluster::{ClusterOptions, with_cluster},
     poll::until,
@@ -28,6 +28,8 @@ use tonic::{
 };
 use tracing::Instrument as _;
 use tracing_subscriber::{filter::LevelFilter, prelude::*};
+
+use crate::clients::connect;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -139,7 +141,7 @@ async fn a_trace_spans_client_node_and_consumer() -> anyhow::Result<()> {
         .with_env("LOCKSTEP_OTLP_ENDPOINT", endpoint);
     (options.nodes, options.founders) = (1, 1);
     with_cluster(options, LIMIT * 2, async |cluster| {
-        let client = Client::connect(ClientConfig::new(cluster.endpoints())).await?;
+        let client = connect(cluster).await?;
         work(&client)
             .instrument(tracing::info_span!("work"))
             .await?;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use futures::future::{join_all, try_join_all};
 use lockstep_client::{
-    Cache, CacheError, CacheEvent, Client, ClientConfig, Eviction, NamespaceSettings,
-    OperationResult, Reason, RequestError, Transacted, Transaction, WritePolicy,
+    Cache, CacheError, CacheEvent, Client, Eviction, NamespaceSettings, OperationResult, Reason,
+    RequestError, Transacted, Transaction, WritePolicy,
 };
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
@@ -14,19 +14,12 @@ use lockstep_harness::{
 };
 use redis::{AsyncConnectionConfig, aio::MultiplexedConnection, cmd};
 
+use crate::clients::connect_to;
+
 /// For a whole scenario, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
 /// For one condition.
 const SOON: Duration = Duration::from_secs(40);
-
-async fn connect(endpoints: Vec<String>) -> anyhow::Result<Client> {
-    let config = ClientConfig {
-        only_endpoints: true,
-        request_timeout: SOON,
-        ..ClientConfig::new(endpoints)
-    };
-    Ok(Client::connect(config).await?)
-}
 
 async fn create(
     client: &Client,
@@ -75,7 +68,7 @@ async fn transactions_at_all_nodes_take_effect_once_and_every_copy_follows() -> 
     let options = ClusterOptions::new("transact").with_shards(2);
     with_cluster(options, LIMIT, async |cluster| {
         cluster.wait_settled("the leaders are placed", 3).await?;
-        let clients = cluster.endpoints().into_iter().map(|it| connect(vec![it]));
+        let clients = cluster.endpoints().into_iter().map(|it| connect_to([it]));
         let clients = try_join_all(clients).await?;
         let first = create(&clients[0], "bank", None, Eviction::None).await?;
         let caches: Vec<_> = clients.iter().map(|it| it.cache("bank")).collect();
@@ -121,7 +114,7 @@ async fn a_transaction_that_fails_changes_nothing() -> anyhow::Result<()> {
         ..ClusterOptions::new("transact-refused").with_shards(2)
     };
     with_cluster(options, LIMIT, async |cluster| {
-        let client = connect(cluster.endpoints()).await?;
+        let client = connect_to(cluster.endpoints()).await?;
         let cache = create(&client, "n", Some(10_000), Eviction::None).await?;
         let version = cache.put("word", "text").await?.version();
         let begin = || cache.transaction().put("a", "1");
@@ -228,7 +221,7 @@ async fn redis_port(cluster: &Cluster) -> anyhow::Result<MultiplexedConnection> 
 
 /// What the test below has written is there.
 async fn check_contents(cluster: &Cluster) -> anyhow::Result<()> {
-    let client = connect(cluster.endpoints()).await?;
+    let client = connect_to(cluster.endpoints()).await?;
     let cache = client.cache("redis-0");
     for key in 0..8 {
         ensure!(text(&cache, &format!("k{key}")).await? == Some(format!("v{key}")));

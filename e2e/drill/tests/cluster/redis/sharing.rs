@@ -1,6 +1,6 @@
 //! A Redis that refuses things, that other programs use too, and that is set up with an ACL or with TLS.
 
-use std::{env, path::PathBuf, time::Duration};
+use std::{path::Path, time::Duration};
 
 use anyhow::{Context, ensure};
 use lockstep_client::{Cache, CacheError, Client, Reason};
@@ -292,50 +292,43 @@ async fn self_signed_and_client_certificates_work() -> anyhow::Result<()> {
     .await
 }
 
-/// Each has to fence off what the other may still have on its way.
+/// Until the upgrade is finalized, a node of d300cc9 may still have writes on its way, or take over.
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_of_two_releases_go_by_the_same_fence() -> anyhow::Result<()> {
+async fn a_cluster_at_version_2_goes_by_the_fence_of_that_release() -> anyhow::Result<()> {
+    /// As that release names it for shard 1.
     const FENCE: &str = "\0lockstep:1:sessions:";
-    let home = PathBuf::from(env::var_os("HOME").unwrap_or_default());
-    let old = home.join(".cache/lockstep/releases/d300cc9/lockstep-node");
-    if !old.exists() {
-        println!("skipped: `.ci/release-programs d300cc9` has not run");
-        return Ok(());
-    }
     let Some(redis) = RedisServer::start(PASSWORD).await? else {
         println!("skipped: there is no redis-server");
         return Ok(());
     };
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/releases");
     let mut cluster =
-        Cluster::prepare(ClusterOptions::new("redis-releases").with_shards(1)).await?;
-    (0..3).try_for_each(|at| cluster.set_program(at, Some(old.clone())))?;
+        Cluster::prepare(ClusterOptions::new("redis-releases").with_shards(4)).await?;
+    cluster
+        .unpack(&releases.join("d300cc9/plain.tar.gz"))
+        .await?;
     cluster.spawn_all()?;
     cluster.wait_all_ready().await?;
-    cluster.terminate(0).await?;
-    cluster.set_program(0, None)?;
-    cluster.restart(0).await?;
+    ensure!(cluster.status(0).await?.cluster_version == 2);
+    cluster.make_leader(1, 2).await?;
     let cache = create(&cluster, &redis).await?.cache(NAMESPACE);
-    let owner = async || {
-        redis
-            .ask(&[
-                "EVAL",
-                "return redis.sha1hex(redis.call('GET', KEYS[1]))",
-                "1",
-                FENCE,
-            ])
-            .await
-    };
-    let mut before = None;
-    for at in [1, 0, 2, 0] {
-        cluster.make_leader(1, at).await?;
+    let taken_from = async |before: Option<String>| {
+        let taken = until("the fence has a new owner", SAVED, || async {
+            match redis.get(FENCE).await {
+                Ok(Some(owner)) if Some(&owner) != before.as_ref() => Ok(owner),
+                same => Err(format!("{same:?}")),
+            }
+        });
+        let owner = taken.await?;
         flushed(&cache, &redis).await?;
-        let after = owner().await?;
-        ensure!(after != before, "node {at} has left the fence as it was");
-        before = after;
+        anyhow::Ok(owner)
+    };
+    let mut owner = taken_from(None).await?;
+    for at in [1, 0] {
+        cluster.make_leader(1, at).await?;
+        owner = taken_from(Some(owner)).await?;
     }
     // As an old node does: the new one notices, and has to put it up again.
     redis.set(FENCE, "another").await?;
-    flushed(&cache, &redis).await?;
-    ensure!(tell(&redis, &format!("STRLEN {FENCE}")).await? != "7");
-    Ok(())
+    taken_from(Some("another".to_owned())).await.map(drop)
 }
