@@ -88,7 +88,7 @@ const EACH: [CacheFault; 8] = [
 pub enum CachePolicy {
     /// The owner, when it is committed.
     Back,
-    /// The owner, at once: writes that a crash, a pause or a cut loses are counted, and are no violation.
+    /// The owner, at once: writes that a fault or a change of leader loses are counted, and are no violation.
     BackLocal,
     /// The home's node, when it is committed.
     Through,
@@ -148,10 +148,19 @@ pub async fn cache(
         } else {
             fault
         };
+        let is_lossy = policy == CachePolicy::BackLocal;
+        if is_lossy {
+            // Every change of leader ends the agents' leases, so none may be left over from the last fault.
+            let running = (0..cluster.size())
+                .filter(|at| cluster.is_running(*at))
+                .count();
+            cluster
+                .wait_settled("the leaders are placed", running)
+                .await?;
+        }
         load.ledger().next_cycle();
         sleep(CALM).await;
-        let is_orderly = matches!(fault, CacheFault::Roll | CacheFault::Scale);
-        if policy == CachePolicy::BackLocal && !is_orderly {
+        if is_lossy {
             load.ledger().allow_loss();
         }
         let silence = inflict(&mut cluster, &load, fault, &mut rng).await?;

@@ -1,6 +1,6 @@
 //! The directories and backups that `.ci/record-data` has kept of each release open, whole.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use lockstep_harness::{
@@ -53,37 +53,20 @@ impl Recorded {
         )
         .await?;
         let archive = self.file(&format!("{}.tar.gz", self.name));
-        let mut tar = Command::new("tar");
-        tar.args(["-xzf", &archive]).current_dir(cluster.dir());
-        ensure!(tar.status()?.success(), "{archive} cannot be unpacked");
+        cluster.unpack(archive.as_ref()).await?;
         self.start_all(&mut cluster).await?;
         Ok(cluster)
     }
 
-    /// Starts the nodes that do not run, under the addresses that the directories know.
+    /// Starts the nodes that do not run.
     pub(crate) async fn start_all(&self, cluster: &mut Cluster) -> anyhow::Result<()> {
-        let known = |at: usize| format!("node-{}.invalid:7401", at + 1);
-        let founders: Vec<_> = (0..cluster.size()).map(known).collect();
-        let dial = (0..cluster.size())
-            .map(|at| Ok(format!("{}={}", known(at), cluster.peer_endpoint(at)?)));
-        let (founders, dial) = (
-            founders.join(","),
-            dial.collect::<anyhow::Result<Vec<_>>>()?.join(","),
-        );
         let keys = self.keys();
+        let env = keys
+            .as_deref()
+            .map(|keys| ("LOCKSTEP_ENCRYPTION_KEY_FILE", keys));
         for at in 0..cluster.size() {
-            let own = known(at);
-            let mut env = vec![
-                ("LOCKSTEP_PEER_ADVERTISE", own.as_str()),
-                ("LOCKSTEP_INITIAL_NODES", &founders),
-                ("LOCKSTEP_DIAL", &dial),
-            ];
-            env.extend(
-                keys.as_deref()
-                    .map(|keys| ("LOCKSTEP_ENCRYPTION_KEY_FILE", keys)),
-            );
             if !cluster.is_running(at) {
-                cluster.spawn_with(at, &env)?;
+                cluster.spawn_with(at, env.as_slice())?;
             }
         }
         let started = async {
