@@ -9,12 +9,14 @@
 //! Integers are LEB128 varints (as in Protocol Buffers), signed ones zigzagged first; session ids
 //! are eight bytes, little-endian, because they are random and a varint would be longer.
 
+mod layout;
 pub(crate) mod name_error;
 mod primitives;
 mod reader;
 pub mod sections;
 mod sink;
 
+pub(crate) use layout::{Bounded, count_within, field, fields, tagged, within};
 use name_error::NameError;
 pub use reader::Reader;
 pub use sink::Sink;
@@ -134,59 +136,6 @@ pub fn decode_versioned<T: Decode>(bytes: &[u8]) -> Result<T, DecodeError> {
     input.finish()?;
     Ok(value)
 }
-
-/// Encodes a struct as its fields in the given order.
-macro_rules! fields {
-    ($name:ident $(<$parameter:ident>)? { $($field:ident),* }) => {
-        impl$(<$parameter: Encode>)? Encode for $name$(<$parameter>)? {
-            fn encode_into(&self, out: &mut dyn $crate::codec::Sink) {
-                let Self { $($field),* } = self;
-                $($field.encode_into(out);)*
-            }
-        }
-
-        impl$(<$parameter: Decode>)? Decode for $name$(<$parameter>)? {
-            fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-                Ok(Self { $($field: Decode::decode_from(input)?),* })
-            }
-        }
-    };
-}
-pub(crate) use fields;
-
-/// Encodes an enum as a tag and its variant's fields, in the given order. A variant that is left out
-/// does not compile.
-macro_rules! tagged {
-    ($name:ident, $what:literal, {
-        $($tag:literal => $variant:ident $({ $($field:ident),* })? $(($inner:ident))?,)*
-    }) => {
-        impl Encode for $name {
-            fn encode_into(&self, out: &mut dyn $crate::codec::Sink) {
-                match self {
-                    $(Self::$variant $({ $($field),* })? $(($inner))? => {
-                        out.push($tag);
-                        $($($field.encode_into(out);)*)?
-                        $($inner.encode_into(out);)?
-                    })*
-                }
-            }
-        }
-
-        impl Decode for $name {
-            fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-                Ok(match input.byte()? {
-                    $($tag => {
-                        $($(let $field = Decode::decode_from(input)?;)*)?
-                        $(let $inner = Decode::decode_from(input)?;)?
-                        Self::$variant $({ $($field),* })? $(($inner))?
-                    })*
-                    tag => return Err(DecodeError::UnknownTag { what: $what, tag }),
-                })
-            }
-        }
-    };
-}
-pub(crate) use tagged;
 
 /// Checks that a decoded number or length is within its bounds.
 ///

@@ -8,7 +8,7 @@ use super::{
     operation::{Change, Store, Ttl},
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_count, fields, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
     types::id::Serial,
 };
 
@@ -250,23 +250,8 @@ fields!(Write {
 
 fields!(Dropped { client, serial });
 
-impl Encode for Answers {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.kept.encode_into(out);
-        self.dropped.encode_into(out);
-        self.crowded_out.encode_into(out);
-    }
-}
-
-impl Decode for Answers {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        check_count("number of answers", input, 0, MAX_ANSWERS)?;
-        let kept = Decode::decode_from(input)?;
-        check_count("number of clients", input, 0, MAX_DROPPED)?;
-        Ok(Self {
-            kept,
-            dropped: Decode::decode_from(input)?,
-            crowded_out: Decode::decode_from(input)?,
-        })
-    }
-}
+fields!(Answers {
+    kept: count_within("number of answers", 0..=MAX_ANSWERS),
+    dropped: count_within("number of clients", 0..=MAX_DROPPED),
+    crowded_out
+});

@@ -2,7 +2,7 @@
 //!
 //! Invariant: each value has one encoding, the shortest; maps are in the order of their keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Decode, DecodeError, Encode, Reader, Sink, put_count, put_text, put_varint};
 
@@ -167,6 +167,23 @@ impl<A: Encode, B: Encode> Encode for (A, B) {
 impl<A: Decode, B: Decode> Decode for (A, B) {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok((A::decode_from(input)?, B::decode_from(input)?))
+    }
+}
+
+impl<T: Encode> Encode for BTreeSet<T> {
+    fn encode_into(&self, out: &mut dyn Sink) {
+        put_count(out, self.len());
+        self.iter().for_each(|element| element.encode_into(out));
+    }
+}
+
+impl<T: Decode + Ord> Decode for BTreeSet<T> {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let elements = Vec::<T>::decode_from(input)?;
+        if !elements.is_sorted_by(|before, after| before < after) {
+            return Err(DecodeError::NotAscending);
+        }
+        Ok(elements.into_iter().collect())
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::{
     codec::{
-        Decode, DecodeError, Encode, Reader, Sink, decode_versioned, encode_versioned, fields,
+        Decode, DecodeError, Encode, Reader, decode_versioned, encode_versioned, fields, tagged,
     },
     locks::mode::Mode,
     types::{
@@ -80,30 +80,10 @@ fields!(Change {
     value
 });
 
-impl Encode for ChangeKind {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        out.push(match self {
-            Self::Present => 1,
-            Self::Acquired => 2,
-            Self::Converted => 3,
-            Self::Proclaimed => 4,
-            Self::Released => 5,
-        });
-    }
-}
-
-impl Decode for ChangeKind {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        match input.byte()? {
-            1 => Ok(Self::Present),
-            2 => Ok(Self::Acquired),
-            3 => Ok(Self::Converted),
-            4 => Ok(Self::Proclaimed),
-            5 => Ok(Self::Released),
-            tag => Err(DecodeError::UnknownTag {
-                what: "kind of change",
-                tag,
-            }),
-        }
-    }
-}
+tagged!(ChangeKind, "kind of change", {
+    1 => Present,
+    2 => Acquired,
+    3 => Converted,
+    4 => Proclaimed,
+    5 => Released,
+});

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds};
+use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds, tagged, within};
 
 /// Most permits of a semaphore, and most parties of a barrier: as many as may wait for one lock.
 pub const MAX_PERMITS: u32 = 65_536;
@@ -76,80 +76,26 @@ impl fmt::Display for Usage {
     }
 }
 
-impl Encode for Mode {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Shared => out.push(1),
-            Self::Exclusive => out.push(2),
-            Self::Permits { count, of } => {
-                out.push(3);
-                count.encode_into(out);
-                of.encode_into(out);
-            }
-            Self::Meet { parties } => {
-                out.push(4);
-                parties.encode_into(out);
-            }
-            Self::Lead => out.push(5),
-        }
-    }
-}
+tagged!(Mode, "mode", {
+    1 => Shared,
+    2 => Exclusive,
+    3 => Permits { count, of: permits_for(count) },
+    4 => Meet { parties: within("number of parties", 1..=MAX_PERMITS) },
+    5 => Lead,
+});
 
-impl Decode for Mode {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        match input.byte()? {
-            1 => Ok(Self::Shared),
-            2 => Ok(Self::Exclusive),
-            3 => {
-                let count = u32::decode_from(input)?;
-                let of = bounded("number of permits", input)?;
-                check_bounds("permits taken", count.into(), 1, of.into())?;
-                Ok(Self::Permits { count, of })
-            }
-            4 => Ok(Self::Meet {
-                parties: bounded("number of parties", input)?,
-            }),
-            5 => Ok(Self::Lead),
-            tag => Err(DecodeError::UnknownTag { what: "mode", tag }),
-        }
-    }
-}
+tagged!(Usage, "usage", {
+    1 => Lock,
+    2 => Semaphore { of: within("number of permits", 1..=MAX_PERMITS) },
+    3 => Barrier { parties: within("number of parties", 1..=MAX_PERMITS) },
+    4 => Election,
+});
 
-impl Encode for Usage {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Lock => out.push(1),
-            Self::Semaphore { of } => {
-                out.push(2);
-                of.encode_into(out);
-            }
-            Self::Barrier { parties } => {
-                out.push(3);
-                parties.encode_into(out);
-            }
-            Self::Election => out.push(4),
-        }
+/// Reads the number of a semaphore's permits, of which `count` are taken.
+fn permits_for(count: u32) -> impl FnOnce(&mut Reader<'_>) -> Result<u32, DecodeError> {
+    move |input| {
+        let of = within("number of permits", 1..=MAX_PERMITS)(input)?;
+        check_bounds("permits taken", count.into(), 1, of.into())?;
+        Ok(of)
     }
-}
-
-impl Decode for Usage {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        match input.byte()? {
-            1 => Ok(Self::Lock),
-            2 => Ok(Self::Semaphore {
-                of: bounded("number of permits", input)?,
-            }),
-            3 => Ok(Self::Barrier {
-                parties: bounded("number of parties", input)?,
-            }),
-            4 => Ok(Self::Election),
-            tag => Err(DecodeError::UnknownTag { what: "usage", tag }),
-        }
-    }
-}
-
-fn bounded(what: &'static str, input: &mut Reader<'_>) -> Result<u32, DecodeError> {
-    let number = u32::decode_from(input)?;
-    check_bounds(what, number.into(), 1, MAX_PERMITS.into())?;
-    Ok(number)
 }

@@ -7,9 +7,7 @@ use super::{
     mode::Mode,
 };
 use crate::{
-    codec::{
-        Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, fields, put, tagged,
-    },
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds, count_within, fields, tagged},
     types::{
         id::{
             FencingToken, LockName, MAX_LOCK_NAME_BYTES, Owner, Party, Revision, SessionId,
@@ -149,69 +147,18 @@ pub struct WaiterView {
     pub since: Timestamp,
 }
 
-impl Encode for LockQuery {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Lock { name } => put(out, 1, &[name]),
-            Self::Locks {
-                prefix,
-                after,
-                limit,
-            } => put(out, 2, &[prefix, after, limit]),
-            Self::Validate {
-                name,
-                token,
-                session,
-            } => put(out, 3, &[name, token, session]),
-            Self::Waits { parties, turn } => put(out, 4, &[parties, turn]),
-            Self::Stand { edges } => put(out, 5, &[edges]),
-            Self::Deadlocks => put(out, 6, &[]),
-            Self::Revision => put(out, 7, &[]),
-            Self::OfSession { session, limit } => put(out, 8, &[session, limit]),
-        }
-    }
-}
+tagged!(LockQuery, "lock query", {
+    1 => Lock { name },
+    2 => Locks { prefix: decode_prefix, after, limit: decode_limit },
+    3 => Validate { name, token, session },
+    4 => Waits { parties: count_within("number of parties", 0..=MAX_ASKED), turn },
+    5 => Stand { edges: count_within("number of edges", 0..=MAX_CYCLE) },
+    6 => Deadlocks,
+    7 => Revision,
+    8 => OfSession { session, limit: decode_limit },
+});
 
-impl Decode for LockQuery {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(match input.byte()? {
-            1 => Self::Lock {
-                name: Decode::decode_from(input)?,
-            },
-            2 => Self::Locks {
-                prefix: prefix(input)?,
-                after: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-            },
-            3 => Self::Validate {
-                name: Decode::decode_from(input)?,
-                token: Decode::decode_from(input)?,
-                session: Decode::decode_from(input)?,
-            },
-            4 => Self::Waits {
-                parties: bounded_list(input, "number of parties", 0, MAX_ASKED)?,
-                turn: Decode::decode_from(input)?,
-            },
-            5 => Self::Stand {
-                edges: bounded_list(input, "number of edges", 0, MAX_CYCLE)?,
-            },
-            6 => Self::Deadlocks,
-            7 => Self::Revision,
-            8 => Self::OfSession {
-                session: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-            },
-            tag => {
-                return Err(DecodeError::UnknownTag {
-                    what: "lock query",
-                    tag,
-                });
-            }
-        })
-    }
-}
-
-fn prefix(input: &mut Reader<'_>) -> Result<String, DecodeError> {
+fn decode_prefix(input: &mut Reader<'_>) -> Result<String, DecodeError> {
     let prefix = input.text()?;
     check_bounds(
         "prefix's length",

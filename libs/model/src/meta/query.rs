@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     cache::id::NamespaceName,
-    codec::{Decode, DecodeError, Encode, Reader, Sink, put},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, put, tagged},
     meta::accounts::Accounts,
     queue::id::{QueueId, QueueName},
     topic::Topic,
@@ -149,74 +149,20 @@ impl ClusterView {
     }
 }
 
-impl Encode for MetaQuery {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Cluster => put(out, 1, &[]),
-            Self::Queue { name } => put(out, 2, &[name]),
-            Self::QueueOfId { queue } => put(out, 3, &[queue]),
-            Self::Queues { after, limit } => put(out, 4, &[after, limit]),
-            Self::UntoldQueues { limit } => put(out, 5, &[limit]),
-            Self::Namespace { name } => put(out, 6, &[name]),
-            Self::Namespaces { after, limit } => put(out, 7, &[after, limit]),
-            Self::UntoldNamespaces { limit } => put(out, 8, &[limit]),
-            Self::LeavingQueue { name } => put(out, 9, &[name]),
-            Self::Accounts { known } => put(out, 10, &[known]),
-            Self::Topic { name } => put(out, 100, &[name]),
-            Self::Topics { after, limit } => put(out, 101, &[after, limit]),
-        }
-    }
-}
-
-impl Decode for MetaQuery {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(match input.byte()? {
-            1 => Self::Cluster,
-            2 => Self::Queue {
-                name: Decode::decode_from(input)?,
-            },
-            3 => Self::QueueOfId {
-                queue: Decode::decode_from(input)?,
-            },
-            4 => Self::Queues {
-                after: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-            },
-            5 => Self::UntoldQueues {
-                limit: decode_limit(input)?,
-            },
-            6 => Self::Namespace {
-                name: Decode::decode_from(input)?,
-            },
-            7 => Self::Namespaces {
-                after: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-            },
-            8 => Self::UntoldNamespaces {
-                limit: decode_limit(input)?,
-            },
-            9 => Self::LeavingQueue {
-                name: Decode::decode_from(input)?,
-            },
-            10 => Self::Accounts {
-                known: Decode::decode_from(input)?,
-            },
-            100 => Self::Topic {
-                name: Decode::decode_from(input)?,
-            },
-            101 => Self::Topics {
-                after: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-            },
-            tag => {
-                return Err(DecodeError::UnknownTag {
-                    what: "meta query",
-                    tag,
-                });
-            }
-        })
-    }
-}
+tagged!(MetaQuery, "meta query", {
+    1 => Cluster,
+    2 => Queue { name },
+    3 => QueueOfId { queue },
+    4 => Queues { after, limit: decode_limit },
+    5 => UntoldQueues { limit: decode_limit },
+    6 => Namespace { name },
+    7 => Namespaces { after, limit: decode_limit },
+    8 => UntoldNamespaces { limit: decode_limit },
+    9 => LeavingQueue { name },
+    10 => Accounts { known },
+    100 => Topic { name },
+    101 => Topics { after, limit: decode_limit },
+});
 
 impl Encode for MetaAnswer {
     fn encode_into(&self, out: &mut dyn Sink) {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use crate::types::ring::{MAX_SHARDS, MIN_SHARDS};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, tagged},
     types::id::{NodeId, ShardId},
 };
 
@@ -192,25 +192,7 @@ fn check_length(what: &'static str, text: &str, min: usize, max: usize) -> Resul
     check_bounds(what, text.len() as u64, min as u64, max as u64)
 }
 
-impl Encode for Settings {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.shards.encode_into(out);
-        self.replication_factor.encode_into(out);
-        self.ring_version.encode_into(out);
-    }
-}
-
-impl Decode for Settings {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let settings = Self {
-            shards: Decode::decode_from(input)?,
-            replication_factor: Decode::decode_from(input)?,
-            ring_version: Decode::decode_from(input)?,
-        };
-        settings.check()?;
-        Ok(settings)
-    }
-}
+fields!(Settings { shards, replication_factor, ring_version } check Self::check);
 
 impl NodeRecord {
     /// The encoding of all but the id.
@@ -256,46 +238,10 @@ impl Decode for NodeRecord {
     }
 }
 
-impl Encode for Lifecycle {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        out.push(match self {
-            Self::Active => 1,
-            Self::Draining => 2,
-            Self::Lost => 3,
-        });
-    }
-}
+tagged!(Lifecycle, "lifecycle", {
+    1 => Active,
+    2 => Draining,
+    3 => Lost,
+});
 
-impl Decode for Lifecycle {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        match input.byte()? {
-            1 => Ok(Self::Active),
-            2 => Ok(Self::Draining),
-            3 => Ok(Self::Lost),
-            tag => Err(DecodeError::UnknownTag {
-                what: "lifecycle",
-                tag,
-            }),
-        }
-    }
-}
-
-impl Encode for Placement {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.revision.encode_into(out);
-        self.shards.encode_into(out);
-        self.learners.encode_into(out);
-    }
-}
-
-impl Decode for Placement {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let placement = Self {
-            revision: Decode::decode_from(input)?,
-            shards: Decode::decode_from(input)?,
-            learners: Decode::decode_from(input)?,
-        };
-        placement.check()?;
-        Ok(placement)
-    }
-}
+fields!(Placement { revision, shards, learners } check Self::check);

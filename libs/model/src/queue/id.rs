@@ -8,7 +8,7 @@ use std::{cmp::Ordering, fmt, sync::Arc};
 pub use crate::types::name::Name as QueueName;
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put_text},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put_text, within},
     types::{
         number::number,
         ring::{Kind, hash},
@@ -248,19 +248,7 @@ impl MessagePriority {
     }
 }
 
-impl Encode for MessagePriority {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        out.push(self.0);
-    }
-}
-
-impl Decode for MessagePriority {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let priority = input.byte()?;
-        check_bounds("priority", priority.into(), 0, MAX_PRIORITY.into())?;
-        Ok(Self(priority))
-    }
-}
+fields!(MessagePriority(priority: within("priority", 0..=MAX_PRIORITY)));
 
 /// A priority's place: 0 goes first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -271,16 +259,4 @@ impl Rank {
     pub(crate) const LAST: Self = Self(MAX_PRIORITY);
 }
 
-impl Encode for Rank {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        out.push(self.0);
-    }
-}
-
-impl Decode for Rank {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let rank = input.byte()?;
-        check_bounds("rank of a priority", rank.into(), 0, MAX_PRIORITY.into())?;
-        Ok(Self(rank))
-    }
-}
+fields!(Rank(rank: within("rank of a priority", 0..=MAX_PRIORITY)));

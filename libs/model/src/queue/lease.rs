@@ -5,7 +5,7 @@
 
 use super::id::{ConsumerEpoch, ConsumerId, DeliveryNumber, OfferNumber};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, fields},
+    codec::{Decode, DecodeError, Encode, Reader, fields},
     types::id::{Millis, ShardTime},
 };
 
@@ -43,23 +43,4 @@ pub(crate) struct Consumer {
     pub(crate) in_flight: u32,
 }
 
-impl Encode for Consumer {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.id.encode_into(out);
-        self.next.encode_into(out);
-        self.last_offer.encode_into(out);
-        self.until.encode_into(out);
-    }
-}
-
-impl Decode for Consumer {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            id: Decode::decode_from(input)?,
-            next: Decode::decode_from(input)?,
-            last_offer: Decode::decode_from(input)?,
-            until: Decode::decode_from(input)?,
-            in_flight: 0,
-        })
-    }
-}
+fields!(Consumer { id, next, last_offer, until; in_flight: 0 });

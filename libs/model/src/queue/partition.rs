@@ -11,7 +11,7 @@ use super::{
     row::State,
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields},
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields},
     collections::sequence_set::SequenceSet,
     types::number::LAST_COUNT,
 };
@@ -146,58 +146,15 @@ impl Counts {
     }
 }
 
-impl Encode for Partition {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        let Self {
-            last_sequence,
-            last_consumer,
-            last_producer,
-            last_move,
-            ready,
-            bodies,
-            rounds,
-            served,
-            totals,
-            counts: _,
-        } = self;
-        last_sequence.encode_into(out);
-        last_consumer.encode_into(out);
-        last_producer.encode_into(out);
-        last_move.encode_into(out);
-        ready.encode_into(out);
-        bodies.encode_into(out);
-        rounds.encode_into(out);
-        served.encode_into(out);
-        totals.encode_into(out);
-    }
-}
+fields!(Partition {
+    last_sequence, last_consumer, last_producer, last_move, ready, bodies, rounds, served, totals;
+    counts: Counts::default()
+} check check_counters);
 
-impl Decode for Partition {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let partition = Self {
-            last_sequence: Decode::decode_from(input)?,
-            last_consumer: Decode::decode_from(input)?,
-            last_producer: Decode::decode_from(input)?,
-            last_move: Decode::decode_from(input)?,
-            ready: Decode::decode_from(input)?,
-            bodies: Decode::decode_from(input)?,
-            rounds: Decode::decode_from(input)?,
-            served: Decode::decode_from(input)?,
-            totals: Decode::decode_from(input)?,
-            counts: Counts::default(),
-        };
-        let Self {
-            last_sequence,
-            last_consumer,
-            last_producer,
-            last_move,
-            ..
-        } = partition;
-        check_bounds("last sequence", last_sequence.0, 0, LAST_COUNT)?;
-        check_bounds("last consumer", last_consumer.0, 0, LAST_COUNT)?;
-        check_bounds("last producer", last_producer.0, 0, LAST_COUNT)?;
-        check_bounds("last move", last_move.0, 0, LAST_COUNT)?;
-        check_bounds("a total", partition.totals.highest(), 0, LAST_COUNT)?;
-        Ok(partition)
-    }
+fn check_counters(partition: &Partition) -> Result<(), DecodeError> {
+    check_bounds("last sequence", partition.last_sequence.0, 0, LAST_COUNT)?;
+    check_bounds("last consumer", partition.last_consumer.0, 0, LAST_COUNT)?;
+    check_bounds("last producer", partition.last_producer.0, 0, LAST_COUNT)?;
+    check_bounds("last move", partition.last_move.0, 0, LAST_COUNT)?;
+    check_bounds("a total", partition.totals.highest(), 0, LAST_COUNT)
 }

@@ -15,27 +15,20 @@ use super::{
     window::Numberer,
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, sections},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, fields, sections},
     types::{id::ShardTime, number::LAST_COUNT},
 };
 
 /// The tag of the sequences of remembered ids in a snapshot.
 const ID_SEQUENCES_SECTION: u8 = 20;
 
-impl Encode for Known {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.revision.encode_into(out);
-        self.definition.encode_into(out);
-    }
-}
+fields!(Known {
+    revision,
+    definition: decode_shared
+});
 
-impl Decode for Known {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            revision: Decode::decode_from(input)?,
-            definition: Arc::new(Decode::decode_from(input)?),
-        })
-    }
+fn decode_shared<T: Decode>(input: &mut Reader<'_>) -> Result<Arc<T>, DecodeError> {
+    T::decode_from(input).map(Arc::new)
 }
 
 impl Encode for Queues {

@@ -9,7 +9,7 @@
 
 use super::id::{PartitionId, ProducerEpoch, ProducerId, Sequence};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields, tagged},
     collections::sequence_set::SequenceSet,
     types::id::{Millis, ShardTime},
 };
@@ -91,35 +91,17 @@ impl Window {
     }
 }
 
-impl Encode for Window {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.id.encode_into(out);
-        self.until.encode_into(out);
-        self.floor.encode_into(out);
-        self.stored.encode_into(out);
-    }
-}
+fields!(Window { id, until, floor, stored } check check_stored);
 
-impl Decode for Window {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let window = Self {
-            id: Decode::decode_from(input)?,
-            until: Decode::decode_from(input)?,
-            floor: Decode::decode_from(input)?,
-            stored: Decode::decode_from(input)?,
-        };
-        check_bounds("numbers of a producer", window.stored.len(), 0, MAX_WINDOW)?;
-        if window
-            .stored
-            .first()
-            .is_some_and(|first| first < window.floor)
-        {
-            return Err(DecodeError::Inconsistent {
-                what: "a producer's number that is remembered and forgotten",
-            });
-        }
-        Ok(window)
+fn check_stored(window: &Window) -> Result<(), DecodeError> {
+    let Window { floor, stored, .. } = window;
+    check_bounds("numbers of a producer", stored.len(), 0, MAX_WINDOW)?;
+    if stored.first().is_some_and(|first| first < *floor) {
+        return Err(DecodeError::Inconsistent {
+            what: "a producer's number that is remembered and forgotten",
+        });
     }
+    Ok(())
 }
 
 tagged!(Numberer, "numberer", {
@@ -135,17 +117,4 @@ pub(crate) struct RememberedId {
     pub(crate) sequence: Option<Sequence>,
 }
 
-impl Encode for RememberedId {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.until.encode_into(out);
-    }
-}
-
-impl Decode for RememberedId {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            until: Decode::decode_from(input)?,
-            sequence: None,
-        })
-    }
-}
+fields!(RememberedId { until; sequence: None });

@@ -1,6 +1,6 @@
 //! Why a session ended.
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, Sink};
+use crate::codec::{Decode, DecodeError, Encode, Reader, tagged};
 
 /// Why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -11,24 +11,7 @@ pub enum EndReason {
     Expired,
 }
 
-impl Encode for EndReason {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        out.push(match self {
-            Self::Closed => 1,
-            Self::Expired => 2,
-        });
-    }
-}
-
-impl Decode for EndReason {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        match input.byte()? {
-            1 => Ok(Self::Closed),
-            2 => Ok(Self::Expired),
-            tag => Err(DecodeError::UnknownTag {
-                what: "end reason",
-                tag,
-            }),
-        }
-    }
-}
+tagged!(EndReason, "end reason", {
+    1 => Closed,
+    2 => Expired,
+});

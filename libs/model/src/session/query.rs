@@ -4,7 +4,7 @@
 
 use super::Labels;
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, fields, put, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
     types::{
         id::{Millis, Priority, SessionEpoch, SessionId, ShardId, Timestamp},
         page::{Page, decode_limit},
@@ -61,34 +61,10 @@ pub struct SessionView {
     pub ending: bool,
 }
 
-impl Encode for SessionQuery {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Sessions { after, limit } => put(out, 1, &[after, limit]),
-            Self::Touched { sessions } => put(out, 2, &[sessions]),
-        }
-    }
-}
-
-impl Decode for SessionQuery {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(match input.byte()? {
-            1 => Self::Sessions {
-                after: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-            },
-            2 => Self::Touched {
-                sessions: bounded_list(input, "number of sessions", 0, MAX_SESSIONS_ASKED)?,
-            },
-            tag => {
-                return Err(DecodeError::UnknownTag {
-                    what: "session query",
-                    tag,
-                });
-            }
-        })
-    }
-}
+tagged!(SessionQuery, "session query", {
+    1 => Sessions { after, limit: decode_limit },
+    2 => Touched { sessions: count_within("number of sessions", 0..=MAX_SESSIONS_ASKED) },
+});
 
 tagged!(SessionAnswer, "session answer", {
     1 => Sessions(inner),

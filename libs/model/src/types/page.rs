@@ -4,7 +4,7 @@
 //! [`MAX_PAGE_BYTES`] bytes; and what follows the last row of a page that is not the last is on the
 //! next one, also where pages of several shards are merged.
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds};
+use crate::codec::{Decode, DecodeError, Encode, Reader, check_bounds, fields};
 
 /// Most rows in one answer: bounds the work for one.
 pub const MAX_PAGE: u32 = 1_000;
@@ -88,21 +88,7 @@ fn weight(row: &impl Encode) -> usize {
     bytes.len()
 }
 
-impl<T: Encode> Encode for Page<T> {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.rows.encode_into(out);
-        self.more.encode_into(out);
-    }
-}
-
-impl<T: Decode> Decode for Page<T> {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            rows: Decode::decode_from(input)?,
-            more: Decode::decode_from(input)?,
-        })
-    }
-}
+fields!(Page<T> { rows, more });
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,7 @@
 use super::{command::MAX_TTL, redis::Redis};
 use crate::{
     cache::id::MAX_VALUE_BYTES,
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, tagged, within},
     types::{cluster_version::ClusterVersion, id::Millis},
 };
 
@@ -103,33 +103,11 @@ impl Definition {
     }
 }
 
-impl Encode for WritePolicy {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Back => out.push(1),
-            Self::BackLocal(delay) => put(out, 2, &[delay]),
-            Self::Through => out.push(3),
-        }
-    }
-}
-
-impl Decode for WritePolicy {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        match input.byte()? {
-            1 => Ok(Self::Back),
-            2 => {
-                let delay = Millis::decode_from(input)?;
-                check_bounds("write-back delay in ms", delay.0, 1, MAX_WRITE_BACK_DELAY.0)?;
-                Ok(Self::BackLocal(delay))
-            }
-            3 => Ok(Self::Through),
-            tag => {
-                let what = "write policy";
-                Err(DecodeError::UnknownTag { what, tag })
-            }
-        }
-    }
-}
+tagged!(WritePolicy, "write policy", {
+    1 => Back,
+    2 => BackLocal(delay: within("write-back delay in ms", Millis(1)..=MAX_WRITE_BACK_DELAY)),
+    3 => Through,
+});
 
 impl Encode for Definition {
     fn encode_into(&self, out: &mut dyn Sink) {

@@ -4,7 +4,9 @@
 
 use std::fmt;
 
-use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put, put_text};
+use crate::codec::{
+    Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, put, put_text,
+};
 
 /// Longest URL, password, prefix, identity or list of authorities in bytes: some certificates.
 pub const MAX_REDIS_TEXT: usize = 16 << 10;
@@ -152,17 +154,7 @@ impl Decode for Text {
     }
 }
 
-impl Encode for Password {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.0.encode_into(out);
-    }
-}
-
-impl Decode for Password {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Decode::decode_from(input).map(Self)
-    }
-}
+fields!(Password(text));
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@
 
 use super::{Due, Eviction, Known, Memory, define::AT_ONCE};
 use crate::{
-    cache::id::{AgentId, Version},
+    cache::id::Version,
     codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields},
     types::number::LAST_COUNT,
 };
@@ -32,7 +32,6 @@ impl Encode for Memory {
         namespaces.encode_into(out);
         gone.encode_into(out);
         rows.encode_into(out);
-        let agents: Vec<AgentId> = agents.iter().copied().collect();
         agents.encode_into(out);
         floor.encode_into(out);
         terms_before.encode_into(out);
@@ -43,20 +42,11 @@ impl Encode for Memory {
 
 impl Decode for Memory {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (namespaces, gone, rows) = (
-            Decode::decode_from(input)?,
-            Decode::decode_from(input)?,
-            Decode::decode_from(input)?,
-        );
-        let agents: Vec<AgentId> = Decode::decode_from(input)?;
-        if !agents.is_sorted_by(|one, next| one < next) {
-            return Err(DecodeError::NotAscending);
-        }
         let mut memory = Self {
-            namespaces,
-            gone,
-            rows,
-            agents: agents.into_iter().collect(),
+            namespaces: Decode::decode_from(input)?,
+            gone: Decode::decode_from(input)?,
+            rows: Decode::decode_from(input)?,
+            agents: Decode::decode_from(input)?,
             floor: Decode::decode_from(input)?,
             terms_before: Decode::decode_from(input)?,
             unsaved: Decode::decode_from(input)?,

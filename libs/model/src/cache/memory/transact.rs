@@ -15,7 +15,7 @@ use crate::{
         content::Answers,
         id::{CacheKey, Kind, Version},
     },
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_count, fields},
+    codec::{Decode, DecodeError, Encode, Reader, count_within, fields},
     types::{
         body::{Body, BodyRef},
         id::ShardTime,
@@ -146,15 +146,4 @@ fields!(KeyWrite {
     expires
 });
 
-impl Encode for Transaction {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.0.encode_into(out);
-    }
-}
-
-impl Decode for Transaction {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        check_count("number of keys", input, 0, MAX_KEYS)?;
-        Decode::decode_from(input).map(Self)
-    }
-}
+fields!(Transaction(steps: count_within("number of keys", 0..=MAX_KEYS)));

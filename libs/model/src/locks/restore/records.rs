@@ -4,7 +4,7 @@
 //! derived state (what waiting acquisitions have taken) is not written.
 
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, fields, tagged},
     locks::{
         command::LockSpec,
         lock::{Arrival, Hold, MAX_HOLDS},
@@ -22,51 +22,21 @@ fields!(WaitingRequest {
     goal
 });
 
-impl Encode for Goal {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Acquire {
-                acquisition,
-                arrival,
-            } => {
-                out.push(1);
-                acquisition.owner.encode_into(out);
-                acquisition.locks.encode_into(out);
-                acquisition.value.encode_into(out);
-                (acquisition.taken as u64).encode_into(out);
-                arrival.0.encode_into(out);
-            }
-            Self::Upgrade { name, token } => {
-                out.push(2);
-                name.encode_into(out);
-                token.encode_into(out);
-            }
-        }
-    }
+tagged!(Goal, "goal of a wait", {
+    1 => Acquire { acquisition: decode_acquisition => encode_acquisition, arrival },
+    2 => Upgrade { name, token },
+});
+
+fields!(Arrival(place));
+
+fn encode_acquisition(acquisition: &Acquisition, out: &mut dyn Sink) {
+    acquisition.owner.encode_into(out);
+    acquisition.locks.encode_into(out);
+    acquisition.value.encode_into(out);
+    acquisition.taken.encode_into(out);
 }
 
-impl Decode for Goal {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(match input.byte()? {
-            1 => Self::Acquire {
-                acquisition: acquisition(input)?,
-                arrival: Decode::decode_from(input).map(Arrival)?,
-            },
-            2 => Self::Upgrade {
-                name: Decode::decode_from(input)?,
-                token: Decode::decode_from(input)?,
-            },
-            tag => {
-                return Err(DecodeError::UnknownTag {
-                    what: "goal of a wait",
-                    tag,
-                });
-            }
-        })
-    }
-}
-
-fn acquisition(input: &mut Reader<'_>) -> Result<Acquisition, DecodeError> {
+fn decode_acquisition(input: &mut Reader<'_>) -> Result<Acquisition, DecodeError> {
     let owner = Owner::decode_from(input)?;
     let locks: Vec<LockSpec> = Decode::decode_from(input)?;
     let value = Decode::decode_from(input)?;
@@ -86,49 +56,10 @@ fn acquisition(input: &mut Reader<'_>) -> Result<Acquisition, DecodeError> {
     Ok(acquisition)
 }
 
-impl Encode for Hold {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        let Self {
-            session,
-            owner,
-            since,
-            granted,
-            pending: _,
-            permits,
-            value,
-        } = self;
-        session.encode_into(out);
-        owner.encode_into(out);
-        since.encode_into(out);
-        granted.encode_into(out);
-        permits.encode_into(out);
-        value.encode_into(out);
-    }
-}
+fields!(Hold { session, owner, since, granted, permits, value; pending: 0 } check check_hold);
 
-impl Decode for Hold {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let hold = Self {
-            session: Decode::decode_from(input)?,
-            owner: Decode::decode_from(input)?,
-            since: Decode::decode_from(input)?,
-            granted: Decode::decode_from(input)?,
-            pending: 0,
-            permits: Decode::decode_from(input)?,
-            value: Decode::decode_from(input)?,
-        };
-        check_bounds(
-            "number of permits",
-            hold.permits.into(),
-            1,
-            MAX_PERMITS.into(),
-        )?;
-        check_bounds(
-            "number of holds",
-            u64::from(hold.granted),
-            0,
-            u64::from(MAX_HOLDS),
-        )?;
-        Ok(hold)
-    }
+fn check_hold(hold: &Hold) -> Result<(), DecodeError> {
+    let (permits, holds) = (hold.permits.into(), hold.granted.into());
+    check_bounds("number of permits", permits, 1, MAX_PERMITS.into())?;
+    check_bounds("number of holds", holds, 0, MAX_HOLDS.into())
 }

@@ -4,78 +4,18 @@ use super::{
     ConsumerView, MessageState, MessageView, PartitionView, QueueAnswer, QueueQuery, QueueView,
 };
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, fields, put, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
     types::page::decode_limit,
 };
 
-impl Encode for QueueQuery {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Describe { queue } => put(out, 1, &[queue]),
-            Self::List { after, limit } => put(out, 2, &[after, limit]),
-            Self::Peek {
-                partition,
-                after,
-                limit,
-            } => put(out, 3, &[partition, after, limit]),
-            Self::Holds {
-                partition,
-                consumer,
-                number,
-            } => put(out, 4, &[partition, consumer, number]),
-            Self::Consumers {
-                partition,
-                after,
-                limit,
-            } => put(out, 5, &[partition, after, limit]),
-            Self::Inspect {
-                partition,
-                after,
-                limit,
-                dead_only,
-            } => put(out, 45, &[partition, after, limit, dead_only]),
-        }
-    }
-}
-
-impl Decode for QueueQuery {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(match input.byte()? {
-            1 => Self::Describe {
-                queue: Decode::decode_from(input)?,
-            },
-            2 => Self::List {
-                after: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-            },
-            3 => Self::Peek {
-                partition: Decode::decode_from(input)?,
-                after: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-            },
-            4 => Self::Holds {
-                partition: Decode::decode_from(input)?,
-                consumer: Decode::decode_from(input)?,
-                number: Decode::decode_from(input)?,
-            },
-            5 => Self::Consumers {
-                partition: Decode::decode_from(input)?,
-                after: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-            },
-            45 => Self::Inspect {
-                partition: Decode::decode_from(input)?,
-                after: Decode::decode_from(input)?,
-                limit: decode_limit(input)?,
-                dead_only: Decode::decode_from(input)?,
-            },
-            tag => {
-                let what = "queue query";
-                return Err(DecodeError::UnknownTag { what, tag });
-            }
-        })
-    }
-}
+tagged!(QueueQuery, "queue query", {
+    1 => Describe { queue },
+    2 => List { after, limit: decode_limit },
+    3 => Peek { partition, after, limit: decode_limit },
+    4 => Holds { partition, consumer, number },
+    5 => Consumers { partition, after, limit: decode_limit },
+    45 => Inspect { partition, after, limit: decode_limit, dead_only },
+});
 
 tagged!(QueueAnswer, "queue answer", {
     1 => Queue(queue),

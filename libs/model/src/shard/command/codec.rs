@@ -5,7 +5,7 @@
 
 use super::{Batch, Command, MAX_COMMANDS_PER_BATCH};
 use crate::codec::{
-    Decode, DecodeError, Encode, Reader, Sink, bounded_list, decode_versioned, encode_versioned,
+    Decode, DecodeError, Encode, Reader, count_within, decode_versioned, encode_versioned, fields,
     tagged,
 };
 
@@ -41,22 +41,11 @@ impl Command {
     }
 }
 
-impl Encode for Batch {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.at.encode_into(out);
-        self.wall.encode_into(out);
-        self.commands.encode_into(out);
-    }
-}
-
-impl Decode for Batch {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let at = Decode::decode_from(input)?;
-        let wall = Decode::decode_from(input)?;
-        let commands = bounded_list(input, "number of commands", 0, MAX_COMMANDS_PER_BATCH)?;
-        Ok(Self { at, wall, commands })
-    }
-}
+fields!(Batch {
+    at,
+    wall,
+    commands: count_within("number of commands", 0..=MAX_COMMANDS_PER_BATCH)
+});
 
 tagged!(Command, "command", {
     1 => Session(command),

@@ -6,22 +6,10 @@ use super::{
     ClusterId, FencingToken, LockName, LogIndex, Millis, NodeId, Owner, Party, Priority, Revision,
     Serial, SessionEpoch, SessionId, ShardId, ShardTime, Timestamp, TouchNumber, WaitEpoch,
 };
-use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, put_text};
+use crate::codec::{Bounded, Decode, DecodeError, Encode, Reader, Sink, fields, put_text};
 
 macro_rules! as_inner {
-    ($($name:ident),*) => {$(
-        impl Encode for $name {
-            fn encode_into(&self, out: &mut dyn Sink) {
-                self.0.encode_into(out);
-            }
-        }
-
-        impl Decode for $name {
-            fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-                Decode::decode_from(input).map(Self)
-            }
-        }
-    )*};
+    ($($name:ident),*) => {$(fields!($name(inner));)*};
 }
 as_inner!(
     NodeId,
@@ -39,21 +27,19 @@ as_inner!(
     Revision
 );
 
-impl Encode for Party {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        self.session.encode_into(out);
-        self.owner.encode_into(out);
+impl Bounded for Millis {
+    fn number(self) -> u64 {
+        self.0
     }
 }
 
-impl Decode for Party {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            session: Decode::decode_from(input)?,
-            owner: Decode::decode_from(input)?,
-        })
+impl Bounded for FencingToken {
+    fn number(self) -> u64 {
+        self.0
     }
 }
+
+fields!(Party { session, owner });
 
 impl Encode for SessionId {
     fn encode_into(&self, out: &mut dyn Sink) {

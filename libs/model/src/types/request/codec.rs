@@ -4,7 +4,10 @@
 
 use super::{AckedRanges, MAX_RANGES_PER_REQUEST, MAX_WAIT, RequestId, SerialRange, Wait};
 use crate::{
-    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, fields},
+    codec::{
+        Decode, DecodeError, Encode, Reader, Sink, bounded_list, check_bounds, fields, tagged,
+        within,
+    },
     types::id::{Millis, Serial},
 };
 
@@ -38,30 +41,8 @@ impl Decode for RequestId {
 
 fields!(SerialRange { from, below });
 
-impl Encode for Wait {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Try => out.push(1),
-            Self::AtMost(span) => {
-                out.push(2);
-                span.encode_into(out);
-            }
-            Self::Forever => out.push(3),
-        }
-    }
-}
-
-impl Decode for Wait {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        match input.byte()? {
-            1 => Ok(Self::Try),
-            2 => {
-                let span = Millis::decode_from(input)?;
-                check_bounds("wait in ms", span.0, 1, MAX_WAIT.0)?;
-                Ok(Self::AtMost(span))
-            }
-            3 => Ok(Self::Forever),
-            tag => Err(DecodeError::UnknownTag { what: "wait", tag }),
-        }
-    }
-}
+tagged!(Wait, "wait", {
+    1 => Try,
+    2 => AtMost(span: within("wait in ms", Millis(1)..=MAX_WAIT)),
+    3 => Forever,
+});

@@ -11,63 +11,17 @@ use crate::{
             row::{put_body, take_body},
         },
     },
-    codec::{Decode, DecodeError, Encode, Reader, Sink, bounded_list, fields, put, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, count_within, fields, tagged},
 };
 
-impl Encode for CacheQuery {
-    fn encode_into(&self, out: &mut dyn Sink) {
-        match self {
-            Self::Describe { namespace } => put(out, 1, &[namespace]),
-            Self::List { after, limit } => put(out, 2, &[after, limit]),
-            Self::Get { key } => put(out, 3, &[key]),
-            Self::Scan {
-                namespace,
-                prefix,
-                after,
-                limit,
-            } => put(out, 4, &[namespace, prefix, after, limit]),
-            Self::Agents => out.push(5),
-            Self::Changes {
-                namespace,
-                prefix,
-                after,
-            } => put(out, 6, &[namespace, prefix, after]),
-        }
-    }
-}
-
-impl Decode for CacheQuery {
-    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(match input.byte()? {
-            1 => Self::Describe {
-                namespace: Decode::decode_from(input)?,
-            },
-            2 => Self::List {
-                after: Decode::decode_from(input)?,
-                limit: Decode::decode_from(input)?,
-            },
-            3 => Self::Get {
-                key: Decode::decode_from(input)?,
-            },
-            4 => Self::Scan {
-                namespace: Decode::decode_from(input)?,
-                prefix: bounded_list(input, "prefix's length", 0, MAX_KEY_BYTES)?,
-                after: Decode::decode_from(input)?,
-                limit: Decode::decode_from(input)?,
-            },
-            5 => Self::Agents,
-            6 => Self::Changes {
-                namespace: Decode::decode_from(input)?,
-                prefix: bounded_list(input, "prefix's length", 0, MAX_KEY_BYTES)?,
-                after: Decode::decode_from(input)?,
-            },
-            tag => {
-                let what = "cache query";
-                return Err(DecodeError::UnknownTag { what, tag });
-            }
-        })
-    }
-}
+tagged!(CacheQuery, "cache query", {
+    1 => Describe { namespace },
+    2 => List { after, limit },
+    3 => Get { key },
+    4 => Scan { namespace, prefix: count_within("prefix's length", 0..=MAX_KEY_BYTES), after, limit },
+    5 => Agents,
+    6 => Changes { namespace, prefix: count_within("prefix's length", 0..=MAX_KEY_BYTES), after },
+});
 
 tagged!(CacheAnswer, "cache answer", {
     1 => Namespace(view),
