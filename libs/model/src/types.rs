@@ -7,6 +7,7 @@ pub mod id;
 pub mod name;
 pub(crate) mod number;
 pub mod page;
+pub(crate) mod properties;
 pub mod request;
 pub mod ring;
 pub mod rule;

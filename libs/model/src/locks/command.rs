@@ -8,6 +8,7 @@ mod codec;
 use super::{deadlock::Edge, mode::Mode, reply::Refusal};
 use crate::types::{
     id::{FencingToken, LockName, Owner, Serial, SessionId, WaitEpoch},
+    properties::{V2, properties},
     request::{RequestId, Wait},
     value::Value,
 };
@@ -138,83 +139,37 @@ pub struct LockSpec {
     pub mode: Mode,
 }
 
-impl LockCommand {
-    /// True if the state may grow: see [`crate::Command::grows`].
-    #[must_use]
-    pub const fn grows(&self) -> bool {
-        match self {
-            Self::Acquire { .. } | Self::Proclaim { .. } => true,
-            Self::AbortWait { .. }
-            | Self::CancelWait { .. }
-            | Self::Release { .. }
-            | Self::UndoAcquire { .. }
-            | Self::Upgrade { .. }
-            | Self::Downgrade { .. }
-            | Self::RaiseTokens { .. } => false,
-        }
-    }
+properties!(LockCommand, {
+    // command                               since grows  repeatable waits weight
+    Acquire { request, owner, locks, wait, value } =>
+        V2, true, is_recorded(request), waiter(request, *wait), acquisition_weight(owner, locks, value);
+    Proclaim { request, name, value, .. } =>
+        V2, true, is_recorded(request), None, name.as_str().len() + value.as_bytes().len();
+    Release { request, name, .. }         => V2,   false, is_recorded(request), None, name.as_str().len();
+    Upgrade { request, name, wait, .. } =>
+        V2, false, is_recorded(request), waiter(request, *wait), name.as_str().len();
+    Downgrade { request, name, .. }       => V2,   false, is_recorded(request), None, name.as_str().len();
+    CancelWait { .. }                     => V2,   false, true,      None, 0;
+    AbortWait { cycle, .. } =>
+        V2, false, true, None, cycle.iter().map(|edge| edge.wait.name.as_str().len() + 64).sum();
+    UndoAcquire { grants, .. } =>
+        V2, false, true, None, grants.iter().map(|grant| grant.name.as_str().len() + 8).sum();
+    RaiseTokens { .. }                    => V2,   false, true,      None, 0;
+});
 
-    /// True if it is safe to repeat.
-    #[must_use]
-    pub const fn repeatable(&self) -> bool {
-        match self {
-            Self::Acquire { request, .. }
-            | Self::Release { request, .. }
-            | Self::Upgrade { request, .. }
-            | Self::Proclaim { request, .. }
-            | Self::Downgrade { request, .. } => !request.serial.is_ephemeral(),
-            Self::CancelWait { .. }
-            | Self::AbortWait { .. }
-            | Self::UndoAcquire { .. }
-            | Self::RaiseTokens { .. } => true,
-        }
-    }
+/// True if the shard keeps the request's answer for a repetition.
+const fn is_recorded(request: &RequestId) -> bool {
+    !request.serial.is_ephemeral()
+}
 
-    /// The request that may have to wait because of it.
-    #[must_use]
-    pub const fn waits(&self) -> Option<(SessionId, Serial)> {
-        match self {
-            Self::Acquire { request, wait, .. } | Self::Upgrade { request, wait, .. } => match wait
-            {
-                Wait::Try => None,
-                Wait::AtMost(_) | Wait::Forever => Some((request.session, request.serial)),
-            },
-            Self::CancelWait { .. }
-            | Self::AbortWait { .. }
-            | Self::Release { .. }
-            | Self::UndoAcquire { .. }
-            | Self::Downgrade { .. }
-            | Self::Proclaim { .. }
-            | Self::RaiseTokens { .. } => None,
-        }
+const fn waiter(request: &RequestId, wait: Wait) -> Option<(SessionId, Serial)> {
+    match wait {
+        Wait::Try => None,
+        Wait::AtMost(_) | Wait::Forever => Some((request.session, request.serial)),
     }
+}
 
-    /// The approximate encoded size of its parts of variable length, in bytes.
-    #[must_use]
-    pub fn weight(&self) -> usize {
-        match self {
-            Self::Acquire {
-                owner,
-                locks,
-                value,
-                ..
-            } => {
-                let names = locks.iter().map(|lock| lock.name.as_str().len() + 8);
-                owner.as_str().len() + names.sum::<usize>() + value.as_bytes().len()
-            }
-            Self::Proclaim { name, value, .. } => name.as_str().len() + value.as_bytes().len(),
-            Self::AbortWait { cycle, .. } => cycle
-                .iter()
-                .map(|edge| edge.wait.name.as_str().len() + 64)
-                .sum(),
-            Self::UndoAcquire { grants, .. } => grants
-                .iter()
-                .map(|grant| grant.name.as_str().len() + 8)
-                .sum(),
-            Self::Release { name, .. }
-            | Self::Upgrade { name, .. }
-            | Self::Downgrade { name, .. } => name.as_str().len(),
-            Self::CancelWait { .. } | Self::RaiseTokens { .. } => 0,
-        }
-    }
+fn acquisition_weight(owner: &Owner, locks: &[LockSpec], value: &Value) -> usize {
+    let names = locks.iter().map(|lock| lock.name.as_str().len() + 8);
+    owner.as_str().len() + names.sum::<usize>() + value.as_bytes().len()
 }

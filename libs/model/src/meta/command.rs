@@ -18,7 +18,8 @@ use crate::{
     topic::TopicChange,
     types::{
         cluster_version::ClusterVersion,
-        id::{ClusterId, NodeId, Serial, SessionId, ShardId},
+        id::{ClusterId, NodeId, ShardId},
+        properties::{V2, V3, properties},
     },
 };
 
@@ -164,124 +165,24 @@ pub enum MetaCommand {
     },
 }
 
-impl MetaCommand {
-    /// True if the state may grow: see [`crate::Command::grows`].
-    #[must_use]
-    pub const fn grows(&self) -> bool {
-        match self {
-            Self::Found { .. }
-            | Self::RaiseVersion { .. }
-            | Self::DescribeNode { .. }
-            | Self::JoinNode { .. }
-            | Self::SetLifecycle { .. }
-            | Self::RemoveNode { .. }
-            | Self::SetReplicas { .. }
-            | Self::Accounts(_)
-            | Self::DeleteQueue { .. }
-            | Self::CloseQueue { .. }
-            | Self::ConcludeQueue { .. }
-            | Self::QueueTold { .. }
-            | Self::DeleteNamespace { .. }
-            | Self::NamespaceTold { .. } => false,
-            Self::Topics(change) => change.grows(),
-            Self::DefineQueue { .. } | Self::DefineNamespace { .. } => true,
-        }
-    }
-
-    /// See [`crate::Command::min_cluster_version`].
-    #[must_use]
-    pub const fn min_cluster_version(&self) -> ClusterVersion {
-        match self {
-            Self::Found { version, .. } => *version,
-            Self::Topics(_) => ClusterVersion::V3,
-            Self::DefineNamespace { definition, .. } => definition.min_cluster_version(),
-            Self::DefineQueue { definition, .. } => definition.min_cluster_version(),
-            // Only sent once every node has shown that it reads the new version.
-            Self::RaiseVersion { .. }
-            | Self::DescribeNode { .. }
-            | Self::JoinNode { .. }
-            | Self::SetLifecycle { .. }
-            | Self::RemoveNode { .. }
-            | Self::SetReplicas { .. }
-            | Self::Accounts(_)
-            | Self::DeleteQueue { .. }
-            | Self::CloseQueue { .. }
-            | Self::ConcludeQueue { .. }
-            | Self::QueueTold { .. }
-            | Self::DeleteNamespace { .. }
-            | Self::NamespaceTold { .. } => ClusterVersion::V2,
-        }
-    }
-
-    /// True if it is safe to repeat.
-    #[must_use]
-    pub const fn repeatable(&self) -> bool {
-        match self {
-            Self::Found { .. }
-            | Self::RaiseVersion { .. }
-            | Self::DescribeNode { .. }
-            | Self::JoinNode { .. }
-            | Self::SetLifecycle { .. }
-            | Self::RemoveNode { .. }
-            | Self::SetReplicas { .. }
-            | Self::Accounts(_)
-            | Self::DefineQueue { .. }
-            | Self::DeleteQueue { .. }
-            | Self::CloseQueue { .. }
-            | Self::ConcludeQueue { .. }
-            | Self::QueueTold { .. }
-            | Self::DefineNamespace { .. }
-            | Self::DeleteNamespace { .. }
-            | Self::Topics(_)
-            | Self::NamespaceTold { .. } => true,
-        }
-    }
-
-    /// The request that may have to wait because of it: never any.
-    #[must_use]
-    pub const fn waits(&self) -> Option<(SessionId, Serial)> {
-        match self {
-            Self::Found { .. }
-            | Self::RaiseVersion { .. }
-            | Self::DescribeNode { .. }
-            | Self::JoinNode { .. }
-            | Self::SetLifecycle { .. }
-            | Self::RemoveNode { .. }
-            | Self::SetReplicas { .. }
-            | Self::Accounts(_)
-            | Self::DefineQueue { .. }
-            | Self::DeleteQueue { .. }
-            | Self::CloseQueue { .. }
-            | Self::ConcludeQueue { .. }
-            | Self::QueueTold { .. }
-            | Self::DefineNamespace { .. }
-            | Self::DeleteNamespace { .. }
-            | Self::Topics(_)
-            | Self::NamespaceTold { .. } => None,
-        }
-    }
-
-    /// The approximate maximum of its encoded size, in bytes.
-    #[must_use]
-    pub const fn weight(&self) -> usize {
-        match self {
-            Self::Found { .. }
-            | Self::RaiseVersion { .. }
-            | Self::DescribeNode { .. }
-            | Self::JoinNode { .. }
-            | Self::SetLifecycle { .. }
-            | Self::RemoveNode { .. }
-            | Self::SetReplicas { .. }
-            | Self::Topics(_)
-            | Self::Accounts(_) => WEIGHT,
-            Self::DefineQueue { .. }
-            | Self::DeleteQueue { .. }
-            | Self::CloseQueue { .. }
-            | Self::ConcludeQueue { .. }
-            | Self::QueueTold { .. }
-            | Self::DefineNamespace { .. }
-            | Self::DeleteNamespace { .. }
-            | Self::NamespaceTold { .. } => DEFINITION_WEIGHT,
-        }
-    }
-}
+properties!(MetaCommand, {
+    // command                            since grows  repeatable waits weight
+    Found { version, .. }              => *version, false, true,      None, WEIGHT;
+    // Only sent once every node has shown that it reads the new version.
+    RaiseVersion { .. }                => V2,   false, true,      None, WEIGHT;
+    DescribeNode { .. }                => V2,   false, true,      None, WEIGHT;
+    JoinNode { .. }                    => V2,   false, true,      None, WEIGHT;
+    SetLifecycle { .. }                => V2,   false, true,      None, WEIGHT;
+    RemoveNode { .. }                  => V2,   false, true,      None, WEIGHT;
+    SetReplicas { .. }                 => V2,   false, true,      None, WEIGHT;
+    Accounts(_)                        => V2,   false, true,      None, WEIGHT;
+    Topics(change)                     => V3,   change.grows(), true,      None, WEIGHT;
+    DefineQueue { definition, .. }     => definition.min_cluster_version(), true,  true,      None, DEFINITION_WEIGHT;
+    DeleteQueue { .. }                 => V2,   false, true,      None, DEFINITION_WEIGHT;
+    CloseQueue { .. }                  => V2,   false, true,      None, DEFINITION_WEIGHT;
+    ConcludeQueue { .. }               => V2,   false, true,      None, DEFINITION_WEIGHT;
+    QueueTold { .. }                   => V2,   false, true,      None, DEFINITION_WEIGHT;
+    DefineNamespace { definition, .. } => definition.min_cluster_version(), true,  true,      None, DEFINITION_WEIGHT;
+    DeleteNamespace { .. }             => V2,   false, true,      None, DEFINITION_WEIGHT;
+    NamespaceTold { .. }               => V2,   false, true,      None, DEFINITION_WEIGHT;
+});

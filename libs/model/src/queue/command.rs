@@ -15,7 +15,12 @@ use super::{
     },
     suspect::Oldest,
 };
-use crate::types::{body::Body, cluster_version::ClusterVersion, id::Millis};
+use crate::types::{
+    body::Body,
+    cluster_version::ClusterVersion,
+    id::Millis,
+    properties::{V2, V3, properties},
+};
 
 /// Most messages in one command: bounds the work of one step, and what one answer says.
 pub const MAX_MESSAGES: usize = 4_096;
@@ -216,148 +221,41 @@ pub enum QueueCommand {
     },
 }
 
+/// The weight of a message, an offer or a verdict, without its texts.
+const EACH: usize = 24;
+
+// Settling is repeatable: what is settled a second time counts as nothing.
+properties!(QueueCommand, {
+    // command                           since grows  repeatable waits weight
+    Set { definition, .. } =>
+        definition.min_cluster_version(), false, true, None, EACH + definition.hosted.len() * 2;
+    Remove { .. }                     => V2,   false, true,      None, 0;
+    Publish { messages, .. } =>
+        V2, true, messages.iter().all(NewMessage::is_identified), None, messages.iter().map(NewMessage::weight).sum();
+    OpenProducer { .. }               => V2,   false, true,      None, 0;
+    CloseProducer { .. }              => V3,   false, true,      None, 0;
+    InOrder(inner, _)                 => V3,   inner.grows(), inner.repeatable(), None, inner.weight();
+    Attach { .. }                     => V2,   false, true,      None, 0;
+    Detach { .. }                     => V2,   false, true,      None, 0;
+    Offer { offers, .. }              => V2,   false, true,      None, offers.len() * EACH;
+    Settle { verdicts, .. }           => V2,   false, true,      None, verdicts.len() * EACH;
+    OfferFor { offers, .. }           => V3,   false, true,      None, offers.len() * EACH;
+    MarkOldest { .. }                 => V3,   false, true,      None, EACH;
+    SettleWithErrors { verdicts, errors, .. } =>
+        V3, false, true, None, verdicts.len() * EACH + errors.iter().map(DeliveryError::weight).sum::<usize>();
+    RedriveEach { sequences, .. }     => V3,   false, true,      None, sequences.len() * 8;
+    DropEach { sequences, .. }        => V3,   false, true,      None, sequences.len() * 8;
+    ExpireDue                         => V2,   false, true,      None, 0;
+    ReceiveMoved { messages, .. }     => V2,   true,  true,      None, messages.iter().map(MovedMessage::weight).sum();
+    ConfirmMoves { moves, .. }        => V2,   false, true,      None, moves.len() * 8;
+    AbandonMoves { moves, .. }        => V2,   false, true,      None, moves.len() * 8;
+    Redrive { .. }                    => V2,   false, true,      None, 0;
+    Purge { .. }                      => V2,   false, true,      None, 0;
+    PurgeAll { .. }                   => V3,   false, true,      None, 0;
+    SettleBySequence { verdicts, .. } => V3,   false, true,      None, verdicts.len() * EACH;
+});
+
 impl QueueCommand {
-    /// See [`crate::Command::min_cluster_version`].
-    #[must_use]
-    pub const fn min_cluster_version(&self) -> ClusterVersion {
-        match self {
-            Self::Set { definition, .. } => definition.min_cluster_version(),
-            Self::Publish { .. }
-            | Self::ReceiveMoved { .. }
-            | Self::Remove { .. }
-            | Self::OpenProducer { .. }
-            | Self::Attach { .. }
-            | Self::Detach { .. }
-            | Self::Offer { .. }
-            | Self::Settle { .. }
-            | Self::ConfirmMoves { .. }
-            | Self::AbandonMoves { .. }
-            | Self::Redrive { .. }
-            | Self::Purge { .. }
-            | Self::ExpireDue => ClusterVersion::V2,
-            Self::OfferFor { .. }
-            | Self::MarkOldest { .. }
-            | Self::SettleWithErrors { .. }
-            | Self::RedriveEach { .. }
-            | Self::DropEach { .. }
-            | Self::PurgeAll { .. }
-            | Self::SettleBySequence { .. }
-            | Self::CloseProducer { .. }
-            | Self::InOrder(..) => ClusterVersion::V3,
-        }
-    }
-
-    /// True if the state may need more room afterwards: see [`crate::Command::grows`].
-    #[must_use]
-    pub const fn grows(&self) -> bool {
-        match self {
-            Self::InOrder(command, _) => command.grows(),
-            Self::Publish { .. } | Self::ReceiveMoved { .. } => true,
-            Self::Set { .. }
-            | Self::Remove { .. }
-            | Self::OpenProducer { .. }
-            | Self::CloseProducer { .. }
-            | Self::Attach { .. }
-            | Self::Detach { .. }
-            | Self::Offer { .. }
-            | Self::Settle { .. }
-            | Self::OfferFor { .. }
-            | Self::MarkOldest { .. }
-            | Self::SettleWithErrors { .. }
-            | Self::RedriveEach { .. }
-            | Self::DropEach { .. }
-            | Self::PurgeAll { .. }
-            | Self::SettleBySequence { .. }
-            | Self::ExpireDue
-            | Self::ConfirmMoves { .. }
-            | Self::AbandonMoves { .. }
-            | Self::Redrive { .. }
-            | Self::Purge { .. } => false,
-        }
-    }
-
-    /// True if doing it twice leaves the same state as doing it once. A plain message has nothing by which
-    /// a second try could be told from another message. What is settled a second time counts as nothing.
-    #[must_use]
-    pub fn repeatable(&self) -> bool {
-        match self {
-            Self::InOrder(command, _) => command.repeatable(),
-            Self::Publish { messages, .. } => messages
-                .iter()
-                .all(|message| message.id.is_some() || message.number.is_some()),
-            Self::Set { .. }
-            | Self::Remove { .. }
-            | Self::OpenProducer { .. }
-            | Self::CloseProducer { .. }
-            | Self::Attach { .. }
-            | Self::Detach { .. }
-            | Self::Offer { .. }
-            | Self::Settle { .. }
-            | Self::OfferFor { .. }
-            | Self::MarkOldest { .. }
-            | Self::SettleWithErrors { .. }
-            | Self::RedriveEach { .. }
-            | Self::DropEach { .. }
-            | Self::PurgeAll { .. }
-            | Self::SettleBySequence { .. }
-            | Self::ExpireDue
-            | Self::ReceiveMoved { .. }
-            | Self::ConfirmMoves { .. }
-            | Self::AbandonMoves { .. }
-            | Self::Redrive { .. }
-            | Self::Purge { .. } => true,
-        }
-    }
-
-    /// About how many bytes its parts of no fixed length take in a log entry, the bodies among them.
-    #[must_use]
-    pub fn weight(&self) -> usize {
-        /// Of a message, an offer or a verdict.
-        const EACH: usize = 24;
-        match self {
-            Self::InOrder(command, _) => command.weight(),
-            Self::Publish { messages, .. } => {
-                let weights = messages.iter().map(|message| {
-                    let key = message.key.as_ref().map_or(0, |key| key.as_str().len());
-                    let id = message.id.as_ref().map_or(0, |id| id.as_str().len());
-                    EACH + key + id + message.body.length as usize
-                });
-                weights.sum()
-            }
-            Self::ReceiveMoved { messages, .. } => {
-                let weights = messages.iter().map(|message| {
-                    let key = message.key.as_ref().map_or(0, |key| key.as_str().len());
-                    EACH + key + message.body.length as usize
-                });
-                weights.sum()
-            }
-            Self::Set { definition, .. } => EACH + definition.hosted.len() * 2,
-            Self::Offer { offers, .. } | Self::OfferFor { offers, .. } => offers.len() * EACH,
-            Self::MarkOldest { .. } => EACH,
-            Self::SettleWithErrors {
-                verdicts, errors, ..
-            } => {
-                let texts = errors.iter().map(|error| EACH + error.text.as_str().len());
-                verdicts.len() * EACH + texts.sum::<usize>()
-            }
-            Self::RedriveEach { sequences, .. } | Self::DropEach { sequences, .. } => {
-                sequences.len() * 8
-            }
-            Self::Settle { verdicts, .. } => verdicts.len() * EACH,
-            Self::SettleBySequence { verdicts, .. } => verdicts.len() * EACH,
-            Self::ConfirmMoves { moves, .. } | Self::AbandonMoves { moves, .. } => moves.len() * 8,
-            Self::Remove { .. }
-            | Self::OpenProducer { .. }
-            | Self::CloseProducer { .. }
-            | Self::Attach { .. }
-            | Self::Detach { .. }
-            | Self::ExpireDue
-            | Self::Redrive { .. }
-            | Self::Purge { .. }
-            | Self::PurgeAll { .. } => 0,
-        }
-    }
-
     /// As [`Self::InOrder`], in a cluster that knows it.
     #[must_use]
     pub fn in_order(self, version: ClusterVersion, after: Option<ProducerSequence>) -> Self {
@@ -436,6 +334,19 @@ pub struct NewMessage {
     pub number: Option<ProducerSequence>,
 }
 
+impl NewMessage {
+    /// True if a second try can be told from another message.
+    const fn is_identified(&self) -> bool {
+        self.id.is_some() || self.number.is_some()
+    }
+
+    fn weight(&self) -> usize {
+        let key = self.key.as_ref().map_or(0, |key| key.as_str().len());
+        let id = self.id.as_ref().map_or(0, |id| id.as_str().len());
+        EACH + key + id + self.body.length as usize
+    }
+}
+
 /// A message that moved here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MovedMessage {
@@ -451,6 +362,13 @@ pub struct MovedMessage {
     pub key: Option<OrderingKey>,
     /// How urgent it is.
     pub priority: MessagePriority,
+}
+
+impl MovedMessage {
+    fn weight(&self) -> usize {
+        let key = self.key.as_ref().map_or(0, |key| key.as_str().len());
+        EACH + key + self.body.length as usize
+    }
 }
 
 /// Why a message moves to another queue.
@@ -515,6 +433,12 @@ pub struct DeliveryError {
     pub number: DeliveryNumber,
     /// The reason.
     pub text: ErrorText,
+}
+
+impl DeliveryError {
+    fn weight(&self) -> usize {
+        EACH + self.text.as_str().len()
+    }
 }
 
 /// What a consumer says of some of its deliveries.

@@ -5,7 +5,10 @@
 mod codec;
 
 use super::{EndReason, Labels, Touch};
-use crate::types::id::{Millis, Priority, SessionId, ShardId, Timestamp};
+use crate::types::{
+    id::{Millis, Priority, SessionId, ShardId, Timestamp},
+    properties::{V2, properties},
+};
 
 /// Shortest session TTL: with a shorter one, a single lost packet could end a session.
 pub const MIN_SESSION_TTL: Millis = Millis(1_000);
@@ -96,73 +99,17 @@ pub enum SessionCommand {
     },
 }
 
-impl SessionCommand {
-    /// True if the state may grow: see [`crate::Command::grows`].
-    #[must_use]
-    pub const fn grows(&self) -> bool {
-        match self {
-            Self::Open { .. } | Self::TouchShard { .. } | Self::Attach { .. } => true,
-            Self::Resume { .. }
-            | Self::Checkpoint { .. }
-            | Self::Revive { .. }
-            | Self::Revoke { .. }
-            | Self::End { .. }
-            | Self::ShardReleased { .. }
-            | Self::Detach { .. } => false,
-        }
-    }
-
-    /// True if it is safe to repeat.
-    #[must_use]
-    pub const fn repeatable(&self) -> bool {
-        match self {
-            Self::Open { .. }
-            | Self::Resume { .. }
-            | Self::TouchShard { .. }
-            | Self::Checkpoint { .. }
-            | Self::Revive { .. }
-            | Self::Revoke { .. }
-            | Self::End { .. }
-            | Self::ShardReleased { .. }
-            | Self::Attach { .. }
-            | Self::Detach { .. } => true,
-        }
-    }
-
-    /// The request that may have to wait because of it: never any.
-    #[must_use]
-    pub const fn waits(&self) -> Option<(SessionId, crate::types::id::Serial)> {
-        match self {
-            Self::Open { .. }
-            | Self::Resume { .. }
-            | Self::TouchShard { .. }
-            | Self::Checkpoint { .. }
-            | Self::Revive { .. }
-            | Self::Revoke { .. }
-            | Self::End { .. }
-            | Self::ShardReleased { .. }
-            | Self::Attach { .. }
-            | Self::Detach { .. } => None,
-        }
-    }
-
-    /// The approximate encoded size of its parts of variable length, in bytes.
-    #[must_use]
-    pub fn weight(&self) -> usize {
-        match self {
-            Self::Open { labels, .. } => labels
-                .iter()
-                .map(|(key, value)| key.len() + value.len() + 8)
-                .sum(),
-            Self::Checkpoint { remaining } => remaining.len() * 16,
-            Self::Resume { .. }
-            | Self::TouchShard { .. }
-            | Self::Revive { .. }
-            | Self::Revoke { .. }
-            | Self::End { .. }
-            | Self::ShardReleased { .. }
-            | Self::Attach { .. }
-            | Self::Detach { .. } => 0,
-        }
-    }
-}
+properties!(SessionCommand, {
+    // command                  since grows  repeatable waits weight
+    Open { labels, .. } =>
+        V2, true, true, None, labels.iter().map(|(key, value)| key.len() + value.len() + 8).sum();
+    Resume { .. }            => V2,   false, true,      None, 0;
+    TouchShard { .. }        => V2,   true,  true,      None, 0;
+    Checkpoint { remaining } => V2,   false, true,      None, remaining.len() * 16;
+    Revive { .. }            => V2,   false, true,      None, 0;
+    Revoke { .. }            => V2,   false, true,      None, 0;
+    End { .. }               => V2,   false, true,      None, 0;
+    ShardReleased { .. }     => V2,   false, true,      None, 0;
+    Attach { .. }            => V2,   true,  true,      None, 0;
+    Detach { .. }            => V2,   false, true,      None, 0;
+});

@@ -86,7 +86,9 @@ impl Command {
             Self::Clock(_) | Self::Restore(_) => ClusterVersion::V3,
             Self::Queue(command) => command.min_cluster_version(),
             Self::Cache(command) => command.min_cluster_version(),
-            Self::Session(_) | Self::Lock(_) | Self::Expire => ClusterVersion::V2,
+            Self::Session(command) => command.min_cluster_version(),
+            Self::Lock(command) => command.min_cluster_version(),
+            Self::Expire => ClusterVersion::V2,
         }
     }
 
@@ -120,9 +122,9 @@ impl Command {
         match self {
             Self::Session(command) => command.waits(),
             Self::Lock(command) => command.waits(),
-            Self::Expire | Self::Queue(_) | Self::Cache(_) | Self::Clock(_) | Self::Restore(_) => {
-                None
-            }
+            Self::Queue(command) => command.waits(),
+            Self::Cache(command) => command.waits(),
+            Self::Expire | Self::Clock(_) | Self::Restore(_) => None,
             Self::Meta(command) => command.waits(),
         }
     }

@@ -16,6 +16,7 @@ use crate::{
         body::Body,
         cluster_version::ClusterVersion,
         id::{Millis, ShardTime},
+        properties::{V2, V3, properties},
     },
 };
 
@@ -146,76 +147,25 @@ pub enum ValueWrite {
     Remove,
 }
 
+// No write grows: what an owner has taken on is committed, and growth is refused where it is asked for.
+properties!(CacheCommand, {
+    // command                since grows  repeatable waits weight
+    Set { definition, .. } =>
+        definition.min_cluster_version(), true, true, None, definition.redis.as_ref().map_or(0, Redis::weight);
+    Remove { .. }          => V2,   false, true,      None, 0;
+    Write { key, write }   => write.min_cluster_version(), false, true,      None, key.name().len() + write.weight();
+    Expire { key, .. }     => V2,   false, true,      None, key.name().len();
+    Lapse { key, .. }      => V3,   false, true,      None, key.name().len();
+    Admit { .. }           => V2,   false, true,      None, 0;
+    Dismiss { .. }         => V2,   false, true,      None, 0;
+    Forget                 => V2,   false, true,      None, 0;
+    Load { key, load }     => V2,   true,  true,      None, key.name().len() + load.body.length as usize;
+    Saved { .. }           => V2,   false, true,      None, 0;
+    Release { key, .. }    => V2,   false, true,      None, key.name().len();
+    Transact(transaction)  => V3,   false, false,     None, transaction.weight();
+});
+
 impl CacheCommand {
-    /// See [`crate::Command::min_cluster_version`].
-    #[must_use]
-    pub const fn min_cluster_version(&self) -> ClusterVersion {
-        match self {
-            Self::Set { definition, .. } => definition.min_cluster_version(),
-            Self::Lapse { .. } | Self::Transact(_) => ClusterVersion::V3,
-            Self::Write { write, .. } if matches!(write.ttl, Ttl::Until(_)) => ClusterVersion::V3,
-            Self::Remove { .. }
-            | Self::Write { .. }
-            | Self::Expire { .. }
-            | Self::Admit { .. }
-            | Self::Dismiss { .. }
-            | Self::Load { .. }
-            | Self::Saved { .. }
-            | Self::Release { .. }
-            | Self::Forget => ClusterVersion::V2,
-        }
-    }
-
-    /// True if the state may need more room afterwards.
-    #[must_use]
-    pub const fn grows(&self) -> bool {
-        // What an owner has taken on is committed: growth is refused where it is asked for.
-        matches!(self, Self::Set { .. } | Self::Load { .. })
-    }
-
-    /// True if doing it twice is the same as doing it once.
-    #[must_use]
-    pub const fn repeatable(&self) -> bool {
-        match self {
-            Self::Set { .. }
-            | Self::Remove { .. }
-            | Self::Write { .. }
-            | Self::Expire { .. }
-            | Self::Admit { .. }
-            | Self::Dismiss { .. }
-            | Self::Forget
-            | Self::Load { .. }
-            | Self::Saved { .. }
-            | Self::Lapse { .. }
-            | Self::Release { .. } => true,
-            Self::Transact(_) => false,
-        }
-    }
-
-    /// About how many bytes its parts of no fixed length are encoded in.
-    #[must_use]
-    pub fn weight(&self) -> usize {
-        /// Bytes of an answer, at most.
-        const ANSWER: usize = 64;
-        match self {
-            Self::Write { key, write } => {
-                let body = self.body().map_or(0, |body| body.length as usize);
-                key.name().len() + write.answers.kept().len() * ANSWER + body
-            }
-            Self::Transact(transaction) => transaction.weight(),
-            Self::Load { key, load } => key.name().len() + load.body.length as usize,
-            Self::Expire { key, .. } | Self::Lapse { key, .. } | Self::Release { key, .. } => {
-                key.name().len()
-            }
-            Self::Set { definition, .. } => definition.redis.as_ref().map_or(0, Redis::weight),
-            Self::Remove { .. }
-            | Self::Admit { .. }
-            | Self::Dismiss { .. }
-            | Self::Forget
-            | Self::Saved { .. } => 0,
-        }
-    }
-
     /// The bodies that come with it, in order.
     pub fn bodies(&self) -> impl Iterator<Item = Body> + '_ {
         let several = if let Self::Transact(transaction) = self {
@@ -249,6 +199,24 @@ impl CacheCommand {
 }
 
 impl RowWrite {
+    const fn min_cluster_version(&self) -> ClusterVersion {
+        if matches!(self.ttl, Ttl::Until(_)) {
+            V3
+        } else {
+            V2
+        }
+    }
+
+    fn weight(&self) -> usize {
+        /// Bytes of an answer, at most.
+        const ANSWER: usize = 64;
+        let body = match self.value {
+            ValueWrite::Put(body) => body.length as usize,
+            ValueWrite::Keep | ValueWrite::Remove => 0,
+        };
+        self.answers.kept().len() * ANSWER + body
+    }
+
     /// What an owner has sent, and the value that goes into the log entry beside it.
     #[must_use]
     pub fn split(write: Write, checksum: impl FnOnce(&[u8]) -> u32) -> (Self, Option<CacheValue>) {
