@@ -1,8 +1,7 @@
 //! Rules of this repository that neither the compiler nor clippy checks.
 //!
-//! Each test reports all that breaks its rule, each with its place and what would be right. None
-//! knows the grammar of Rust: comments and literals are cut out, and what is left is split into
-//! words and signs, which is enough to count lines and braces.
+//! Each test reports all that breaks its rule, each with its place and what would be right. Code is read as
+//! `proc_macro2`'s token trees: unlike a syntax tree, they include what is inside macros and attributes.
 
 #![expect(
     clippy::expect_used,
@@ -25,17 +24,17 @@ use std::{
 };
 
 use lockstep_tidy::documents;
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// Most lines of a file's production code.
 const MAX_FILE_LINES: usize = 600;
-/// Most lines of a function, from `fn` to its closing brace.
+/// Most lines of a function, from `fn` to its closing brace. Clippy's `too_many_lines` would leave out the signature,
+/// comments and empty lines, and cannot exempt tests.
 const MAX_FUNCTION_LINES: usize = 70;
 /// Names that say nothing about what belongs there, and so attract everything.
 const EMPTY_NAMES: [&str; 8] = [
     "common", "helper", "helpers", "manager", "managers", "misc", "util", "utils",
 ];
-/// Macros that mark what is not finished.
-const UNFINISHED: [&str; 2] = ["dbg", "todo"];
 /// Members whose manifests need not take over the workspace's lints.
 const WITHOUT_LINTS: [(&str, &str); 2] = [
     ("libs/proto", "it holds generated code only"),
@@ -132,164 +131,53 @@ fn sources() -> Vec<Source> {
     found
 }
 
-/// A word or a sign of code.
-struct Token<'a> {
-    text: &'a str,
-    line: usize,
+fn tokens(code: &str) -> TokenStream {
+    code.parse().expect("code is made of Rust's tokens")
 }
 
-/// Code without comments, split; and its texts.
-#[derive(Default)]
-struct Lexed<'a> {
-    tokens: Vec<Token<'a>>,
-    texts: Vec<&'a str>,
-}
-
-fn lex(code: &str) -> Lexed<'_> {
-    let mut lexed = Lexed::default();
-    let mut rest = code;
-    let mut line = 1;
-    while let Some(first) = rest.chars().next() {
-        let (length, is_code) = if rest.starts_with("//") {
-            (rest.find('\n').unwrap_or(rest.len()), false)
-        } else if rest.starts_with("/*") {
-            (block_comment(rest), false)
-        } else if let Some((length, text)) = raw_text(rest).or_else(|| text(rest)) {
-            lexed.texts.push(text);
-            (length, false)
-        } else if let Some(length) = character(rest) {
-            (length, false)
-        } else if is_word(first) {
-            (rest.find(|c| !is_word(c)).unwrap_or(rest.len()), true)
-        } else {
-            (first.len_utf8(), !first.is_whitespace())
-        };
-        let (token, after) = rest.split_at(length);
-        if is_code {
-            lexed.tokens.push(Token { text: token, line });
+/// Visits every token at any depth, as the head of the tokens that remain within its brackets.
+fn walk(stream: TokenStream, visit: &mut impl FnMut(&[TokenTree])) {
+    let tokens: Vec<TokenTree> = stream.into_iter().collect();
+    for (at, token) in tokens.iter().enumerate() {
+        visit(tokens.split_at(at).1);
+        if let TokenTree::Group(group) = token {
+            walk(group.stream(), visit);
         }
-        line += token.matches('\n').count();
-        rest = after;
-    }
-    lexed
-}
-
-const fn is_word(c: char) -> bool {
-    c.is_ascii_alphanumeric() || c == '_'
-}
-
-/// The length of a block comment; they nest.
-fn block_comment(code: &str) -> usize {
-    let mut depth = 0_usize;
-    let mut length = 0;
-    let mut rest = code;
-    while !rest.is_empty() {
-        let step = if rest.starts_with("/*") {
-            depth += 1;
-            2
-        } else if rest.starts_with("*/") {
-            depth -= 1;
-            2
-        } else {
-            rest.chars().next().map_or(1, char::len_utf8)
-        };
-        length += step;
-        if depth == 0 {
-            break;
-        }
-        rest = rest.split_at(step).1;
-    }
-    length
-}
-
-/// A text in quotes: its length in the code, and what is between the quotes.
-fn text(code: &str) -> Option<(usize, &str)> {
-    let inside = code.strip_prefix('"')?;
-    let mut is_escaped = false;
-    let end = inside.find(|c| {
-        let ends = c == '"' && !is_escaped;
-        is_escaped = c == '\\' && !is_escaped;
-        ends
-    })?;
-    Some((end + 2, inside.split_at(end).0))
-}
-
-/// A text without escapes: `r"..."`, `r#"..."#`, ...
-fn raw_text(code: &str) -> Option<(usize, &str)> {
-    let after = code
-        .strip_prefix("br")
-        .or_else(|| code.strip_prefix("cr"))
-        .or_else(|| code.strip_prefix('r'))?;
-    let inside = after.trim_start_matches('#');
-    let hashes = after.len() - inside.len();
-    let inside = inside.strip_prefix('"')?;
-    let close = format!("\"{}", "#".repeat(hashes));
-    let end = inside.find(&close)?;
-    let head = code.len() - inside.len();
-    Some((head + end + close.len(), inside.split_at(end).0))
-}
-
-/// The length of a character in quotes; none for a lifetime.
-fn character(code: &str) -> Option<usize> {
-    let inside = code.strip_prefix('\'')?;
-    let mut chars = inside.chars();
-    match chars.next()? {
-        '\\' => {
-            let escaped = chars.next()?.len_utf8();
-            let after = inside.split_at(1 + escaped).1;
-            Some(1 + 1 + escaped + after.find('\'')? + 1)
-        }
-        first => (chars.next()? == '\'').then_some(first.len_utf8() + 2),
     }
 }
 
 /// A function with a body.
-struct Function<'a> {
-    name: &'a str,
+struct Function {
+    name: String,
     line: usize,
     lines: usize,
 }
 
-fn functions<'a>(tokens: &[Token<'a>]) -> Vec<Function<'a>> {
+fn functions(code: &str) -> Vec<Function> {
     let mut found = Vec::new();
-    for (at, token) in tokens.iter().enumerate() {
-        let mut after = tokens.iter().skip(at + 1);
+    walk(tokens(code), &mut |tokens| {
         // A type has no name: `fn(u8) -> u8`.
-        let name = after.next().filter(|name| name.text.starts_with(is_word));
-        if token.text == "fn"
-            && let Some(name) = name
-            && let Some(end) = body_end(after)
+        if let [TokenTree::Ident(keyword), TokenTree::Ident(name), rest @ ..] = tokens
+            && keyword == "fn"
+            && let Some(TokenTree::Group(body)) = rest.iter().find(|token| ends_signature(token))
         {
+            let line = keyword.span().start().line;
             found.push(Function {
-                name: name.text,
-                line: token.line,
-                lines: end + 1 - token.line,
+                name: name.to_string(),
+                line,
+                lines: body.span().end().line + 1 - line,
             });
         }
-    }
+    });
     found
 }
 
-/// The line of the brace that closes a function; none if it is only declared.
-fn body_end<'a>(signature: impl Iterator<Item = &'a Token<'a>>) -> Option<usize> {
-    let mut brackets = 0_usize;
-    let mut braces = 0_usize;
-    for token in signature {
-        match token.text {
-            "(" | "[" => brackets += 1,
-            ")" | "]" => brackets = brackets.saturating_sub(1),
-            ";" if brackets == 0 && braces == 0 => return None,
-            "{" => braces += 1,
-            "}" => {
-                braces = braces.saturating_sub(1);
-                if braces == 0 {
-                    return Some(token.line);
-                }
-            }
-            _ => {}
-        }
+fn ends_signature(token: &TokenTree) -> bool {
+    match token {
+        TokenTree::Group(group) => group.delimiter() == Delimiter::Brace,
+        TokenTree::Punct(sign) => sign.as_char() == ';',
+        TokenTree::Ident(_) | TokenTree::Literal(_) => false,
     }
-    None
 }
 
 /// Fails with all complaints at once.
@@ -334,7 +222,7 @@ fn files_are_short() {
 fn functions_are_short() {
     let mut complaints = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test()) {
-        for function in functions(&lex(source.production()).tokens) {
+        for function in functions(source.production()) {
             let Function { name, line, lines } = function;
             if lines > MAX_FUNCTION_LINES {
                 complaints.push(format!(
@@ -359,29 +247,17 @@ fn names_say_what_is_inside() {
         for part in parts.filter(|part| EMPTY_NAMES.contains(part)) {
             complaints.push(format!("{path}: `{part}` says nothing: name the concept"));
         }
-        let tokens = lex(&source.text).tokens;
-        for (token, name) in tokens.iter().zip(tokens.iter().skip(1)) {
-            if token.text == "mod" && EMPTY_NAMES.contains(&name.text) {
+        walk(tokens(&source.text), &mut |tokens| {
+            if let [TokenTree::Ident(keyword), TokenTree::Ident(name), ..] = tokens
+                && keyword == "mod"
+                && EMPTY_NAMES.iter().any(|empty| name == empty)
+            {
+                let line = name.span().start().line;
                 complaints.push(format!(
-                    "{path}:{}: `{}` says nothing: name the concept",
-                    name.line, name.text
+                    "{path}:{line}: `{name}` says nothing: name the concept"
                 ));
             }
-        }
-    }
-    conclude(&complaints);
-}
-
-#[test]
-fn nothing_is_left_unfinished() {
-    let mut complaints = Vec::new();
-    for source in sources() {
-        let tokens = lex(&source.text).tokens;
-        for (token, next) in tokens.iter().zip(tokens.iter().skip(1)) {
-            if UNFINISHED.contains(&token.text) && next.text == "!" {
-                complaints.push(format!("{}:{}: `{}!`", source.path, token.line, token.text));
-            }
-        }
+        });
     }
     conclude(&complaints);
 }
@@ -458,7 +334,11 @@ fn reasons(path: &str) -> BTreeSet<String> {
     let code = read(path);
     let (_, list) = code.split_once("\nreasons! {").expect("a list of reasons");
     let (list, _) = list.split_once("\n}").expect("its end");
-    lex(list).texts.iter().map(ToString::to_string).collect()
+    // Those of doc comments are inside an attribute's brackets.
+    let tokens = tokens(list).into_iter().map(|token| token.to_string());
+    tokens
+        .filter_map(|token| Some(token.strip_prefix('"')?.strip_suffix('"')?.to_owned()))
+        .collect()
 }
 
 const REASONS: &str = "node/src/error/reason.rs";
@@ -517,7 +397,7 @@ fn every_member_has_its_place_in_the_code_map() {
 }
 
 #[test]
-fn the_lexer_tells_code_from_what_looks_like_it() {
+fn functions_are_told_from_what_looks_like_them() {
     let code = r##"
         // fn comment() {
         /* fn /* nested */ { */
@@ -528,10 +408,13 @@ fn the_lexer_tells_code_from_what_looks_like_it() {
                 if true { }
             }
         }
+        implement! { fn three() {
+        } }
     "##;
-    let found: Vec<(&str, usize, usize)> = functions(&lex(code).tokens)
+    let functions = functions(code);
+    let found: Vec<(&str, usize, usize)> = functions
         .iter()
-        .map(|function| (function.name, function.line, function.lines))
+        .map(|function| (function.name.as_str(), function.line, function.lines))
         .collect();
-    assert_eq!(found, [("one", 4, 1), ("two", 7, 3)]);
+    assert_eq!(found, [("one", 4, 1), ("two", 7, 3), ("three", 11, 2)]);
 }

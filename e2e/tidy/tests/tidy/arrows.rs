@@ -7,7 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Source, Token, conclude, lex, sources};
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+
+use super::{Source, conclude, sources, tokens};
 
 /// The rooms of a crate, in layers.
 struct Crate {
@@ -317,9 +319,8 @@ impl Crate {
         let Some((layer, room)) = self.room_of(module) else {
             return Vec::new();
         };
-        let tokens = lex(source.production()).tokens;
         let mut wrong = Vec::new();
-        for Use { path, line } in uses(&tokens, module) {
+        for Use { path, line } in uses(tokens(source.production()), module) {
             let Some(used) = resolve(&path, modules) else {
                 continue;
             };
@@ -364,68 +365,81 @@ fn resolve<'a>(path: &[String], modules: &BTreeSet<&'a str>) -> Option<&'a str> 
 }
 
 /// All paths inside the crate that a module names, from the crate's root.
-fn uses(tokens: &[Token<'_>], module: &str) -> Vec<Use> {
+fn uses(stream: TokenStream, module: &str) -> Vec<Use> {
+    let own: Vec<String> = module.split('/').map(str::to_owned).collect();
+    let tokens: Vec<TokenTree> = stream.into_iter().collect();
     let mut found = Vec::new();
-    let mut at = 0;
-    while let Some(token) = tokens.get(at) {
-        let before = at.checked_sub(1).and_then(|before| tokens.get(before));
-        let begins = before.is_none_or(|before| before.text != ":");
-        if begins && matches!(token.text, "crate" | "super" | "self") && follows(tokens, at) {
-            at = tree(tokens, at, &parent_path(module), &mut found);
-        } else {
-            at += 1;
+    let mut rest = tokens.as_slice();
+    while let Some((token, after)) = rest.split_first() {
+        if let TokenTree::Ident(word) = token
+            && ["crate", "super", "self"].iter().any(|head| word == head)
+            && after_colons(after).is_some()
+        {
+            rest = tree(rest, own.clone(), &mut found);
+            continue;
         }
+        if let TokenTree::Group(group) = token {
+            found.extend(uses(group.stream(), module));
+        }
+        rest = after;
     }
     found
 }
 
-/// A module's own path, in parts.
-fn parent_path(module: &str) -> Vec<String> {
-    module.split('/').map(str::to_owned).collect()
+/// What follows a leading `::`.
+fn after_colons(tokens: &[TokenTree]) -> Option<&[TokenTree]> {
+    let (colons, rest) = tokens.split_at_checked(2)?;
+    let are_colons = colons.iter().all(|token| is_sign(token, ':'));
+    are_colons.then_some(rest)
 }
 
-/// True if `::` follows.
-fn follows(tokens: &[Token<'_>], at: usize) -> bool {
-    let is_colon = |at: usize| tokens.get(at).is_some_and(|token| token.text == ":");
-    is_colon(at + 1) && is_colon(at + 2)
+fn is_sign(token: &TokenTree, sign: char) -> bool {
+    matches!(token, TokenTree::Punct(punct) if punct.as_char() == sign)
 }
 
-/// Reads a path, or a tree of them, that continues `from`; gives where it ends.
-fn tree(tokens: &[Token<'_>], mut at: usize, from: &[String], found: &mut Vec<Use>) -> usize {
-    let mut path = from.to_vec();
-    while let Some(Token { text, line }) = tokens.get(at) {
-        match *text {
-            "{" => {
-                at += 1;
-                while let Some(token) = tokens.get(at) {
-                    match token.text {
-                        "}" => return at + 1,
-                        "," => at += 1,
-                        _ => at = tree(tokens, at, &path, found),
-                    }
-                }
-                return at;
-            }
-            "crate" => path.clear(),
-            "super" => {
-                path.pop();
-            }
-            "self" => {}
-            word => path.push(word.to_owned()),
+/// Reads a path, or a tree of them, that continues `path`; gives what follows.
+fn tree<'a>(
+    tokens: &'a [TokenTree],
+    mut path: Vec<String>,
+    found: &mut Vec<Use>,
+) -> &'a [TokenTree] {
+    let Some((token, rest)) = tokens.split_first() else {
+        return tokens;
+    };
+    if let TokenTree::Group(group) = token
+        && group.delimiter() == Delimiter::Brace
+    {
+        let inside: Vec<TokenTree> = group.stream().into_iter().collect();
+        for branch in inside.split(|token| is_sign(token, ',')) {
+            tree(branch, path.clone(), found);
         }
-        if !follows(tokens, at) {
-            found.push(Use { path, line: *line });
-            return skip_alias(tokens, at + 1);
-        }
-        at += 3;
+        return rest;
     }
-    at
+    match token.to_string().as_str() {
+        "crate" => path.clear(),
+        "super" => drop(path.pop()),
+        "self" => {}
+        word => path.push(word.to_owned()),
+    }
+    if let Some(rest) = after_colons(rest) {
+        return tree(rest, path, found);
+    }
+    let line = token.span().start().line;
+    found.push(Use { path, line });
+    rest
 }
 
-/// Steps over `as name`.
-fn skip_alias(tokens: &[Token<'_>], at: usize) -> usize {
-    match tokens.get(at) {
-        Some(token) if token.text == "as" => at + 2,
-        _ => at,
-    }
+#[test]
+fn paths_are_found_in_imports_types_and_macros() {
+    let code = "
+        use crate::{a::{self, B as C}, d::*};
+        struct E { f: super::g::H } // crate::comment
+        fn i() { j!(self::k::<crate::l::M>(), \"crate::text\"); }
+    ";
+    let found: Vec<String> = uses(tokens(code), "x/y")
+        .iter()
+        .map(|Use { path, line }| format!("{line} {}", path.join("/")))
+        .collect();
+    let expected = ["2 a", "2 a/B", "2 d/*", "3 x/g/H", "4 x/y/k/<", "4 l/M"];
+    assert_eq!(found, expected);
 }
