@@ -7,14 +7,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use lockstep_model::{accounts::TokenHash, rule::Rule};
 use lockstep_proto::auth::v1::{self as wire, auth_service_client::AuthServiceClient};
 use ring::digest::{SHA256, digest};
-use tonic::{Response, Status};
 
-use crate::{channels::Way, client::Client, error::RequestError, millis::millis, placement::Key};
+use crate::{client::Client, error::RequestError, millis::millis};
 
 /// The users and roles of a cluster. Changing them takes the rule `cluster admin *`.
 #[derive(Clone, Debug)]
 pub struct Accounts {
-    client: Client,
+    pub(crate) client: Client,
 }
 
 /// A caller that the cluster knows.
@@ -93,9 +92,8 @@ impl Accounts {
     /// If the cluster refuses or does not answer.
     pub async fn who_am_i(&self) -> Result<Caller, RequestError> {
         let told = self
-            .call(wire::WhoAmIRequest {}, |mut service, request| async move {
-                service.who_am_i(request).await
-            })
+            .client
+            .unary(AuthServiceClient::who_am_i, wire::WhoAmIRequest {})
             .await?;
         Ok(Caller {
             name: Some(told.name).filter(|name| !name.is_empty()),
@@ -110,10 +108,8 @@ impl Accounts {
     /// If the cluster refuses or does not answer.
     pub async fn users(&self) -> Result<Vec<User>, RequestError> {
         let told = self
-            .call(
-                wire::ListUsersRequest {},
-                |mut service, request| async move { service.list_users(request).await },
-            )
+            .client
+            .unary(AuthServiceClient::list_users, wire::ListUsersRequest {})
             .await?;
         Ok(told.users.into_iter().map(User::from).collect())
     }
@@ -134,11 +130,10 @@ impl Accounts {
             rules: wire_rules(rules),
             manager: String::new(),
         };
-        self.call(request, |mut service, request| async move {
-            service.put_user(request).await
-        })
-        .await
-        .map(drop)
+        self.client
+            .unary(AuthServiceClient::put_user, request)
+            .await
+            .map(drop)
     }
 
     /// Deletes a user and its tokens, if there is one.
@@ -166,11 +161,10 @@ impl Accounts {
             name: name.to_owned(),
             manager,
         };
-        self.call(request, |mut service, request| async move {
-            service.delete_user(request).await
-        })
-        .await
-        .map(drop)
+        self.client
+            .unary(AuthServiceClient::delete_user, request)
+            .await
+            .map(drop)
     }
 
     /// All roles with their rules, by name.
@@ -179,10 +173,8 @@ impl Accounts {
     /// If the cluster refuses or does not answer.
     pub async fn roles(&self) -> Result<Vec<(String, Vec<Rule>)>, RequestError> {
         let told = self
-            .call(
-                wire::ListRolesRequest {},
-                |mut service, request| async move { service.list_roles(request).await },
-            )
+            .client
+            .unary(AuthServiceClient::list_roles, wire::ListRolesRequest {})
             .await?;
         Ok(told
             .roles
@@ -200,11 +192,10 @@ impl Accounts {
             name: name.to_owned(),
             rules: wire_rules(rules),
         };
-        self.call(request, |mut service, request| async move {
-            service.put_role(request).await
-        })
-        .await
-        .map(drop)
+        self.client
+            .unary(AuthServiceClient::put_role, request)
+            .await
+            .map(drop)
     }
 
     /// Deletes a role that no user has, if there is one.
@@ -215,11 +206,10 @@ impl Accounts {
         let request = wire::DeleteRoleRequest {
             name: name.to_owned(),
         };
-        self.call(request, |mut service, request| async move {
-            service.delete_role(request).await
-        })
-        .await
-        .map(drop)
+        self.client
+            .unary(AuthServiceClient::delete_role, request)
+            .await
+            .map(drop)
     }
 
     /// Makes a token valid: until it `expires`, or for ever.
@@ -243,11 +233,10 @@ impl Accounts {
             expires_at_ms: expires.map_or(0, |at| u64::try_from(at).unwrap_or(u64::MAX)),
             manager: String::new(),
         };
-        self.call(request, |mut service, request| async move {
-            service.add_token(request).await
-        })
-        .await
-        .map(drop)
+        self.client
+            .unary(AuthServiceClient::add_token, request)
+            .await
+            .map(drop)
     }
 
     /// Revokes a user's token, if there is one with this id.
@@ -260,26 +249,10 @@ impl Accounts {
             id: id.to_owned(),
             manager: String::new(),
         };
-        self.call(request, |mut service, request| async move {
-            service.revoke_token(request).await
-        })
-        .await
-        .map(drop)
-    }
-
-    pub(crate) async fn call<R: Clone, T, F>(
-        &self,
-        request: R,
-        method: impl Fn(AuthServiceClient<Way>, R) -> F,
-    ) -> Result<T, RequestError>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let client = &self.client;
-        let answer = client.call(&Key::Any, |address| {
-            method(client.channels().auth(&address), request.clone())
-        });
-        Ok(answer.await?.into_inner())
+        self.client
+            .unary(AuthServiceClient::revoke_token, request)
+            .await
+            .map(drop)
     }
 }
 

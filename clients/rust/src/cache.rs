@@ -21,7 +21,6 @@ use lockstep_proto::cache::v1::{
     operation::Operation as Work, operation_result::Result as Answer,
 };
 use tokio::task::coop::consume_budget;
-use tonic::Status;
 
 pub use self::{
     activity::CacheActivity,
@@ -41,11 +40,9 @@ use self::{load::Loads, near::Near, write::operation};
 pub use crate::error::cache::CacheError;
 use crate::{
     cache_pipe::{Reads, Routes, odd_answer},
-    channels::Way,
     client::Client,
     error::RequestError,
     locks::view::Page,
-    placement::Key,
 };
 
 /// The keys of one namespace; created by [`Client::cache`]. Cheap to clone.
@@ -254,10 +251,7 @@ impl Cache {
             namespace: self.namespace.to_string(),
             key: Bytes::copy_from_slice(key.as_ref()),
         };
-        let found = call(&self.client, |mut service| {
-            let request = request.clone();
-            async move { service.inspect(request).await }
-        });
+        let found = self.client.unary(CacheServiceClient::inspect, request);
         Ok(found.await?.into())
     }
 
@@ -275,10 +269,7 @@ impl Cache {
             page_token: page_token.to_owned(),
             keys_only,
         };
-        let found = call(&self.client, |mut service| {
-            let request = request.clone();
-            async move { service.scan(request).await }
-        });
+        let found = self.client.unary(CacheServiceClient::scan, request);
         let found = found.await?;
         let rows = found.entries.into_iter();
         Ok(Page {
@@ -338,30 +329,4 @@ fn entry(answer: Answer) -> Result<Option<CacheEntry>, CacheError> {
     } else {
         Err(odd_answer(&answer))
     }
-}
-
-/// Calls any node.
-async fn call<T, F>(
-    client: &Client,
-    request: impl Fn(CacheServiceClient<Way>) -> F,
-) -> Result<T, RequestError>
-where
-    F: Future<Output = Result<tonic::Response<T>, Status>>,
-{
-    call_for(client, client.request_timeout(), request).await
-}
-
-/// The same, for so long.
-async fn call_for<T, F>(
-    client: &Client,
-    limit: Duration,
-    request: impl Fn(CacheServiceClient<Way>) -> F,
-) -> Result<T, RequestError>
-where
-    F: Future<Output = Result<tonic::Response<T>, Status>>,
-{
-    let response = client.call_for(limit, &Key::Any, |address| {
-        request(client.channels().caches(&address))
-    });
-    Ok(response.await?.into_inner())
 }

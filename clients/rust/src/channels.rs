@@ -29,6 +29,32 @@ use crate::{
 /// The way of calls to a node.
 pub(crate) type Way = InterceptedService<Channel, Bearer>;
 
+/// The generated client of a gRPC service.
+pub(crate) trait Service {
+    /// The service of a node.
+    fn at(channels: &Channels, address: &Address) -> Self;
+}
+
+macro_rules! services {
+    ($($client:ident),*) => {$(
+        impl Service for $client<Way> {
+            fn at(channels: &Channels, address: &Address) -> Self {
+                Self::new(channels.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+            }
+        }
+    )*};
+}
+
+services!(
+    AuthServiceClient,
+    CacheServiceClient,
+    ClusterServiceClient,
+    LockServiceClient,
+    QueueServiceClient,
+    SessionServiceClient,
+    TopicServiceClient
+);
+
 /// The connections of a client, opened when first used.
 #[derive(Debug)]
 pub(crate) struct Channels {
@@ -52,37 +78,32 @@ impl Channels {
 
     /// The lock service of a node.
     pub(crate) fn locks(&self, address: &Address) -> LockServiceClient<Way> {
-        LockServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+        Service::at(self, address)
     }
 
     /// The session service of a node.
     pub(crate) fn sessions(&self, address: &Address) -> SessionServiceClient<Way> {
-        SessionServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+        Service::at(self, address)
     }
 
     /// The queue service of a node.
     pub(crate) fn queues(&self, address: &Address) -> QueueServiceClient<Way> {
-        QueueServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+        Service::at(self, address)
     }
 
     /// The topic service of a node.
     pub(crate) fn topics(&self, address: &Address) -> TopicServiceClient<Way> {
-        TopicServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+        Service::at(self, address)
     }
 
     /// The cache service of a node.
     pub(crate) fn caches(&self, address: &Address) -> CacheServiceClient<Way> {
-        CacheServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
-    }
-
-    /// The service for users and roles of a node.
-    pub(crate) fn auth(&self, address: &Address) -> AuthServiceClient<Way> {
-        AuthServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+        Service::at(self, address)
     }
 
     /// The cluster service of a node.
     pub(crate) fn cluster(&self, address: &Address) -> ClusterServiceClient<Way> {
-        ClusterServiceClient::new(self.way(address)).max_decoding_message_size(MAX_ANSWER_BYTES)
+        Service::at(self, address)
     }
 
     /// Closes connections to all other nodes. Streams in use keep theirs.

@@ -16,7 +16,9 @@ use std::{
 };
 
 use lockstep_model::id::SessionId;
-use lockstep_proto::session::v1::CloseSessionRequest;
+use lockstep_proto::session::v1::{
+    CloseSessionRequest, session_service_client::SessionServiceClient,
+};
 use tokio::sync::watch;
 
 use crate::{
@@ -107,17 +109,16 @@ impl Client {
         secret: &[u8],
         release: Release,
     ) -> Result<Duration, RequestError> {
+        let request = CloseSessionRequest {
+            session_id: id.0,
+            session_secret: secret.to_vec(),
+            at_once: release == Release::Now,
+        };
+        let (limit, key) = (self.request_timeout(), Key::Session(id));
         let closed = self
-            .sessions(&Key::Session(id), |mut service| async move {
-                let request = CloseSessionRequest {
-                    session_id: id.0,
-                    session_secret: secret.to_vec(),
-                    at_once: release == Release::Now,
-                };
-                service.close_session(request).await
-            })
+            .unary_for(limit, &key, SessionServiceClient::close_session, request)
             .await?;
-        Ok(Duration::from_millis(closed.into_inner().lease_ms))
+        Ok(Duration::from_millis(closed.lease_ms))
     }
 
     pub(crate) fn trunks(&self) -> &Trunks {

@@ -24,7 +24,7 @@ use lockstep_proto::queue::v1::{
     self as wire, CreateQueueRequest, DeleteQueueRequest, GetQueueRequest, ListQueuesRequest,
     PurgeRequest, UpdateQueueRequest, queue_service_client::QueueServiceClient,
 };
-use tonic::Status;
+use tonic::{Response, Status};
 
 pub use self::{
     consumer::Consumer,
@@ -87,10 +87,8 @@ impl Queues {
             manager: String::new(),
         };
         let created = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.create_queue(request).await }
-            })
+            .client
+            .unary(QueueServiceClient::create_queue, request)
             .await?;
         Ok(created.queue.unwrap_or_default().into())
     }
@@ -110,10 +108,8 @@ impl Queues {
             settings: Some(settings.into()),
         };
         let declared = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.declare_queue(request).await }
-            })
+            .client
+            .unary(QueueServiceClient::declare_queue, request)
             .await?;
         Ok(declared.queue.unwrap_or_default().into())
     }
@@ -137,10 +133,8 @@ impl Queues {
             manager: String::new(),
         };
         let updated = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.update_queue(request).await }
-            })
+            .client
+            .unary(QueueServiceClient::update_queue, request)
             .await?;
         Ok(updated.queue.unwrap_or_default().into())
     }
@@ -233,11 +227,9 @@ impl Queues {
             manager,
             if_empty,
         };
-        self.call(|mut service| {
-            let request = request.clone();
-            async move { service.delete_queue(request).await }
-        })
-        .await?;
+        self.client
+            .unary(QueueServiceClient::delete_queue, request)
+            .await?;
         Ok(())
     }
 
@@ -250,10 +242,8 @@ impl Queues {
             name: name.to_owned(),
         };
         let found = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.get_queue(request).await }
-            })
+            .client
+            .unary(QueueServiceClient::get_queue, request)
             .await?;
         Ok(found.into())
     }
@@ -287,10 +277,8 @@ impl Queues {
             prefix: prefix.to_owned(),
         };
         let listed = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.list_queues(request).await }
-            })
+            .client
+            .unary(QueueServiceClient::list_queues, request)
             .await?;
         // A node of an earlier release ignores the prefix.
         let queues = listed
@@ -331,12 +319,7 @@ impl Queues {
             queue: name.to_owned(),
             in_flight: false,
         };
-        let purged = self
-            .call_for(BULK_LIMIT, |mut service| {
-                let request = request.clone();
-                async move { service.purge(request).await }
-            })
-            .await?;
+        let purged = self.bulk(QueueServiceClient::purge, request).await?;
         Ok(purged.messages)
     }
 
@@ -361,29 +344,15 @@ impl Queues {
         Consumer::start(self.client.clone(), queue.into(), concurrency)
     }
 
-    async fn call<T, F>(
+    /// Sends a request that works through all messages of a queue.
+    async fn bulk<R: Clone, T>(
         &self,
-        request: impl Fn(QueueServiceClient<Way>) -> F,
-    ) -> Result<T, RequestError>
-    where
-        F: Future<Output = Result<tonic::Response<T>, Status>>,
-    {
-        self.call_for(self.client.request_timeout(), request).await
-    }
-
-    async fn call_for<T, F>(
-        &self,
-        limit: Duration,
-        request: impl Fn(QueueServiceClient<Way>) -> F,
-    ) -> Result<T, RequestError>
-    where
-        F: Future<Output = Result<tonic::Response<T>, Status>>,
-    {
-        let channels = self.client.channels();
-        let response = self.client.call_for(limit, &Key::Any, |address| {
-            request(channels.queues(&address))
-        });
-        Ok(response.await?.into_inner())
+        method: impl AsyncFn(&mut QueueServiceClient<Way>, R) -> Result<Response<T>, Status>,
+        request: R,
+    ) -> Result<T, RequestError> {
+        self.client
+            .unary_for(BULK_LIMIT, &Key::Any, method, request)
+            .await
     }
 }
 

@@ -98,8 +98,8 @@ impl Client {
         };
         // A repeated request may open a second session; the first then expires unused.
         let (opened, sent) = self
-            .sessions(&Key::Any, |mut service| {
-                let request = request.clone();
+            .call(&Key::Any, |address| {
+                let (mut service, request) = (self.channels().sessions(&address), request.clone());
                 async move {
                     let sent = LeaseTime::now();
                     let response = service.open_session(request).await?;

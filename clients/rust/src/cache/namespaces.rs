@@ -8,16 +8,16 @@ use std::{fmt, time::Duration};
 use lockstep_model::cache::memory::definition::{DEFAULT_VALUE_BYTES, DEFAULT_WRITE_BACK_DELAY};
 use lockstep_proto::cache::v1::{
     self as wire, CreateNamespaceRequest, DeleteNamespaceRequest, GetNamespaceRequest,
-    ListNamespacesRequest, UpdateNamespaceRequest,
+    ListNamespacesRequest, UpdateNamespaceRequest, cache_service_client::CacheServiceClient,
 };
 use tonic::Code;
 
-use super::{call, call_for};
 use crate::{
     client::Client,
     error::{Reason, RequestError, ServerError},
     locks::view::Page,
     millis::{millis, to_millis},
+    placement::Key,
 };
 
 /// How often a namespace is looked at anew because somebody else has changed it meanwhile.
@@ -274,10 +274,9 @@ impl Namespaces {
             settings: Some(self.with_identity(to_wire(settings, Some(eviction)))),
             manager: String::new(),
         };
-        let created = call(&self.client, |mut service| {
-            let request = request.clone();
-            async move { service.create_namespace(request).await }
-        });
+        let created = self
+            .client
+            .unary(CacheServiceClient::create_namespace, request);
         let namespace = created.await?.namespace;
         if self.one_shard && !namespace.as_ref().is_some_and(has_one_shard) {
             let words = "the node is too old for one_shard, and has created the namespace without: delete it, and upgrade the cluster";
@@ -373,10 +372,9 @@ impl Namespaces {
             expected_revision,
             manager: String::new(),
         };
-        let updated = call(&self.client, |mut service| {
-            let request = request.clone();
-            async move { service.update_namespace(request).await }
-        });
+        let updated = self
+            .client
+            .unary(CacheServiceClient::update_namespace, request);
         confirmed(updated.await?.namespace, eviction)
     }
 
@@ -407,10 +405,12 @@ impl Namespaces {
             manager,
         };
         let limit = self.client.request_timeout().max(DELETING);
-        let deleted = call_for(&self.client, limit, |mut service| {
-            let request = request.clone();
-            async move { service.delete_namespace(request).await }
-        });
+        let deleted = self.client.unary_for(
+            limit,
+            &Key::Any,
+            CacheServiceClient::delete_namespace,
+            request,
+        );
         deleted.await?;
         Ok(())
     }
@@ -431,10 +431,9 @@ impl Namespaces {
         let request = GetNamespaceRequest {
             name: name.to_owned(),
         };
-        let found = call(&self.client, |mut service| {
-            let request = request.clone();
-            async move { service.get_namespace(request).await }
-        });
+        let found = self
+            .client
+            .unary(CacheServiceClient::get_namespace, request);
         let found = found.await?;
         let namespace = found.namespace.unwrap_or_default();
         let (eviction, one_shard) = (Eviction::of(&namespace), has_one_shard(&namespace));
@@ -465,10 +464,9 @@ impl Namespaces {
             page_size,
             page_token: page_token.to_owned(),
         };
-        let listed = call(&self.client, |mut service| {
-            let request = request.clone();
-            async move { service.list_namespaces(request).await }
-        });
+        let listed = self
+            .client
+            .unary(CacheServiceClient::list_namespaces, request);
         let listed = listed.await?;
         Ok(Page {
             items: listed.namespaces.into_iter().map(Into::into).collect(),

@@ -13,11 +13,12 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Cache, CacheEntry, call, entry::from_wire};
+use super::{Cache, CacheEntry, entry::from_wire};
 use crate::{
     backoff,
     client::Client,
     error::{Disposition, RequestError, ServerError},
+    placement::Key,
 };
 
 /// A node speaks every second. After so long without a word, the watch moves to another.
@@ -142,12 +143,13 @@ impl Follower {
 
     /// Opens a stream at any node, and reads its first message, which has the cursor.
     async fn open(&mut self) -> Result<(), RequestError> {
-        let request = &self.request;
-        let opened = call(&self.client, |mut service| async move {
+        let (client, request) = (&self.client, &self.request);
+        let opened = client.call(&Key::Any, |address| async move {
+            let mut service = client.channels().caches(&address);
             let mut stream = service.watch(request.clone()).await?.into_inner();
             let first = stream.message().await?;
             let first = first.ok_or_else(|| Status::unavailable("the node ended the watch"))?;
-            Ok(tonic::Response::new((first, stream)))
+            Ok((first, stream))
         });
         let (first, stream) = opened.await?;
         self.accept(first, stream);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use lockstep_proto::cluster::v1::{
     BackupRequest, FinishRestoreRequest, GetStatusRequest, RestoreRequest,
+    cluster_service_client::ClusterServiceClient,
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
@@ -48,13 +49,8 @@ impl Client {
     }
 
     async fn request_backup(&self, request: BackupRequest) -> Result<Backup, RequestError> {
-        let response = self
-            .call(&Key::Any, |address| {
-                let mut service = self.channels().cluster(&address);
-                async move { service.backup(request).await }
-            })
-            .await?;
-        Ok(Backup::new(response.into_inner()))
+        let response = self.unary(ClusterServiceClient::backup, request).await?;
+        Ok(Backup::new(response))
     }
 
     /// Restores a backup into a new cluster. Safe to repeat. Clients see nothing of it unless all parts
@@ -77,11 +73,8 @@ impl Client {
         let Some(backup_id) = progress.backup_id else {
             return Ok(());
         };
-        let finished = self.call(&Key::Any, |address| {
-            let mut service = self.channels().cluster(&address);
-            let request = FinishRestoreRequest { backup_id };
-            async move { service.finish_restore(request).await }
-        });
+        let request = FinishRestoreRequest { backup_id };
+        let finished = self.unary(ClusterServiceClient::finish_restore, request);
         finished.await.map(drop)
     }
 

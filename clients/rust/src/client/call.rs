@@ -5,18 +5,14 @@
 
 use std::time::Duration;
 
-use lockstep_proto::{
-    lock::v1::lock_service_client::LockServiceClient,
-    session::v1::session_service_client::SessionServiceClient,
-};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::Client;
 use crate::{
     address::Address,
     backoff,
-    channels::Way,
+    channels::Service,
     config::ATTEMPTS_PER_TIMEOUT,
     error::{Disposition, RequestError, ServerError},
     placement::Key,
@@ -35,33 +31,34 @@ impl Client {
         order
     }
 
-    /// Calls the lock service.
-    pub(crate) async fn locks<T, F>(
+    /// Sends a request to any node, and again until one answers. `method` is that of a generated client, such as
+    /// `QueueServiceClient::get_queue`.
+    pub(crate) async fn unary<S: Service, R: Clone, T>(
         &self,
-        key: &Key,
-        request: impl Fn(LockServiceClient<Way>) -> F,
-    ) -> Result<T, RequestError>
-    where
-        F: Future<Output = Result<T, Status>>,
-    {
-        self.call(key, |address| request(self.channels().locks(&address)))
+        method: impl AsyncFn(&mut S, R) -> Result<Response<T>, Status>,
+        request: R,
+    ) -> Result<T, RequestError> {
+        self.unary_for(self.request_timeout(), &Key::Any, method, request)
             .await
     }
 
-    /// Calls the session service.
-    pub(crate) async fn sessions<T, F>(
+    /// As [`Self::unary`], for so long at most, and to the leader of `key` first.
+    pub(crate) async fn unary_for<S: Service, R: Clone, T>(
         &self,
+        limit: Duration,
         key: &Key,
-        request: impl Fn(SessionServiceClient<Way>) -> F,
-    ) -> Result<T, RequestError>
-    where
-        F: Future<Output = Result<T, Status>>,
-    {
-        self.call(key, |address| request(self.channels().sessions(&address)))
-            .await
+        method: impl AsyncFn(&mut S, R) -> Result<Response<T>, Status>,
+        request: R,
+    ) -> Result<T, RequestError> {
+        let (method, request) = (&method, &request);
+        let response = self.call_for(limit, key, |address| async move {
+            let mut service = S::at(self.channels(), &address);
+            method(&mut service, request.clone()).await
+        });
+        Ok(response.await?.into_inner())
     }
 
-    /// Calls any service.
+    /// Calls any service, where an attempt is more than one request.
     pub(crate) async fn call<T, F>(
         &self,
         key: &Key,

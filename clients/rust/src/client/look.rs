@@ -6,8 +6,9 @@ use lockstep_model::id::{FencingToken, LockName, SessionId};
 use lockstep_proto::{
     lock::v1::{
         GetLockRequest, GetSessionRequest, ListDeadlocksRequest, ListLocksRequest, ValidateRequest,
+        lock_service_client::LockServiceClient,
     },
-    session::v1::ListSessionsRequest,
+    session::v1::{ListSessionsRequest, session_service_client::SessionServiceClient},
 };
 
 use super::Client;
@@ -37,12 +38,8 @@ impl Client {
             page_token: page_token.to_owned(),
         };
         let response = self
-            .sessions(&Key::Any, |mut service| {
-                let request = request.clone();
-                async move { service.list_sessions(request).await }
-            })
-            .await?
-            .into_inner();
+            .unary(SessionServiceClient::list_sessions, request)
+            .await?;
         Ok(Page {
             items: response.sessions.into_iter().map(Into::into).collect(),
             next_page_token: Some(response.next_page_token).filter(|token| !token.is_empty()),
@@ -55,12 +52,15 @@ impl Client {
     /// If there is no such session, or the cluster does not answer.
     pub async fn get_session(&self, id: SessionId) -> Result<SessionView, RequestError> {
         let request = GetSessionRequest { session_id: id.0 };
+        let key = Key::Session(id);
         let response = self
-            .locks(&Key::Session(id), |mut service| async move {
-                service.get_session(request).await
-            })
-            .await?
-            .into_inner();
+            .unary_for(
+                self.request_timeout(),
+                &key,
+                LockServiceClient::get_session,
+                request,
+            )
+            .await?;
         Ok(SessionView {
             info: response.session.unwrap_or_default().into(),
             locks: response.locks.into_iter().map(Into::into).collect(),
@@ -84,13 +84,7 @@ impl Client {
             page_size,
             page_token: page_token.to_owned(),
         };
-        let response = self
-            .locks(&Key::Any, |mut service| {
-                let request = request.clone();
-                async move { service.list_locks(request).await }
-            })
-            .await?
-            .into_inner();
+        let response = self.unary(LockServiceClient::list_locks, request).await?;
         Ok(Page {
             items: response.locks.into_iter().map(Into::into).collect(),
             next_page_token: Some(response.next_page_token).filter(|token| !token.is_empty()),
@@ -107,12 +101,13 @@ impl Client {
             name: name.to_owned(),
         };
         let response = self
-            .locks(&key, |mut service| {
-                let request = request.clone();
-                async move { service.get_lock(request).await }
-            })
-            .await?
-            .into_inner();
+            .unary_for(
+                self.request_timeout(),
+                &key,
+                LockServiceClient::get_lock,
+                request,
+            )
+            .await?;
         // A free lock has nothing but its name.
         let lock = response
             .lock
@@ -135,12 +130,14 @@ impl Client {
             token: token.0,
         };
         let response = self
-            .locks(&key, |mut service| {
-                let request = request.clone();
-                async move { service.validate(request).await }
-            })
+            .unary_for(
+                self.request_timeout(),
+                &key,
+                LockServiceClient::validate,
+                request,
+            )
             .await?;
-        Ok(response.into_inner().valid)
+        Ok(response.valid)
     }
 
     /// The cluster as one node sees it.
@@ -157,10 +154,8 @@ impl Client {
     /// If the cluster does not answer.
     pub async fn deadlocks(&self) -> Result<Deadlocks, RequestError> {
         let response = self
-            .locks(&Key::Any, |mut service| async move {
-                service.list_deadlocks(ListDeadlocksRequest {}).await
-            })
+            .unary(LockServiceClient::list_deadlocks, ListDeadlocksRequest {})
             .await?;
-        Ok(response.into_inner().into())
+        Ok(response.into())
     }
 }

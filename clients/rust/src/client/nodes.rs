@@ -6,11 +6,11 @@
 use lockstep_model::id::{NodeId, ShardId};
 use lockstep_proto::cluster::v1::{
     ActivateNodeRequest, DrainNodeRequest, RemoveNodeRequest, ReplaceNodeRequest,
-    TransferLeadersRequest,
+    TransferLeadersRequest, cluster_service_client::ClusterServiceClient,
 };
 
 use super::Client;
-use crate::{error::RequestError, placement::Key, status::Transferred};
+use crate::{error::RequestError, status::Transferred};
 
 /// One of the calls that name a node and a revision, and answer with a revision.
 macro_rules! change {
@@ -32,13 +32,8 @@ macro_rules! change {
                 node_id: node.0,
                 expected_revision: expected,
             };
-            let response = self
-                .call(&Key::Any, |address| {
-                    let mut service = self.channels().cluster(&address);
-                    async move { service.$name(request).await }
-                })
-                .await?;
-            Ok(response.into_inner().revision)
+            let response = self.unary(ClusterServiceClient::$name, request).await?;
+            Ok(response.revision)
         }
     };
 }
@@ -82,12 +77,8 @@ impl Client {
             to_node_id: to.map(|to| to.0),
         };
         let response = self
-            .call(&Key::Any, |address| {
-                let mut service = self.channels().cluster(&address);
-                async move { service.transfer_leaders(request).await }
-            })
-            .await?
-            .into_inner();
+            .unary(ClusterServiceClient::transfer_leaders, request)
+            .await?;
         Ok(Transferred {
             transferred: response.transferred.into_iter().map(ShardId).collect(),
             kept: response.kept.into_iter().map(ShardId).collect(),

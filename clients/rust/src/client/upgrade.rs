@@ -2,13 +2,14 @@
 //!
 //! Invariant: each is safe to repeat.
 
-use lockstep_proto::cluster::v1::{GetStatusRequest, RaiseClusterVersionRequest};
+use lockstep_proto::cluster::v1::{
+    GetStatusRequest, RaiseClusterVersionRequest, cluster_service_client::ClusterServiceClient,
+};
 use tonic::Code;
 
 use super::Client;
 use crate::{
     error::{Reason, RequestError},
-    placement::Key,
     status::UpgradeStatus,
 };
 
@@ -19,12 +20,9 @@ impl Client {
     /// If no node answers.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, RequestError> {
         let response = self
-            .call(&Key::Any, |address| {
-                let mut service = self.channels().cluster(&address);
-                async move { service.get_status(GetStatusRequest {}).await }
-            })
+            .unary(ClusterServiceClient::get_status, GetStatusRequest {})
             .await?;
-        Ok(response.into_inner().into())
+        Ok(response.into())
     }
 
     /// Finishes an upgrade: raises the cluster version to `version`, or to the newest that the nodes' release supports.
@@ -38,13 +36,10 @@ impl Client {
             version: version.unwrap_or_default(),
         };
         let response = self
-            .call(&Key::Any, |address| {
-                let mut service = self.channels().cluster(&address);
-                async move { service.raise_cluster_version(request).await }
-            })
+            .unary(ClusterServiceClient::raise_cluster_version, request)
             .await
             .map_err(explain_old_node)?;
-        Ok(response.into_inner().version)
+        Ok(response.version)
     }
 }
 

@@ -2,10 +2,12 @@
 //!
 //! Invariant: what a node did not report is none, never zero.
 
-use lockstep_proto::cluster::v1::{GetStatusRequest, NodeStatus};
+use lockstep_proto::cluster::v1::{
+    GetStatusRequest, NodeStatus, cluster_service_client::ClusterServiceClient,
+};
 
 use super::Client;
-use crate::{error::RequestError, placement::Key};
+use crate::error::RequestError;
 
 /// A node's memory and disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,12 +40,9 @@ impl Client {
     /// If no node answers.
     pub async fn node_usage(&self) -> Result<Vec<NodeUsage>, RequestError> {
         let response = self
-            .call(&Key::Any, |address| {
-                let mut service = self.channels().cluster(&address);
-                async move { service.get_status(GetStatusRequest {}).await }
-            })
+            .unary(ClusterServiceClient::get_status, GetStatusRequest {})
             .await?;
-        Ok(response.into_inner().nodes.into_iter().map(usage).collect())
+        Ok(response.nodes.into_iter().map(usage).collect())
     }
 }
 

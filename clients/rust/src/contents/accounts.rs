@@ -2,7 +2,7 @@
 //!
 //! Invariant: a user that a manifest manages is left out: its manifest brings it back, with the credential in its Secret.
 
-use lockstep_proto::auth::v1 as wire;
+use lockstep_proto::auth::v1::{self as wire, auth_service_client::AuthServiceClient};
 use tonic::Code;
 
 use crate::{
@@ -25,10 +25,8 @@ impl Accounts {
     /// None if there are none.
     pub(super) async fn save(&self) -> Result<Option<Saved>, RequestError> {
         let users = match self
-            .call(
-                wire::ListUsersRequest {},
-                |mut service, request| async move { service.list_users(request).await },
-            )
+            .client
+            .unary(AuthServiceClient::list_users, wire::ListUsersRequest {})
             .await
         {
             // A version without users.
@@ -41,16 +39,15 @@ impl Accounts {
                 .filter(|user| user.manager.is_empty()),
         };
         let roles = self
-            .call(
-                wire::ListRolesRequest {},
-                |mut service, request| async move { service.list_roles(request).await },
-            )
+            .client
+            .unary(AuthServiceClient::list_roles, wire::ListRolesRequest {})
             .await?
             .roles;
         let mut tokens = self
-            .call(
+            .client
+            .unary(
+                AuthServiceClient::export_tokens,
                 wire::ExportTokensRequest {},
-                |mut service, request| async move { service.export_tokens(request).await },
             )
             .await?
             .tokens;
@@ -90,23 +87,13 @@ impl Accounts {
             .users
             .retain(|saved| users.iter().all(|user| user.name != saved.name));
         for role in saved.roles {
-            self.call(role, |mut service, request| async move {
-                service.put_role(request).await
-            })
-            .await?;
+            self.client.unary(AuthServiceClient::put_role, role).await?;
         }
         for user in saved.users {
-            self.call(user, |mut service, request| async move {
-                service.put_user(request).await
-            })
-            .await?;
+            self.client.unary(AuthServiceClient::put_user, user).await?;
         }
         for token in saved.tokens {
-            let added = self
-                .call(token, |mut service, request| async move {
-                    service.add_token(request).await
-                })
-                .await;
+            let added = self.client.unary(AuthServiceClient::add_token, token).await;
             super::restore::unless(added.map(drop), &[Reason::Managed, Reason::NoSuchUser])?;
         }
         Ok(())

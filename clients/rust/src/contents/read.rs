@@ -8,11 +8,12 @@ use std::{cmp::Reverse, collections::HashMap, iter, mem};
 use lockstep_proto::{
     cache::v1::{
         self as cache, CreateNamespaceRequest, ExecuteRequest, ListNamespacesRequest, Namespace,
-        ScanRequest, condition, lifetime, operation,
+        ScanRequest, cache_service_client::CacheServiceClient, condition, lifetime, operation,
     },
     queue::v1::{
         CreateQueueRequest, GetQueueRequest, ListQueuesRequest, Message, PeekRequest,
         PublishRequest, Queue, QueueSettings, UpdateQueueRequest,
+        queue_service_client::QueueServiceClient,
     },
 };
 use prost::Message as _;
@@ -21,7 +22,6 @@ use super::{Content, Piece};
 use crate::{
     client::Client,
     error::{Reason, RequestError},
-    placement::Key,
 };
 
 /// Things that are asked for at a time: the most that a page may have.
@@ -103,11 +103,8 @@ impl Client {
             ..ListQueuesRequest::default()
         };
         loop {
-            let listed = self.call(&Key::Any, |address| {
-                let (mut service, request) = (self.channels().queues(&address), request.clone());
-                async move { service.list_queues(request).await }
-            });
-            let listed = listed.await?.into_inner();
+            let listed = self.unary(QueueServiceClient::list_queues, request.clone());
+            let listed = listed.await?;
             queues.extend(listed.queues);
             if listed.next_page_token.is_empty() {
                 return Ok(queues);
@@ -124,12 +121,10 @@ impl Client {
         take: &mut impl FnMut(Content) -> Result<(), E>,
     ) -> Result<(), E> {
         let is_gone = |error: &RequestError| is(error, &[Reason::QueueNotFound, Reason::QueueGone]);
-        let found = self.call(&Key::Any, |address| {
-            let (mut service, name) = (self.channels().queues(&address), queue.name.clone());
-            async move { service.get_queue(GetQueueRequest { name }).await }
-        });
+        let name = queue.name.clone();
+        let found = self.unary(QueueServiceClient::get_queue, GetQueueRequest { name });
         let partitions = match found.await {
-            Ok(found) => found.into_inner().partitions,
+            Ok(found) => found.partitions,
             Err(error) if is_gone(&error) => return Ok(()),
             Err(error) => return Err(error.into()),
         };
@@ -143,13 +138,9 @@ impl Client {
             };
             while left > 0 {
                 request.limit = u32::try_from(left).map_or(PAGE, |left| left.min(PAGE));
-                let seen = self.call(&Key::Any, |address| {
-                    let mut service = self.channels().queues(&address);
-                    let request = request.clone();
-                    async move { service.peek(request).await }
-                });
+                let seen = self.unary(QueueServiceClient::peek, request.clone());
                 let seen = match seen.await {
-                    Ok(seen) => seen.into_inner().messages,
+                    Ok(seen) => seen.messages,
                     Err(error) if is_gone(&error) => return Ok(()),
                     Err(error) => return Err(error.into()),
                 };
@@ -173,11 +164,8 @@ impl Client {
             page_token: String::new(),
         };
         loop {
-            let listed = self.call(&Key::Any, |address| {
-                let (mut service, request) = (self.channels().caches(&address), request.clone());
-                async move { service.list_namespaces(request).await }
-            });
-            let listed = listed.await?.into_inner();
+            let listed = self.unary(CacheServiceClient::list_namespaces, request.clone());
+            let listed = listed.await?;
             namespaces.extend(listed.namespaces);
             if listed.next_page_token.is_empty() {
                 return Ok(namespaces);
@@ -197,12 +185,9 @@ impl Client {
             ..ScanRequest::default()
         };
         loop {
-            let found = self.call(&Key::Any, |address| {
-                let (mut service, request) = (self.channels().caches(&address), request.clone());
-                async move { service.scan(request).await }
-            });
+            let found = self.unary(CacheServiceClient::scan, request.clone());
             let found = match found.await {
-                Ok(found) => found.into_inner(),
+                Ok(found) => found,
                 Err(error) if is(&error, &[Reason::NamespaceNotFound, Reason::NamespaceGone]) => {
                     return Ok(());
                 }

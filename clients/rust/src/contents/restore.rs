@@ -6,8 +6,11 @@
 use std::panic;
 
 use lockstep_proto::{
-    cache::v1::{ExecuteRequest, lifetime, operation},
-    queue::v1::{PublishRequest, PublishResponse, publish_result::Result as Told},
+    cache::v1::{ExecuteRequest, cache_service_client::CacheServiceClient, lifetime, operation},
+    queue::v1::{
+        PublishRequest, PublishResponse, publish_result::Result as Told,
+        queue_service_client::QueueServiceClient,
+    },
 };
 use tokio::{
     task::JoinSet,
@@ -21,7 +24,6 @@ use crate::{
     client::Client,
     error::{Disposition, Reason, RequestError, ServerError},
     millis::millis,
-    placement::Key,
     queues::QueueSettings,
 };
 
@@ -36,11 +38,7 @@ impl Client {
     pub async fn restore_content(&self, content: Content) -> Result<(), ContentError> {
         match content.0 {
             Piece::Queue(request) => {
-                let created = self.call(&Key::Any, |address| {
-                    let mut service = self.channels().queues(&address);
-                    let request = request.clone();
-                    async move { service.create_queue(request).await }
-                });
+                let created = self.unary(QueueServiceClient::create_queue, request);
                 let there = [Reason::QueueExists, Reason::QueueManaged];
                 Ok(unless(created.await.map(|_| ()), &there)?)
             }
@@ -63,11 +61,7 @@ impl Client {
             }
             Piece::Messages(request) => Ok(self.publish_all(request).await?),
             Piece::Namespace(request) => {
-                let created = self.call(&Key::Any, |address| {
-                    let mut service = self.channels().caches(&address);
-                    let request = request.clone();
-                    async move { service.create_namespace(request).await }
-                });
+                let created = self.unary(CacheServiceClient::create_namespace, request);
                 let there = [Reason::NamespaceExists, Reason::NamespaceManaged];
                 Ok(unless(created.await.map(|_| ()), &there)?)
             }
@@ -87,12 +81,9 @@ impl Client {
         let begin = Instant::now();
         let mut failures = 0;
         loop {
-            let told = self.call(&Key::Any, |address| {
-                let (mut service, request) = (self.channels().queues(&address), request.clone());
-                async move { service.publish(request).await }
-            });
+            let told = self.unary(QueueServiceClient::publish, request.clone());
             let told = match told.await {
-                Ok(told) => told.into_inner(),
+                Ok(told) => told,
                 Err(error) if is(&error, &[Reason::DedupForgotten]) => return Ok(()),
                 Err(error) => return Err(error),
             };

@@ -4,7 +4,9 @@
 
 use std::time::Duration;
 
-use lockstep_proto::queue::v1::{self as wire, ListConsumersRequest};
+use lockstep_proto::queue::v1::{
+    self as wire, ListConsumersRequest, queue_service_client::QueueServiceClient,
+};
 
 use super::Queues;
 use crate::{error::RequestError, millis::millis};
@@ -58,10 +60,8 @@ impl Queues {
             limit,
         };
         let listed = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.list_consumers(request).await }
-            })
+            .client
+            .unary(QueueServiceClient::list_consumers, request)
             .await?;
         Ok(ConsumerList {
             consumers: listed.consumers.into_iter().map(consumer).collect(),

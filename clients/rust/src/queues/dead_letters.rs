@@ -7,10 +7,10 @@
 
 use lockstep_proto::queue::v1::{
     DeleteDeadLetterRequest, PeekRequest, PurgeDeadLettersRequest, RedriveDeadLetterRequest,
-    RedriveRequest,
+    RedriveRequest, queue_service_client::QueueServiceClient,
 };
 
-use super::{BULK_LIMIT, Queues, info::PeekedMessage};
+use super::{Queues, info::PeekedMessage};
 use crate::error::RequestError;
 
 /// A peeked message, and why it failed.
@@ -69,12 +69,7 @@ impl Queues {
     }
 
     async fn peek_by(&self, request: PeekRequest) -> Result<Vec<PeekedDetails>, RequestError> {
-        let seen = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.peek(request).await }
-            })
-            .await?;
+        let seen = self.client.unary(QueueServiceClient::peek, request).await?;
         let details = seen.messages.into_iter().map(|mut seen| PeekedDetails {
             last_error: Some(std::mem::take(&mut seen.last_error)).filter(|text| !text.is_empty()),
             peeked: seen.into(),
@@ -90,12 +85,7 @@ impl Queues {
         let request = RedriveRequest {
             queue: name.to_owned(),
         };
-        let redriven = self
-            .call_for(BULK_LIMIT, |mut service| {
-                let request = request.clone();
-                async move { service.redrive(request).await }
-            })
-            .await?;
+        let redriven = self.bulk(QueueServiceClient::redrive, request).await?;
         Ok(Redriven {
             messages: redriven.messages,
             skipped: redriven.skipped,
@@ -120,10 +110,8 @@ impl Queues {
             sequence,
         };
         let redriven = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.redrive_dead_letter(request).await }
-            })
+            .client
+            .unary(QueueServiceClient::redrive_dead_letter, request)
             .await?;
         Ok(Redriven {
             messages: 1,
@@ -148,11 +136,9 @@ impl Queues {
             partition,
             sequence,
         };
-        self.call(|mut service| {
-            let request = request.clone();
-            async move { service.delete_dead_letter(request).await }
-        })
-        .await?;
+        self.client
+            .unary(QueueServiceClient::delete_dead_letter, request)
+            .await?;
         Ok(())
     }
 
@@ -165,10 +151,7 @@ impl Queues {
             queue: name.to_owned(),
         };
         let purged = self
-            .call_for(BULK_LIMIT, |mut service| {
-                let request = request.clone();
-                async move { service.purge_dead_letters(request).await }
-            })
+            .bulk(QueueServiceClient::purge_dead_letters, request)
             .await?;
         Ok(purged.messages)
     }

@@ -3,9 +3,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use lockstep_proto::queue::v1 as wire;
+use lockstep_proto::queue::v1::{self as wire, queue_service_client::QueueServiceClient};
 
-use super::{BULK_LIMIT, Queues, RequestError, millis, to_millis};
+use super::{Queues, RequestError, millis, to_millis};
 
 /// More settings of a queue. Changing its [`super::QueueSettings`] leaves these as they are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,11 +70,9 @@ impl Queues {
             expected_revision: queue.revision,
             manager: String::new(),
         };
-        self.call(|mut service| {
-            let request = request.clone();
-            async move { service.update_queue(request).await }
-        })
-        .await?;
+        self.client
+            .unary(QueueServiceClient::update_queue, request)
+            .await?;
         Ok(true)
     }
 
@@ -87,12 +85,7 @@ impl Queues {
             queue: name.to_owned(),
             in_flight: true,
         };
-        let purged = self
-            .call_for(BULK_LIMIT, |mut service| {
-                let request = request.clone();
-                async move { service.purge(request).await }
-            })
-            .await?;
+        let purged = self.bulk(QueueServiceClient::purge, request).await?;
         Ok(purged.messages)
     }
 
@@ -101,10 +94,8 @@ impl Queues {
             name: name.to_owned(),
         };
         let found = self
-            .call(|mut service| {
-                let request = request.clone();
-                async move { service.get_queue(request).await }
-            })
+            .client
+            .unary(QueueServiceClient::get_queue, request)
             .await?;
         Ok(found.queue.unwrap_or_default())
     }

@@ -6,12 +6,9 @@
 use std::collections::BTreeMap;
 
 use lockstep_proto::queue::v1::{self as wire, topic_service_client::TopicServiceClient};
-use tonic::Status;
 
 use super::Producer;
-use crate::{
-    channels::Way, client::Client, error::RequestError, locks::view::Page, placement::Key,
-};
+use crate::{client::Client, error::RequestError, locks::view::Page};
 
 /// The topics of a cluster; created by [`Client::topics`]. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -91,9 +88,7 @@ impl Topics {
     pub async fn create(&self, name: &str) -> Result<(), RequestError> {
         let name = name.to_owned();
         let request = wire::CreateTopicRequest { name };
-        let created = self.call(request, |mut service, request| async move {
-            service.create_topic(request).await
-        });
+        let created = self.client.unary(TopicServiceClient::create_topic, request);
         created.await.map(drop)
     }
 
@@ -120,9 +115,7 @@ impl Topics {
     async fn delete_as(&self, name: &str, manager: String) -> Result<(), RequestError> {
         let name = name.to_owned();
         let request = wire::DeleteTopicRequest { name, manager };
-        let deleted = self.call(request, |mut service, request| async move {
-            service.delete_topic(request).await
-        });
+        let deleted = self.client.unary(TopicServiceClient::delete_topic, request);
         deleted.await.map(drop)
     }
 
@@ -133,9 +126,7 @@ impl Topics {
     pub async fn get(&self, name: &str) -> Result<Topic, RequestError> {
         let name = name.to_owned();
         let request = wire::GetTopicRequest { name };
-        let found = self.call(request, |mut service, request| async move {
-            service.get_topic(request).await
-        });
+        let found = self.client.unary(TopicServiceClient::get_topic, request);
         Ok(found.await?.topic.unwrap_or_default().into())
     }
 
@@ -152,9 +143,7 @@ impl Topics {
             page_size,
             page_token: page_token.to_owned(),
         };
-        let listed = self.call(request, |mut service, request| async move {
-            service.list_topics(request).await
-        });
+        let listed = self.client.unary(TopicServiceClient::list_topics, request);
         let listed = listed.await?;
         Ok(Page {
             items: listed.topics.into_iter().map(Into::into).collect(),
@@ -176,9 +165,7 @@ impl Topics {
             queue: subscription.queue,
             filter: subscription.filter.into_iter().collect(),
         };
-        let subscribed = self.call(request, |mut service, request| async move {
-            service.subscribe(request).await
-        });
+        let subscribed = self.client.unary(TopicServiceClient::subscribe, request);
         subscribed.await.map(drop)
     }
 
@@ -191,29 +178,12 @@ impl Topics {
             topic: topic.to_owned(),
             queue: queue.to_owned(),
         };
-        let ended = self.call(request, |mut service, request| async move {
-            service.unsubscribe(request).await
-        });
+        let ended = self.client.unary(TopicServiceClient::unsubscribe, request);
         ended.await.map(drop)
     }
 
     /// Sends messages to a topic; see [`Producer`]. Must be called within a tokio runtime.
     pub fn producer(&self, topic: impl Into<String>) -> Producer {
         Producer::start_for_topic(self.client.clone(), topic.into())
-    }
-
-    async fn call<R: Clone, T, F>(
-        &self,
-        request: R,
-        send: impl Fn(TopicServiceClient<Way>, R) -> F,
-    ) -> Result<T, RequestError>
-    where
-        F: Future<Output = Result<tonic::Response<T>, Status>>,
-    {
-        let channels = self.client.channels();
-        let response = self.client.call(&Key::Any, |address| {
-            send(channels.topics(&address), request.clone())
-        });
-        Ok(response.await?.into_inner())
     }
 }
