@@ -27,8 +27,8 @@ pub use self::{
     entry::{CacheEntry, CacheKeyInfo, CacheLine, CacheRow, LineState, Written},
     load::LoadError,
     namespaces::{
-        Eviction, Namespace, NamespaceDescription, NamespaceInfo, NamespaceSettings, Namespaces,
-        Redis, RedisStatus, WritePolicy,
+        Eviction, Namespace, NamespaceDescription, NamespaceInfo, NamespaceOptions,
+        NamespaceSettings, Namespaces, Redis, RedisStatus, WritePolicy,
     },
     near::NearCacheStats,
     transaction::{OperationResult, Transacted, Transaction},

@@ -26,6 +26,7 @@
 //! - [`Client::watch`] reports who holds what as it changes, [`Client::observe`] who leads.
 //! - [`Client::cache`] reads and writes keys that every node keeps in memory.
 //! - [`Client::queues`] leads to message queues, their [`Producer`]s and [`Consumer`]s.
+//! - [`QueueOptions`] and [`NamespaceOptions`] build the settings of a queue and of a namespace of the cache.
 //!
 //! # Deadlocks
 //!
@@ -95,9 +96,9 @@ pub use self::{
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
         CacheRow, CacheWatch, Delete, Eviction, Increment, LineState, LoadError, Namespace,
-        NamespaceDescription, NamespaceInfo, NamespaceSettings, Namespaces, NearCacheStats,
-        OperationResult, Put, Redis, RedisStatus, Transacted, Transaction, TypedCache, TypedEntry,
-        TypedReadError, WritePolicy, Written,
+        NamespaceDescription, NamespaceInfo, NamespaceOptions, NamespaceSettings, Namespaces,
+        NearCacheStats, OperationResult, Put, Redis, RedisStatus, Transacted, Transaction,
+        TypedCache, TypedEntry, TypedReadError, WritePolicy, Written,
     },
     client::usage::{NodeUsage, Usage},
     client::{Client, Release},
@@ -121,8 +122,9 @@ pub use self::{
     queues::{
         Confirmation, Consumer, ConsumerClient, ConsumerInfo, ConsumerList, Delivery, Depth,
         ExtraSettings, Message, Origin, PartitionInfo, PeekedDetails, PeekedMessage, PeekedState,
-        Producer, PublishError, Published, Queue, QueueInfo, QueueSettings, QueueTotals, Queues,
-        Received, Redriven, SettleError, Subscription, Topic, Topics,
+        Producer, PublishError, Published, Queue, QueueDescription, QueueInfo, QueueOptions,
+        QueueSettings, QueueTotals, Queues, Received, Redriven, SettleError, Subscription, Topic,
+        Topics,
     },
     security::SecurityError,
     session::{Session, SessionOptions, SessionState},

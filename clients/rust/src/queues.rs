@@ -6,12 +6,14 @@
 mod consumer;
 mod consumers;
 mod dead_letters;
+mod define;
 mod delivery;
 mod error;
 mod extra;
 mod info;
 mod locate;
 mod message;
+mod options;
 mod producer;
 mod settings;
 #[cfg(unix)]
@@ -21,8 +23,8 @@ mod topics;
 use std::time::Duration;
 
 use lockstep_proto::queue::v1::{
-    self as wire, CreateQueueRequest, DeleteQueueRequest, GetQueueRequest, ListQueuesRequest,
-    PurgeRequest, UpdateQueueRequest, queue_service_client::QueueServiceClient,
+    self as wire, DeleteQueueRequest, GetQueueRequest, ListQueuesRequest, PurgeRequest,
+    queue_service_client::QueueServiceClient,
 };
 use tonic::{Response, Status};
 
@@ -33,8 +35,12 @@ pub use self::{
     delivery::{Delivery, Received},
     error::{PublishError, SettleError},
     extra::ExtraSettings,
-    info::{Depth, PartitionInfo, PeekedMessage, PeekedState, Queue, QueueInfo, QueueTotals},
+    info::{
+        Depth, PartitionInfo, PeekedMessage, PeekedState, Queue, QueueDescription, QueueInfo,
+        QueueTotals,
+    },
     message::{Message, Origin},
+    options::QueueOptions,
     producer::{Confirmation, Producer, Published},
     settings::QueueSettings,
     topics::{Subscription, Topic, Topics},
@@ -42,7 +48,7 @@ pub use self::{
 use crate::{
     channels::Way,
     client::Client,
-    error::{Reason, RequestError},
+    error::RequestError,
     locks::view::Page,
     millis::{millis, to_millis},
     placement::Key,
@@ -50,8 +56,6 @@ use crate::{
 
 /// How long a purge or a redrive may take in all: a node handles a million messages in seconds.
 const BULK_LIMIT: Duration = Duration::from_secs(600);
-/// How often a queue is looked at anew because somebody else has changed it meanwhile.
-const CHANGE_TRIES: u32 = 10;
 
 /// The queues of a cluster; created by [`Client::queues`]. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -70,105 +74,6 @@ impl Client {
 }
 
 impl Queues {
-    /// Creates a queue: 1 to 255 bytes of UTF-8 without control characters. If it exists with the same
-    /// settings, paused or not, that is no error.
-    ///
-    /// # Errors
-    /// If a setting is out of bounds, if the queue exists with other settings
-    /// ([`Reason::QueueExists`]), or if the cluster does not answer.
-    pub async fn create(
-        &self,
-        name: &str,
-        settings: &QueueSettings,
-    ) -> Result<Queue, RequestError> {
-        let request = CreateQueueRequest {
-            name: name.to_owned(),
-            settings: Some(settings.into()),
-            manager: String::new(),
-        };
-        let created = self
-            .client
-            .unary(QueueServiceClient::create_queue, request)
-            .await?;
-        Ok(created.queue.unwrap_or_default().into())
-    }
-
-    /// Creates a queue unless one of this name exists, which keeps its settings: for a program's start. Needs only the
-    /// right to use the queue and its dead-letter queue.
-    ///
-    /// # Errors
-    /// If the settings of a new queue are refused, or if the cluster does not answer.
-    pub async fn declare(
-        &self,
-        name: &str,
-        settings: &QueueSettings,
-    ) -> Result<Queue, RequestError> {
-        let request = wire::DeclareQueueRequest {
-            name: name.to_owned(),
-            settings: Some(settings.into()),
-        };
-        let declared = self
-            .client
-            .unary(QueueServiceClient::declare_queue, request)
-            .await?;
-        Ok(declared.queue.unwrap_or_default().into())
-    }
-
-    /// Replaces the settings of a queue, if it is still at the revision that the decision is based on
-    /// ([`Queue::revision`]). Returns the queue as it is now.
-    ///
-    /// # Errors
-    /// If it has changed since ([`Reason::OtherRevision`]), if the settings are refused, or if the
-    /// cluster does not answer.
-    pub async fn update(
-        &self,
-        name: &str,
-        expected_revision: u64,
-        settings: &QueueSettings,
-    ) -> Result<Queue, RequestError> {
-        let request = UpdateQueueRequest {
-            name: name.to_owned(),
-            settings: Some(settings.into()),
-            expected_revision,
-            manager: String::new(),
-        };
-        let updated = self
-            .client
-            .unary(QueueServiceClient::update_queue, request)
-            .await?;
-        Ok(updated.queue.unwrap_or_default().into())
-    }
-
-    /// Changes some settings of a queue, whatever the others are: `change` may be called again if
-    /// somebody else changes the queue at the same time.
-    ///
-    /// # Errors
-    /// If there is no such queue, if the settings are refused, or if the cluster does not answer.
-    pub async fn change(
-        &self,
-        name: &str,
-        change: impl Fn(&mut QueueSettings),
-    ) -> Result<Queue, RequestError> {
-        let mut tries = 1;
-        loop {
-            let queue = self.get(name).await?.queue;
-            let mut settings = queue.settings.clone();
-            change(&mut settings);
-            if settings == queue.settings {
-                return Ok(queue);
-            }
-            match self.update(name, queue.revision, &settings).await {
-                // It may be our own change, if its answer was lost.
-                Err(RequestError::Refused(error))
-                    if error.reason == Reason::OtherRevision && tries < CHANGE_TRIES =>
-                {
-                    tries += 1;
-                }
-                updated => return updated,
-            }
-        }
-    }
-
     /// Stops deliveries. Producers can go on, and consumers finish what they have.
     ///
     /// # Errors
@@ -198,7 +103,7 @@ impl Queues {
     /// published at the same time are stored, and keep it, or are refused: none is lost.
     ///
     /// # Errors
-    /// As [`Self::delete`], and if it holds any ([`Reason::QueueNotEmpty`]).
+    /// As [`Self::delete`], and if it holds any ([`crate::Reason::QueueNotEmpty`]).
     pub async fn delete_if_empty(&self, name: &str) -> Result<(), RequestError> {
         self.delete_if(name, String::new(), true).await
     }
@@ -238,6 +143,14 @@ impl Queues {
     /// # Errors
     /// If there is no such queue, or the cluster does not answer.
     pub async fn get(&self, name: &str) -> Result<QueueInfo, RequestError> {
+        Ok(self.describe(name).await?.info)
+    }
+
+    /// As [`Self::get`], with the queue's [`ExtraSettings`]: all that [`QueueOptions`] can set.
+    ///
+    /// # Errors
+    /// If there is no such queue, or the cluster does not answer.
+    pub async fn describe(&self, name: &str) -> Result<QueueDescription, RequestError> {
         let request = GetQueueRequest {
             name: name.to_owned(),
         };
@@ -245,7 +158,11 @@ impl Queues {
             .client
             .unary(QueueServiceClient::get_queue, request)
             .await?;
-        Ok(found.into())
+        let extra = found.queue.as_ref().map(ExtraSettings::of);
+        Ok(QueueDescription {
+            extra: extra.unwrap_or_default(),
+            info: found.into(),
+        })
     }
 
     /// A page of queues, by name: at most `page_size` (1 to 1,000) from `page_token`, which is empty

@@ -9,7 +9,7 @@ mod exec;
 pub(super) mod publish;
 mod show;
 
-use lockstep_client::{Client, Overflow, Queue, QueueSettings, Queues};
+use lockstep_client::{Client, Overflow, Queue, QueueOptions, Queues, Reason, RequestError};
 
 use crate::{
     args::{Format, OverflowOption, QueueAction, SettingOptions},
@@ -30,15 +30,9 @@ pub(crate) async fn act(
         QueueAction::Create {
             name,
             partitions,
-            settings: options,
+            settings,
         } => {
-            let mut settings = QueueSettings {
-                partitions: partitions.unwrap_or_default(),
-                ..QueueSettings::default()
-            };
-            options.apply(&mut settings);
-            let queue = queues.create(&name, &settings).await?;
-            let queue = options.apply_extra(&queues, &name).await?.unwrap_or(queue);
+            let queue = create(&queues, &name, partitions, &settings).await?;
             changed(&queue, "created", output)?;
         }
         QueueAction::Update { name, settings } => {
@@ -112,6 +106,25 @@ async fn remove(
     }
 }
 
+async fn create(
+    queues: &Queues,
+    name: &str,
+    partitions: Option<u32>,
+    options: &SettingOptions,
+) -> Result<Queue, RequestError> {
+    let basic = set(options.basic(), partitions, QueueOptions::partitions);
+    let all = options.with_extra(basic.clone());
+    match queues.create_with(name, &all).await {
+        // Scripts rely on it: a queue that differs only in retention, labels or counting timeouts gets these.
+        Err(RequestError::Refused(error)) if error.reason == Reason::QueueExists => {
+            queues.create_with(name, &basic).await?;
+            let extra = options.with_extra(QueueOptions::new());
+            queues.change_with(name, &extra).await
+        }
+        created => created,
+    }
+}
+
 async fn update(
     client: &Client,
     name: &str,
@@ -119,80 +132,84 @@ async fn update(
     output: &Output,
 ) -> Result<(), Failure> {
     let queues = client.queues();
-    let before = queues.get(name).await?.queue.settings;
-    let queue = queues.change(name, |of| options.apply(of)).await?;
-    if let Some(queue) = options.apply_extra(&queues, name).await? {
-        return changed(&queue, "is updated", output);
-    }
-    if queue.settings == before {
+    let before = queues.get(name).await?.queue.revision;
+    let options = options.with_extra(options.basic());
+    let queue = queues.change_with(name, &options).await?;
+    if queue.revision == before {
         return changed(&queue, "is unchanged", output);
     }
     changed(&queue, "is updated", output)
 }
 
 impl SettingOptions {
-    /// Applies the options that are not among [`QueueSettings`]. Returns the queue if that has changed it.
-    async fn apply_extra(&self, queues: &Queues, name: &str) -> Result<Option<Queue>, Failure> {
-        if self.retention.is_none() && self.count_timeouts.is_none() && self.labels.is_empty() {
-            return Ok(None);
-        }
-        let changing = queues.change_extra_settings(name, |extra| {
-            if let Some(retention) = self.retention {
-                extra.retention = (!retention.is_zero()).then_some(retention);
-            }
-            extra.count_timeouts = self.count_timeouts.unwrap_or(extra.count_timeouts);
-            for (key, value) in &self.labels {
-                if value.is_empty() {
-                    extra.labels.remove(key);
-                } else {
-                    extra.labels.insert(key.clone(), value.clone());
-                }
-            }
+    /// The options in which `queue create` must agree with a queue that exists.
+    fn basic(&self) -> QueueOptions {
+        let overflow = self.overflow.map(|overflow| match overflow {
+            OverflowOption::Reject => Overflow::Reject,
+            OverflowOption::DropOldest => Overflow::DropOldest,
         });
-        if !changing.await? {
-            return Ok(None);
-        }
-        Ok(Some(queues.get(name).await?.queue))
+        let dead_letter_queue = self.dead_letter_queue.as_deref().map(unless_default);
+        let mut all = QueueOptions::new();
+        all = set(all, self.visibility, QueueOptions::visibility);
+        all = set(all, self.max_deliveries, QueueOptions::max_deliveries);
+        all = set(
+            all,
+            self.single_active_consumer,
+            QueueOptions::single_active_consumer,
+        );
+        all = set(
+            all,
+            self.require_encryption,
+            QueueOptions::require_encryption,
+        );
+        all = set(all, self.max_message_bytes, QueueOptions::max_message_bytes);
+        all = set(all, self.id_window, QueueOptions::id_window);
+        all = set(all, self.max_in_flight, QueueOptions::max_in_flight);
+        all = set(
+            all,
+            self.max_length.map(unless_default),
+            QueueOptions::max_length,
+        );
+        all = set(
+            all,
+            self.max_bytes.map(unless_default),
+            QueueOptions::max_bytes,
+        );
+        all = set(all, dead_letter_queue, QueueOptions::dead_letter_queue);
+        set(all, overflow, QueueOptions::overflow)
     }
 
-    fn apply(&self, settings: &mut QueueSettings) {
-        fn set<T: Clone>(setting: &mut T, option: Option<&T>) {
-            if let Some(option) = option {
-                setting.clone_from(option);
-            }
-        }
-        set(
-            &mut settings.require_encryption,
-            self.require_encryption.as_ref(),
-        );
-        set(&mut settings.visibility, self.visibility.as_ref());
-        set(&mut settings.max_deliveries, self.max_deliveries.as_ref());
-        set(
-            &mut settings.single_active_consumer,
-            self.single_active_consumer.as_ref(),
-        );
-        set(
-            &mut settings.max_message_bytes,
-            self.max_message_bytes.as_ref(),
-        );
-        set(&mut settings.id_window, self.id_window.as_ref());
-        set(&mut settings.max_in_flight, self.max_in_flight.as_ref());
-        if let Some(name) = &self.dead_letter_queue {
-            settings.dead_letter_queue = Some(name.clone()).filter(|name| !name.is_empty());
-        }
-        if let Some(length) = self.max_length {
-            settings.max_length = (length > 0).then_some(length);
-        }
-        if let Some(bytes) = self.max_bytes {
-            settings.max_bytes = (bytes > 0).then_some(bytes);
-        }
-        if let Some(overflow) = self.overflow {
-            settings.overflow = match overflow {
-                OverflowOption::Reject => Overflow::Reject,
-                OverflowOption::DropOldest => Overflow::DropOldest,
+    /// Adds the other options.
+    fn with_extra(&self, mut all: QueueOptions) -> QueueOptions {
+        for (name, value) in &self.labels {
+            all = match value.as_str() {
+                "" => all.remove_label(name),
+                value => all.label(name, value),
             };
         }
+        all = set(all, self.count_timeouts, QueueOptions::count_timeouts);
+        set(
+            all,
+            self.retention.map(unless_default),
+            QueueOptions::retention,
+        )
     }
+}
+
+fn set<T>(
+    all: QueueOptions,
+    value: Option<T>,
+    setter: impl FnOnce(QueueOptions, T) -> QueueOptions,
+) -> QueueOptions {
+    match value {
+        Some(value) => setter(all, value),
+        None => all,
+    }
+}
+
+/// On the command line, 0 and "" stand for none.
+fn unless_default<T: Default + PartialEq>(value: T) -> Option<T> {
+    (value != T::default()).then_some(value)
 }
 
 fn changed(queue: &Queue, how: &str, output: &Output) -> Result<(), Failure> {

@@ -3,25 +3,27 @@
 //! Invariant: the defaults are those of the cluster, so that settings that were read can be changed and
 //! written back.
 
+mod define;
+mod options;
+
 use std::{fmt, time::Duration};
 
 use lockstep_model::cache::memory::definition::{DEFAULT_VALUE_BYTES, DEFAULT_WRITE_BACK_DELAY};
 use lockstep_proto::cache::v1::{
-    self as wire, CreateNamespaceRequest, DeleteNamespaceRequest, GetNamespaceRequest,
-    ListNamespacesRequest, UpdateNamespaceRequest, cache_service_client::CacheServiceClient,
+    self as wire, DeleteNamespaceRequest, GetNamespaceRequest, ListNamespacesRequest,
+    cache_service_client::CacheServiceClient,
 };
-use tonic::Code;
 
+use self::options::Identity;
+pub use self::options::NamespaceOptions;
 use crate::{
     client::Client,
-    error::{Reason, RequestError, ServerError},
+    error::{Reason, RequestError},
     locks::view::Page,
     millis::{millis, to_millis},
     placement::Key,
 };
 
-/// How often a namespace is looked at anew because somebody else has changed it meanwhile.
-const CHANGE_TRIES: u32 = 10;
 /// How long deleting one may take at least: nodes answer after two seconds, when none shows its keys any more.
 const DELETING: Duration = Duration::from_secs(10);
 
@@ -31,19 +33,6 @@ pub struct Namespaces {
     client: Client,
     redis_identity: Option<Identity>,
     one_shard: bool,
-}
-
-/// A client certificate and its private key, in PEM.
-#[derive(Clone)]
-struct Identity {
-    certificate: String,
-    key: String,
-}
-
-impl fmt::Debug for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Identity").finish_non_exhaustive()
-    }
 }
 
 /// A namespace.
@@ -80,7 +69,7 @@ pub struct NamespaceDescription {
     pub info: NamespaceInfo,
     /// What happens at [`NamespaceSettings::max_bytes`].
     pub eviction: Eviction,
-    /// See [`Namespaces::with_one_shard`].
+    /// See [`NamespaceOptions::one_shard`].
     pub one_shard: bool,
 }
 
@@ -235,149 +224,6 @@ impl Namespaces {
         self
     }
 
-    fn with_identity(&self, mut settings: wire::NamespaceSettings) -> wire::NamespaceSettings {
-        settings.one_shard = self.one_shard;
-        if let (Some(redis), Some(identity)) = (&mut settings.redis, &self.redis_identity) {
-            redis.client_certificate.clone_from(&identity.certificate);
-            redis.client_key.clone_from(&identity.key);
-        }
-        settings
-    }
-
-    /// Creates a namespace: 1 to 255 bytes of UTF-8 without control characters. If it exists with the same
-    /// settings, that is no error.
-    ///
-    /// # Errors
-    /// If a setting is out of bounds, if the namespace exists with other settings
-    /// ([`Reason::NamespaceExists`]), or if the cluster does not answer.
-    pub async fn create(
-        &self,
-        name: &str,
-        settings: &NamespaceSettings,
-    ) -> Result<Namespace, RequestError> {
-        self.create_with_eviction(name, settings, Eviction::None)
-            .await
-    }
-
-    /// As [`Self::create`], and says what happens when the namespace is full.
-    ///
-    /// # Errors
-    /// As [`Self::create`]; and [`Reason::ClusterVersionTooLow`] until an upgrade is finalized.
-    pub async fn create_with_eviction(
-        &self,
-        name: &str,
-        settings: &NamespaceSettings,
-        eviction: Eviction,
-    ) -> Result<Namespace, RequestError> {
-        let request = CreateNamespaceRequest {
-            name: name.to_owned(),
-            settings: Some(self.with_identity(to_wire(settings, Some(eviction)))),
-            manager: String::new(),
-        };
-        let created = self
-            .client
-            .unary(CacheServiceClient::create_namespace, request);
-        let namespace = created.await?.namespace;
-        if self.one_shard && !namespace.as_ref().is_some_and(has_one_shard) {
-            let words = "the node is too old for one_shard, and has created the namespace without: delete it, and upgrade the cluster";
-            return Err(too_old(words));
-        }
-        confirmed(namespace, Some(eviction))
-    }
-
-    /// Changes some settings of a namespace, whatever the others are: `change` may be called again if
-    /// somebody else changes the namespace at the same time.
-    ///
-    /// # Errors
-    /// If there is no such namespace, if something else manages it ([`Reason::NamespaceManaged`]), if the
-    /// settings are refused, or if the cluster does not answer.
-    pub async fn change(
-        &self,
-        name: &str,
-        change: impl Fn(&mut NamespaceSettings),
-    ) -> Result<Namespace, RequestError> {
-        self.change_to(name, None, change).await
-    }
-
-    /// As [`Self::change`], and sets in the same step what happens when the namespace is full.
-    ///
-    /// # Errors
-    /// As [`Self::change`]; and [`Reason::ClusterVersionTooLow`] until an upgrade is finalized.
-    pub async fn change_with_eviction(
-        &self,
-        name: &str,
-        eviction: Eviction,
-        change: impl Fn(&mut NamespaceSettings),
-    ) -> Result<Namespace, RequestError> {
-        self.change_to(name, Some(eviction), change).await
-    }
-
-    async fn change_to(
-        &self,
-        name: &str,
-        eviction: Option<Eviction>,
-        change: impl Fn(&mut NamespaceSettings),
-    ) -> Result<Namespace, RequestError> {
-        let mut tries = 1;
-        loop {
-            let found = self.describe(name).await?;
-            let namespace = found.info.namespace;
-            let mut settings = namespace.settings.clone();
-            change(&mut settings);
-            if settings == namespace.settings
-                && self.redis_identity.is_none()
-                && eviction.is_none_or(|it| it == found.eviction)
-            {
-                return Ok(namespace);
-            }
-            match self
-                .replace(name, namespace.revision, &settings, eviction)
-                .await
-            {
-                // It may be our own change, if its answer was lost.
-                Err(RequestError::Refused(error))
-                    if error.reason == Reason::OtherRevision && tries < CHANGE_TRIES =>
-                {
-                    tries += 1;
-                }
-                updated => return updated,
-            }
-        }
-    }
-
-    /// Replaces the settings of a namespace, if it is still at the revision that the decision is based on
-    /// ([`Namespace::revision`]). Its [`Eviction`] stays. Returns the namespace as it is now.
-    ///
-    /// # Errors
-    /// If it has changed since ([`Reason::OtherRevision`]); otherwise as [`Self::change`].
-    pub async fn update(
-        &self,
-        name: &str,
-        expected_revision: u64,
-        settings: &NamespaceSettings,
-    ) -> Result<Namespace, RequestError> {
-        self.replace(name, expected_revision, settings, None).await
-    }
-
-    async fn replace(
-        &self,
-        name: &str,
-        expected_revision: u64,
-        settings: &NamespaceSettings,
-        eviction: Option<Eviction>,
-    ) -> Result<Namespace, RequestError> {
-        let request = UpdateNamespaceRequest {
-            name: name.to_owned(),
-            settings: Some(self.with_identity(to_wire(settings, eviction))),
-            expected_revision,
-            manager: String::new(),
-        };
-        let updated = self
-            .client
-            .unary(CacheServiceClient::update_namespace, request);
-        confirmed(updated.await?.namespace, eviction)
-    }
-
     /// Deletes a namespace with all its keys.
     ///
     /// # Errors
@@ -423,7 +269,8 @@ impl Namespaces {
         Ok(self.describe(name).await?.info)
     }
 
-    /// As [`Self::get`], with the namespace's [`Eviction`].
+    /// As [`Self::get`], with the rest of what [`NamespaceOptions`] can set. The cluster never shows the password and
+    /// the client certificate of a Redis.
     ///
     /// # Errors
     /// If there is no such namespace, or the cluster does not answer.
@@ -473,38 +320,6 @@ impl Namespaces {
             next_page_token: Some(listed.next_page_token).filter(|token| !token.is_empty()),
         })
     }
-}
-
-/// Settings for a request. Without an `eviction`, the namespace keeps its own.
-fn to_wire(settings: &NamespaceSettings, eviction: Option<Eviction>) -> wire::NamespaceSettings {
-    let mut settings = wire::NamespaceSettings::from(settings);
-    settings.set_eviction(match eviction {
-        None => wire::Eviction::Unspecified,
-        Some(Eviction::None) => wire::Eviction::None,
-        Some(Eviction::Lru) => wire::Eviction::Lru,
-    });
-    settings
-}
-
-/// The namespace in an answer. A node of an older release ignores the eviction that was `asked` for.
-fn confirmed(
-    namespace: Option<wire::Namespace>,
-    asked: Option<Eviction>,
-) -> Result<Namespace, RequestError> {
-    let namespace = namespace.unwrap_or_default();
-    if asked.is_none_or(|asked| asked == Eviction::of(&namespace)) {
-        return Ok(namespace.into());
-    }
-    let words = "the node is too old to evict, and has applied only the other settings: upgrade the cluster, then update the namespace";
-    Err(too_old(words))
-}
-
-fn too_old(words: &str) -> RequestError {
-    RequestError::Refused(ServerError {
-        code: Code::FailedPrecondition,
-        reason: Reason::ClusterVersionTooLow,
-        ..ServerError::protocol(words)
-    })
 }
 
 fn has_one_shard(namespace: &wire::Namespace) -> bool {

@@ -65,7 +65,7 @@ impl Transacted {
 
 impl Cache {
     /// Begins a transaction of up to 4,096 keys. More than one needs a namespace that was created
-    /// [with one shard](crate::Namespaces::with_one_shard).
+    /// [with one shard](crate::NamespaceOptions::one_shard).
     ///
     /// ```no_run
     /// # async fn example(cache: lockstep_client::Cache) -> Result<(), lockstep_client::CacheError> {

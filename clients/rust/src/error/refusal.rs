@@ -43,9 +43,32 @@ impl std::error::Error for ServerError {}
 impl ServerError {
     /// An answer that does not fit its question.
     pub(crate) fn protocol(message: impl Into<String>) -> Self {
+        Self::new(Code::Internal, Reason::Unknown(String::new()), message)
+    }
+
+    /// A node of an older release has ignored a setting.
+    pub(crate) fn too_old(message: &str) -> Self {
+        Self::new(
+            Code::FailedPrecondition,
+            Reason::ClusterVersionTooLow,
+            message,
+        )
+    }
+
+    /// A field that nodes would ignore, refused as they refuse others.
+    pub(crate) fn invalid(field: &str, remedy: &str) -> Self {
+        let message = format!("{field}: {remedy}");
         Self {
-            code: Code::Internal,
-            reason: Reason::Unknown(String::new()),
+            metadata: [("field".to_owned(), field.to_owned())].into(),
+            ..Self::new(Code::InvalidArgument, Reason::InvalidArgument, message)
+        }
+    }
+
+    /// An error that the SDK finds by itself.
+    pub(crate) fn new(code: Code, reason: Reason, message: impl Into<String>) -> Self {
+        Self {
+            code,
+            reason,
             message: message.into(),
             metadata: BTreeMap::new(),
             retry_after: None,

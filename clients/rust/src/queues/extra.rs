@@ -1,13 +1,13 @@
-//! The settings that [`super::QueueSettings`] does not have, and purging messages that are with consumers. Both need
+//! The settings that [`QueueSettings`] does not have, and purging messages that are with consumers. Both need
 //! cluster version 3.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use lockstep_proto::queue::v1::{self as wire, queue_service_client::QueueServiceClient};
 
-use super::{Queues, RequestError, millis, to_millis};
+use super::{QueueSettings, Queues, RequestError, millis, to_millis};
 
-/// More settings of a queue. Changing its [`super::QueueSettings`] leaves these as they are.
+/// More settings of a queue. Changing its [`QueueSettings`] leaves these as they are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtraSettings {
@@ -30,14 +30,31 @@ impl From<&wire::QueueSettings> for ExtraSettings {
     }
 }
 
+impl ExtraSettings {
+    pub(super) fn of(queue: &wire::Queue) -> Self {
+        queue.settings.as_ref().map(Self::from).unwrap_or_default()
+    }
+
+    /// All settings of a queue: these, and the others.
+    pub(super) fn to_wire(&self, settings: &QueueSettings) -> wire::QueueSettings {
+        wire::QueueSettings {
+            retention_ms: Some(self.retention.map_or(0, to_millis)),
+            count_timeouts: Some(self.count_timeouts),
+            labels: Some(wire::Labels {
+                pairs: self.labels.clone().into_iter().collect(),
+            }),
+            ..settings.into()
+        }
+    }
+}
+
 impl Queues {
     /// The extra settings of a queue.
     ///
     /// # Errors
     /// If there is no such queue, or the cluster does not answer.
     pub async fn extra_settings(&self, name: &str) -> Result<ExtraSettings, RequestError> {
-        let queue = self.read_wire(name).await?;
-        Ok((&queue.settings.unwrap_or_default()).into())
+        Ok(self.describe(name).await?.extra)
     }
 
     /// Changes the extra settings of a queue. True if they were others before.
@@ -50,28 +67,14 @@ impl Queues {
         name: &str,
         change: impl FnOnce(&mut ExtraSettings),
     ) -> Result<bool, RequestError> {
-        let queue = self.read_wire(name).await?;
-        let settings = queue.settings.unwrap_or_default();
-        let mut extra = ExtraSettings::from(&settings);
+        let found = self.describe(name).await?;
+        let mut extra = found.extra.clone();
         change(&mut extra);
-        if extra == ExtraSettings::from(&settings) {
+        if extra == found.extra {
             return Ok(false);
         }
-        let request = wire::UpdateQueueRequest {
-            name: name.to_owned(),
-            settings: Some(wire::QueueSettings {
-                retention_ms: Some(extra.retention.map_or(0, to_millis)),
-                count_timeouts: Some(extra.count_timeouts),
-                labels: Some(wire::Labels {
-                    pairs: extra.labels.into_iter().collect(),
-                }),
-                ..settings
-            }),
-            expected_revision: queue.revision,
-            manager: String::new(),
-        };
-        self.client
-            .unary(QueueServiceClient::update_queue, request)
+        let queue = found.info.queue;
+        self.replace(name, queue.revision, extra.to_wire(&queue.settings))
             .await?;
         Ok(true)
     }
@@ -87,16 +90,5 @@ impl Queues {
         };
         let purged = self.bulk(QueueServiceClient::purge, request).await?;
         Ok(purged.messages)
-    }
-
-    async fn read_wire(&self, name: &str) -> Result<wire::Queue, RequestError> {
-        let request = wire::GetQueueRequest {
-            name: name.to_owned(),
-        };
-        let found = self
-            .client
-            .unary(QueueServiceClient::get_queue, request)
-            .await?;
-        Ok(found.queue.unwrap_or_default())
     }
 }

@@ -8,6 +8,7 @@ use lockstep_model::id::ShardId;
 use lockstep_proto::queue::v1 as wire;
 
 use super::{
+    extra::ExtraSettings,
     message::{Message, Origin},
     millis, origin,
     settings::QueueSettings,
@@ -33,6 +34,16 @@ pub struct QueueInfo {
     pub queue: Queue,
     /// What each partition holds.
     pub partitions: Vec<PartitionInfo>,
+}
+
+/// All that is known of a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueDescription {
+    /// Its settings, and what it holds.
+    pub info: QueueInfo,
+    /// Its retention, its labels, and whether it counts timeouts.
+    pub extra: ExtraSettings,
 }
 
 /// A partition of a queue.

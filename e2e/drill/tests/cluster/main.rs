@@ -29,6 +29,7 @@ mod restart;
 mod routing;
 mod security;
 mod sessions;
+mod settings;
 mod shapes;
 mod snapshots;
 mod topics;

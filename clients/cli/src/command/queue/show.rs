@@ -93,8 +93,8 @@ pub(super) async fn list(
 
 /// Shows a queue's settings, and what each partition holds.
 pub(super) async fn describe(client: &Client, name: &str, output: &Output) -> Result<(), Failure> {
-    let found = client.queues().get(name).await?;
-    let extra = client.queues().extra_settings(name).await?;
+    let found = client.queues().describe(name).await?;
+    let (found, extra) = (found.info, found.extra);
     match output.format() {
         Format::Json => output.json(&row::Queue::with_partitions(&found).with_extra(extra)),
         Format::Table => output.write(&in_words(&found, &extra, output.has_colour())),
