@@ -8,20 +8,16 @@ mod service;
 
 use std::borrow::Cow;
 
-use tonic::Status;
-
 use crate::{
     controllers::{
         cluster::validate::Problem,
-        external::{External, Member, Scene, SecretError, plan::Resource, tenant},
+        external::{External, Scene, SecretError, tenant},
     },
     crd::v1alpha1::{ClusterRef, DeletionPolicy, ExternalStatus, Services, SyncCache},
 };
 use definition::Definition;
 
 impl External for SyncCache {
-    type Definition = Definition;
-
     const NAME_FIELD: &'static str = "spec.cacheName";
 
     fn cluster(&self) -> &ClusterRef {
@@ -65,33 +61,5 @@ impl External for SyncCache {
         definition: &mut Definition,
     ) -> Result<Option<String>, SecretError> {
         redis::resolve(self, scene, definition).await
-    }
-
-    async fn look(
-        member: &Member,
-        name: &str,
-        this: &str,
-    ) -> Result<Option<Resource<Definition>>, Status> {
-        service::look(member, name, this).await
-    }
-
-    async fn define_at(
-        member: &Member,
-        name: &str,
-        this: &str,
-        definition: &Definition,
-        revision: Option<u64>,
-    ) -> Result<(), Status> {
-        service::define(member, name, this, definition, revision).await
-    }
-
-    /// Nodes know no condition: what is written since somebody looked goes, too.
-    async fn delete_at(
-        member: &Member,
-        name: &str,
-        this: &str,
-        _if_empty: bool,
-    ) -> Result<(), Status> {
-        service::delete(member, name, this).await
     }
 }

@@ -1,10 +1,12 @@
 //! What a cluster holds and an object of Kubernetes describes, such as a queue: an *external resource*, as Crossplane
 //! calls it. One reconcile takes one step: dereference, plan, the step, status.
 //!
-//! Invariants: a kind says only what its resource is and how the cluster is asked for it ([`External`]); all else is
-//! the same for every kind. Only dereference, apply, status and a kind's Secrets talk to anybody.
+//! Invariants: a kind says only what its resource is ([`External`]) and how the cluster is asked for it
+//! ([`ExternalClient`]); all else is the same for every kind. Only dereference, apply, status and a kind's Secrets
+//! talk to anybody.
 
 mod apply;
+mod client;
 pub mod controller;
 mod dereference;
 pub mod plan;
@@ -28,9 +30,11 @@ use crate::{
     crd::v1alpha1::{ClusterRef, DeletionPolicy, ExternalStatus, Services},
     events, finalizer,
 };
+pub use client::ExternalClient;
+pub(super) use client::if_found;
 pub use dereference::Member;
 use dereference::{Object, Read, Seen};
-use plan::{Cluster, Definition, Observed, Refusal, Step, Wanted};
+use plan::{Cluster, Observed, Refusal, Step, Wanted};
 pub use secrets::{Scene, SecretError};
 use status::Verdict;
 
@@ -43,7 +47,8 @@ const WHILE_KEPT: Duration = Duration::from_secs(30);
 
 /// A kind of object that describes a resource of a cluster.
 pub trait External:
-    Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+    ExternalClient
+    + Resource<Scope = NamespaceResourceScope, DynamicType = ()>
     + Clone
     + Debug
     + DeserializeOwned
@@ -51,8 +56,6 @@ pub trait External:
     + Sync
     + 'static
 {
-    /// What the resource is.
-    type Definition: Definition + Send + Sync;
     /// The field of its spec that names the resource.
     const NAME_FIELD: &'static str;
     /// The resource grants access, and its Secret follows the cluster's authority.
@@ -91,28 +94,6 @@ pub trait External:
     ) -> impl Future<Output = Result<Option<String>, SecretError>> + Send {
         async { Ok(None) }
     }
-
-    /// Asks for the resource; `this` is how it names this object as its manager.
-    fn look(
-        member: &Member,
-        name: &str,
-        this: &str,
-    ) -> impl Future<Output = Result<Option<plan::Resource<Self::Definition>>, tonic::Status>> + Send;
-    /// Creates the resource; or changes the one whose definition has this revision.
-    fn define_at(
-        member: &Member,
-        name: &str,
-        this: &str,
-        definition: &Self::Definition,
-        revision: Option<u64>,
-    ) -> impl Future<Output = Result<(), tonic::Status>> + Send;
-    /// Deletes the resource; `if_empty`: the cluster refuses if it holds anything. One that has gone already is no error.
-    fn delete_at(
-        member: &Member,
-        name: &str,
-        this: &str,
-        if_empty: bool,
-    ) -> impl Future<Output = Result<(), tonic::Status>> + Send;
 }
 
 /// Why a reconcile came to no end.

@@ -8,20 +8,16 @@ mod service;
 
 use std::borrow::Cow;
 
-use tonic::Status;
-
 use crate::{
     controllers::{
         cluster::validate::Problem,
-        external::{External, Member, plan::Resource, tenant},
+        external::{External, tenant},
     },
     crd::v1alpha1::{ClusterRef, DeletionPolicy, ExternalStatus, Services, SyncQueue},
 };
 use definition::Definition;
 
 impl External for SyncQueue {
-    type Definition = Definition;
-
     const NAME_FIELD: &'static str = "spec.queueName";
 
     fn cluster(&self) -> &ClusterRef {
@@ -53,32 +49,5 @@ impl External for SyncQueue {
         let dead = self.spec.dead_letter.queue_name.as_deref();
         let dead = dead.and_then(|name| tenant::confine(tenant, "spec.deadLetter.queueName", name));
         own.into_iter().chain(dead).collect()
-    }
-
-    async fn look(
-        member: &Member,
-        name: &str,
-        this: &str,
-    ) -> Result<Option<Resource<Definition>>, Status> {
-        service::look(member, name, this).await
-    }
-
-    async fn define_at(
-        member: &Member,
-        name: &str,
-        this: &str,
-        definition: &Definition,
-        revision: Option<u64>,
-    ) -> Result<(), Status> {
-        service::define(member, name, this, definition, revision).await
-    }
-
-    async fn delete_at(
-        member: &Member,
-        name: &str,
-        this: &str,
-        if_empty: bool,
-    ) -> Result<(), Status> {
-        service::delete(member, name, this, if_empty).await
     }
 }

@@ -8,18 +8,18 @@ use lockstep_proto::queue::v1::{
     DeleteTopicRequest, GetTopicRequest, PutTopicRequest, Subscription,
     topic_service_client::TopicServiceClient,
 };
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::{
     controllers::{
         cluster::validate::Problem,
         external::{
-            External, Member,
+            External, ExternalClient, Member, if_found,
             plan::{self, Manager, Resource},
             tenant,
         },
     },
-    crd::v1alpha1::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, Services, SyncTopic},
+    crd::v1alpha1::{ClusterRef, DeletionPolicy, ExternalStatus, Services, SyncTopic},
 };
 
 /// Longest name of a topic or queue, in bytes; this and the next three as the nodes have them.
@@ -42,8 +42,6 @@ impl plan::Definition for Definition {
 }
 
 impl External for SyncTopic {
-    type Definition = Definition;
-
     const NAME_FIELD: &'static str = "spec.topicName";
     /// A subscription ends with its queue, and no event says when another queue has that name.
     const RECHECK: Duration = Duration::from_secs(30);
@@ -58,10 +56,7 @@ impl External for SyncTopic {
     }
 
     fn deletion_policy(&self) -> DeletionPolicy {
-        match self.spec.deletion_policy {
-            Disposal::Retain => DeletionPolicy::Retain,
-            Disposal::Delete => DeletionPolicy::Delete,
-        }
+        self.spec.deletion_policy.into()
     }
 
     fn status(&self) -> Option<&ExternalStatus> {
@@ -115,6 +110,10 @@ impl External for SyncTopic {
         let foreign = all.find_map(|one| tenant::confine(tenant, QUEUE_FIELD, &one.queue_name));
         own.into_iter().chain(foreign).collect()
     }
+}
+
+impl ExternalClient for SyncTopic {
+    type Definition = Definition;
 
     async fn look(
         member: &Member,
@@ -123,14 +122,11 @@ impl External for SyncTopic {
     ) -> Result<Option<Resource<Definition>>, Status> {
         let mut client = TopicServiceClient::new(member.channel());
         let name = name.to_owned();
-        let topic = match client
-            .get_topic(member.request(GetTopicRequest { name }))
-            .await
-        {
-            Ok(answer) => answer.into_inner().topic.unwrap_or_default(),
-            Err(status) if status.code() == Code::NotFound => return Ok(None),
-            Err(status) => return Err(status),
+        let asked = member.request(GetTopicRequest { name });
+        let Some(answer) = if_found(client.get_topic(asked).await)? else {
+            return Ok(None);
         };
+        let topic = answer.topic.unwrap_or_default();
         let all = topic.subscriptions.into_iter();
         let all = all.map(|one| (one.queue, one.filter.into_iter().collect()));
         Ok(Some(Resource {
@@ -167,10 +163,7 @@ impl External for SyncTopic {
             manager: this.to_owned(),
         };
         let mut client = TopicServiceClient::new(member.channel());
-        match client.delete_topic(member.request(delete)).await {
-            Err(status) if status.code() == Code::NotFound => Ok(()),
-            deleted => deleted.map(drop),
-        }
+        if_found(client.delete_topic(member.request(delete)).await).map(drop)
     }
 }
 

@@ -8,23 +8,16 @@ mod service;
 
 use std::borrow::Cow;
 
-use tonic::Status;
-
 use crate::{
     controllers::{
         cluster::validate::Problem,
-        external::{
-            External, Member, Scene, SecretError,
-            plan::{Manager, Resource},
-        },
+        external::{External, Scene, SecretError, plan::Manager},
     },
-    crd::v1alpha1::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, Services, SyncUser},
+    crd::v1alpha1::{ClusterRef, DeletionPolicy, ExternalStatus, Services, SyncUser},
 };
 use definition::Definition;
 
 impl External for SyncUser {
-    type Definition = Definition;
-
     const NAME_FIELD: &'static str = "spec.authentication";
     const IS_ACCESS: bool = true;
 
@@ -37,10 +30,7 @@ impl External for SyncUser {
     }
 
     fn deletion_policy(&self) -> DeletionPolicy {
-        match self.spec.deletion_policy {
-            Disposal::Retain => DeletionPolicy::Retain,
-            Disposal::Delete => DeletionPolicy::Delete,
-        }
+        self.spec.deletion_policy.into()
     }
 
     fn status(&self) -> Option<&ExternalStatus> {
@@ -72,32 +62,5 @@ impl External for SyncUser {
             definition.keep_only(binding::write(self, &scene).await?);
         }
         Ok(None)
-    }
-
-    async fn look(
-        member: &Member,
-        name: &str,
-        this: &str,
-    ) -> Result<Option<Resource<Definition>>, Status> {
-        service::look(member, name, this).await
-    }
-
-    async fn define_at(
-        member: &Member,
-        name: &str,
-        this: &str,
-        definition: &Definition,
-        _revision: Option<u64>,
-    ) -> Result<(), Status> {
-        service::define(member, name, this, definition).await
-    }
-
-    async fn delete_at(
-        member: &Member,
-        name: &str,
-        this: &str,
-        _if_empty: bool,
-    ) -> Result<(), Status> {
-        service::delete(member, name, this).await
     }
 }

@@ -10,7 +10,7 @@ use lockstep_proto::cache::v1::{
     GetNamespaceResponse, NamespaceSettings, UpdateNamespaceRequest, WritePolicy,
     cache_service_client::CacheServiceClient,
 };
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{
     definition::{Definition, Policy},
@@ -18,25 +18,73 @@ use super::{
 };
 use crate::{
     controllers::external::{
-        Member,
+        ExternalClient, Member, if_found,
         plan::{Manager, Resource},
     },
-    crd::v1alpha1::Eviction,
+    crd::v1alpha1::{Eviction, SyncCache},
 };
 
-/// The namespace of this name, if there is one.
-pub(super) async fn look(
-    member: &Member,
-    name: &str,
-    this: &str,
-) -> Result<Option<Resource<Definition>>, Status> {
-    let mut client = CacheServiceClient::new(member.channel());
-    let name = name.to_owned();
-    let asked = member.request(GetNamespaceRequest { name });
-    match client.get_namespace(asked).await {
-        Ok(answer) => Ok(resource(answer.into_inner(), this)),
-        Err(status) if status.code() == Code::NotFound => Ok(None),
-        Err(status) => Err(status),
+impl ExternalClient for SyncCache {
+    type Definition = Definition;
+
+    async fn look(
+        member: &Member,
+        name: &str,
+        this: &str,
+    ) -> Result<Option<Resource<Definition>>, Status> {
+        let mut client = CacheServiceClient::new(member.channel());
+        let name = name.to_owned();
+        let asked = member.request(GetNamespaceRequest { name });
+        let answer = if_found(client.get_namespace(asked).await)?;
+        Ok(answer.and_then(|answer| resource(answer, this)))
+    }
+
+    async fn define_at(
+        member: &Member,
+        name: &str,
+        this: &str,
+        definition: &Definition,
+        revision: Option<u64>,
+    ) -> Result<(), Status> {
+        let mut client = CacheServiceClient::new(member.channel());
+        let (name, manager) = (name.to_owned(), this.to_owned());
+        let settings = Some(settings(definition));
+        match revision {
+            None => {
+                let create = CreateNamespaceRequest {
+                    name,
+                    settings,
+                    manager,
+                };
+                let done = client.create_namespace(member.request(create)).await;
+                done.map(drop)
+            }
+            Some(expected_revision) => {
+                let update = UpdateNamespaceRequest {
+                    name,
+                    settings,
+                    expected_revision,
+                    manager,
+                };
+                let done = client.update_namespace(member.request(update)).await;
+                done.map(drop)
+            }
+        }
+    }
+
+    /// Nodes know no condition: what is written since somebody looked goes, too.
+    async fn delete_at(
+        member: &Member,
+        name: &str,
+        this: &str,
+        _if_empty: bool,
+    ) -> Result<(), Status> {
+        let mut client = CacheServiceClient::new(member.channel());
+        let delete = DeleteNamespaceRequest {
+            name: name.to_owned(),
+            manager: this.to_owned(),
+        };
+        if_found(client.delete_namespace(member.request(delete)).await).map(drop)
     }
 }
 
@@ -48,53 +96,6 @@ fn resource(answer: GetNamespaceResponse, this: &str) -> Option<Resource<Definit
         manager: Manager::of(namespace.manager, this),
         contents: answer.keys,
     })
-}
-
-/// Creates a namespace, or changes the one whose settings have this revision.
-pub(super) async fn define(
-    member: &Member,
-    name: &str,
-    this: &str,
-    definition: &Definition,
-    revision: Option<u64>,
-) -> Result<(), Status> {
-    let mut client = CacheServiceClient::new(member.channel());
-    let (name, manager) = (name.to_owned(), this.to_owned());
-    let settings = Some(settings(definition));
-    match revision {
-        None => {
-            let create = CreateNamespaceRequest {
-                name,
-                settings,
-                manager,
-            };
-            let done = client.create_namespace(member.request(create)).await;
-            done.map(drop)
-        }
-        Some(expected_revision) => {
-            let update = UpdateNamespaceRequest {
-                name,
-                settings,
-                expected_revision,
-                manager,
-            };
-            let done = client.update_namespace(member.request(update)).await;
-            done.map(drop)
-        }
-    }
-}
-
-/// Deletes a namespace with its keys.
-pub(super) async fn delete(member: &Member, name: &str, this: &str) -> Result<(), Status> {
-    let mut client = CacheServiceClient::new(member.channel());
-    let delete = DeleteNamespaceRequest {
-        name: name.to_owned(),
-        manager: this.to_owned(),
-    };
-    match client.delete_namespace(member.request(delete)).await {
-        Err(status) if status.code() == Code::NotFound => Ok(()),
-        deleted => deleted.map(drop),
-    }
 }
 
 fn settings(definition: &Definition) -> NamespaceSettings {

@@ -9,29 +9,76 @@ use lockstep_proto::queue::v1::{
     CreateQueueRequest, DeleteQueueRequest, GetQueueRequest, GetQueueResponse, Overflow,
     PartitionInfo, QueueSettings, UpdateQueueRequest, queue_service_client::QueueServiceClient,
 };
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::definition::Definition;
-use crate::controllers::external::{
-    Member,
-    plan::{Manager, Resource},
+use crate::{
+    controllers::external::{
+        ExternalClient, Member, if_found,
+        plan::{Manager, Resource},
+    },
+    crd::v1alpha1::SyncQueue,
 };
 
-/// The queue of this name, if there is one.
-pub(super) async fn look(
-    member: &Member,
-    name: &str,
-    this: &str,
-) -> Result<Option<Resource<Definition>>, Status> {
-    let mut client = QueueServiceClient::new(member.channel());
-    let name = name.to_owned();
-    match client
-        .get_queue(member.request(GetQueueRequest { name }))
-        .await
-    {
-        Ok(answer) => Ok(resource(answer.into_inner(), this)),
-        Err(status) if status.code() == Code::NotFound => Ok(None),
-        Err(status) => Err(status),
+impl ExternalClient for SyncQueue {
+    type Definition = Definition;
+
+    async fn look(
+        member: &Member,
+        name: &str,
+        this: &str,
+    ) -> Result<Option<Resource<Definition>>, Status> {
+        let mut client = QueueServiceClient::new(member.channel());
+        let name = name.to_owned();
+        let asked = member.request(GetQueueRequest { name });
+        let answer = if_found(client.get_queue(asked).await)?;
+        Ok(answer.and_then(|answer| resource(answer, this)))
+    }
+
+    async fn define_at(
+        member: &Member,
+        name: &str,
+        this: &str,
+        definition: &Definition,
+        revision: Option<u64>,
+    ) -> Result<(), Status> {
+        let mut client = QueueServiceClient::new(member.channel());
+        let (name, manager) = (name.to_owned(), this.to_owned());
+        let settings = Some(settings(definition));
+        match revision {
+            None => {
+                let create = CreateQueueRequest {
+                    name,
+                    settings,
+                    manager,
+                };
+                client.create_queue(member.request(create)).await.map(drop)
+            }
+            Some(expected_revision) => {
+                let update = UpdateQueueRequest {
+                    name,
+                    settings,
+                    expected_revision,
+                    manager,
+                };
+                client.update_queue(member.request(update)).await.map(drop)
+            }
+        }
+    }
+
+    async fn delete_at(
+        member: &Member,
+        name: &str,
+        this: &str,
+        if_empty: bool,
+    ) -> Result<(), Status> {
+        let mut client = QueueServiceClient::new(member.channel());
+        let delete = DeleteQueueRequest {
+            name: name.to_owned(),
+            manager: this.to_owned(),
+            if_empty,
+        };
+        if_found(client.delete_queue(member.request(delete)).await).map(drop)
     }
 }
 
@@ -58,57 +105,6 @@ fn contents(partition: &PartitionInfo) -> u64 {
     } = partition;
     let all = [*ready, *delayed, *in_flight, *dead, *moving].into_iter();
     all.fold(0, u64::saturating_add)
-}
-
-/// Creates a queue, or changes the one whose settings have this revision.
-pub(super) async fn define(
-    member: &Member,
-    name: &str,
-    this: &str,
-    definition: &Definition,
-    revision: Option<u64>,
-) -> Result<(), Status> {
-    let mut client = QueueServiceClient::new(member.channel());
-    let (name, manager) = (name.to_owned(), this.to_owned());
-    let settings = Some(settings(definition));
-    match revision {
-        None => {
-            let create = CreateQueueRequest {
-                name,
-                settings,
-                manager,
-            };
-            client.create_queue(member.request(create)).await.map(drop)
-        }
-        Some(expected_revision) => {
-            let update = UpdateQueueRequest {
-                name,
-                settings,
-                expected_revision,
-                manager,
-            };
-            client.update_queue(member.request(update)).await.map(drop)
-        }
-    }
-}
-
-/// Deletes a queue with its messages, or only if it has none.
-pub(super) async fn delete(
-    member: &Member,
-    name: &str,
-    this: &str,
-    if_empty: bool,
-) -> Result<(), Status> {
-    let mut client = QueueServiceClient::new(member.channel());
-    let delete = DeleteQueueRequest {
-        name: name.to_owned(),
-        manager: this.to_owned(),
-        if_empty,
-    };
-    match client.delete_queue(member.request(delete)).await {
-        Err(status) if status.code() == Code::NotFound => Ok(()),
-        deleted => deleted.map(drop),
-    }
 }
 
 fn settings(definition: &Definition) -> QueueSettings {

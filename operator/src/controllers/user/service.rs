@@ -6,102 +6,109 @@ use lockstep_proto::auth::v1::{
     AddTokenRequest, DeleteUserRequest, GetUserRequest, PutUserRequest, RevokeTokenRequest, Rule,
     auth_service_client::AuthServiceClient,
 };
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::definition::Definition;
-use crate::controllers::external::{
-    Member,
-    plan::{Manager, Resource},
+use crate::{
+    controllers::external::{
+        ExternalClient, Member, if_found,
+        plan::{Manager, Resource},
+    },
+    crd::v1alpha1::SyncUser,
 };
 
-/// The user of this name, if there is one.
-pub(super) async fn look(
-    member: &Member,
-    name: &str,
-    this: &str,
-) -> Result<Option<Resource<Definition>>, Status> {
-    let asked = member.request(GetUserRequest {
-        name: name.to_owned(),
-    });
-    let user = match AuthServiceClient::new(member.channel())
-        .get_user(asked)
-        .await
-    {
-        Err(status) if status.code() == Code::NotFound => None,
-        answer => answer?.into_inner().user,
-    };
-    Ok(user.map(|user| Resource {
-        revision: 0,
-        definition: Definition {
-            rules: user
-                .rules
-                .into_iter()
-                .map(|rule| [rule.service, rule.verb, rule.names])
+impl ExternalClient for SyncUser {
+    type Definition = Definition;
+
+    async fn look(
+        member: &Member,
+        name: &str,
+        this: &str,
+    ) -> Result<Option<Resource<Definition>>, Status> {
+        let asked = member.request(GetUserRequest {
+            name: name.to_owned(),
+        });
+        let mut client = AuthServiceClient::new(member.channel());
+        let user = if_found(client.get_user(asked).await)?.and_then(|answer| answer.user);
+        Ok(user.map(|user| Resource {
+            revision: 0,
+            definition: Definition {
+                rules: user
+                    .rules
+                    .into_iter()
+                    .map(|rule| [rule.service, rule.verb, rule.names])
+                    .collect(),
+                tokens: user.tokens.into_iter().map(|token| token.id).collect(),
+                new_token: None,
+            },
+            // A user that was made by hand is never taken over: that would hand out its identity.
+            manager: if user.manager.is_empty() {
+                Manager::Other("an administrator".to_owned())
+            } else {
+                Manager::of(user.manager, this)
+            },
+            contents: 0,
+        }))
+    }
+
+    /// Creates or changes a user, and revokes the tokens that its definition lacks.
+    async fn define_at(
+        member: &Member,
+        name: &str,
+        this: &str,
+        definition: &Definition,
+        _revision: Option<u64>,
+    ) -> Result<(), Status> {
+        let mut client = AuthServiceClient::new(member.channel());
+        let rules = definition.rules.iter().cloned();
+        let put = PutUserRequest {
+            name: name.to_owned(),
+            roles: Vec::new(),
+            rules: rules
+                .map(|[service, verb, names]| Rule {
+                    service,
+                    verb,
+                    names,
+                })
                 .collect(),
-            tokens: user.tokens.into_iter().map(|token| token.id).collect(),
-            new_token: None,
-        },
-        // A user that was made by hand is never taken over: that would hand out its identity.
-        manager: if user.manager.is_empty() {
-            Manager::Other("an administrator".to_owned())
-        } else {
-            Manager::of(user.manager, this)
-        },
-        contents: 0,
-    }))
-}
-
-/// Creates or changes a user, and revokes the tokens that its definition lacks.
-pub(super) async fn define(
-    member: &Member,
-    name: &str,
-    this: &str,
-    definition: &Definition,
-) -> Result<(), Status> {
-    let mut client = AuthServiceClient::new(member.channel());
-    let rules = definition.rules.iter().cloned();
-    let put = PutUserRequest {
-        name: name.to_owned(),
-        roles: Vec::new(),
-        rules: rules
-            .map(|[service, verb, names]| Rule {
-                service,
-                verb,
-                names,
-            })
-            .collect(),
-        manager: this.to_owned(),
-    };
-    client.put_user(member.request(put)).await?;
-    let held = look(member, name, this)
-        .await?
-        .map(|found| found.definition.tokens);
-    for id in held.unwrap_or_default().difference(&definition.tokens) {
-        let revoke = RevokeTokenRequest {
-            user: name.to_owned(),
-            id: id.clone(),
             manager: this.to_owned(),
         };
-        client.revoke_token(member.request(revoke)).await?;
+        client.put_user(member.request(put)).await?;
+        let held = Self::look(member, name, this)
+            .await?
+            .map(|found| found.definition.tokens);
+        for id in held.unwrap_or_default().difference(&definition.tokens) {
+            let revoke = RevokeTokenRequest {
+                user: name.to_owned(),
+                id: id.clone(),
+                manager: this.to_owned(),
+            };
+            client.revoke_token(member.request(revoke)).await?;
+        }
+        if let Some(token) = &definition.new_token {
+            let add = AddTokenRequest {
+                user: name.to_owned(),
+                sha256: token.sha256(),
+                expires_at_ms: 0,
+                manager: this.to_owned(),
+            };
+            client.add_token(member.request(add)).await?;
+        }
+        Ok(())
     }
-    if let Some(token) = &definition.new_token {
-        let add = AddTokenRequest {
-            user: name.to_owned(),
-            sha256: token.sha256(),
-            expires_at_ms: 0,
+
+    /// Deletes a user with its tokens.
+    async fn delete_at(
+        member: &Member,
+        name: &str,
+        this: &str,
+        _if_empty: bool,
+    ) -> Result<(), Status> {
+        let delete = DeleteUserRequest {
+            name: name.to_owned(),
             manager: this.to_owned(),
         };
-        client.add_token(member.request(add)).await?;
+        let mut client = AuthServiceClient::new(member.channel());
+        client.delete_user(member.request(delete)).await.map(drop)
     }
-    Ok(())
-}
-
-/// Deletes a user with its tokens.
-pub(super) async fn delete(member: &Member, name: &str, this: &str) -> Result<(), Status> {
-    let delete = DeleteUserRequest {
-        name: name.to_owned(),
-        manager: this.to_owned(),
-    };
-    let mut client = AuthServiceClient::new(member.channel());
-    client.delete_user(member.request(delete)).await.map(drop)
 }

@@ -50,6 +50,15 @@ pub enum DeletionPolicy {
     DeleteIfEmpty,
 }
 
+impl From<Disposal> for DeletionPolicy {
+    fn from(disposal: Disposal) -> Self {
+        match disposal {
+            Disposal::Retain => Self::Retain,
+            Disposal::Delete => Self::Delete,
+        }
+    }
+}
+
 /// What the operator says about a resource.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
