@@ -337,7 +337,8 @@ lint: lint-rust lint-python lint-go lint-js lint-shell ## Run all of the followi
 
 # In a directory of its own, so that it holds up no build.
 lint-rust: rocksdb fmt-check ## Run rustfmt and clippy
-	cargo clippy --target-dir '$(CARGO_TARGET_DIR)/lint' --locked --workspace --all-targets -- -D warnings
+	cargo clippy --target-dir '$(CARGO_TARGET_DIR)/lint' --locked --workspace --all-targets -- \
+		-D warnings -D clippy::dbg_macro -D clippy::todo
 
 lint-python: python-client ## Run ruff on all Python, and mypy on the client's source
 	git ls-files --cached --others --exclude-standard '*.py' | xargs '$(PYTHON)/bin/ruff' format --check
