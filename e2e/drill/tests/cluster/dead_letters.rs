@@ -140,8 +140,9 @@ async fn poison(
 async fn only_the_message_that_breaks_its_workers_is_given_up() -> anyhow::Result<()> {
     with_cluster(ClusterOptions::new("poison"), LIMIT, async |cluster| {
         cluster.wait_settled("the leaders are placed", 3).await?;
-        let run =
-            |name, most, prefetch, hangs| poison(cluster.endpoints(), name, most, prefetch, hangs);
+        let run = |name, most, prefetch, hangs| {
+            Box::pin(poison(cluster.endpoints(), name, most, prefetch, hangs))
+        };
         let (dies, once, single, hangs) = tokio::try_join!(
             run("dies", 3, 16, false),
             run("once", 1, 64, false),

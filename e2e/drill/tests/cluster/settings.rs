@@ -97,22 +97,22 @@ async fn each_setting_of_a_queue_arrives_and_changes_alone() -> anyhow::Result<(
     let changes: [(QueueOptions, Effect); 16] = [
         (only().visibility(HOUR), |it, _| it.visibility = HOUR),
         (only().max_deliveries(u32::MAX), |it, _| {
-            it.max_deliveries = u32::MAX
+            it.max_deliveries = u32::MAX;
         }),
         (only().dead_letter_queue(None), |it, _| {
-            it.dead_letter_queue = None
+            it.dead_letter_queue = None;
         }),
         (only().single_active_consumer(false), |it, _| {
-            it.single_active_consumer = false
+            it.single_active_consumer = false;
         }),
         (only().paused(false), |it, _| it.paused = false),
         (only().max_length(None), |it, _| it.max_length = None),
         (only().max_bytes(None), |it, _| it.max_bytes = None),
         (only().overflow(Overflow::Reject), |it, _| {
-            it.overflow = Overflow::Reject
+            it.overflow = Overflow::Reject;
         }),
         (only().max_message_bytes(3_000), |it, _| {
-            it.max_message_bytes = 3_000
+            it.max_message_bytes = 3_000;
         }),
         (only().id_window(HOUR), |it, _| it.id_window = HOUR),
         (only().max_in_flight(1), |it, _| it.max_in_flight = 1),
@@ -124,11 +124,11 @@ async fn each_setting_of_a_queue_arrives_and_changes_alone() -> anyhow::Result<(
         }),
         (only().retention(None), |_, it| it.retention = None),
         (only().count_timeouts(false), |_, it| {
-            it.count_timeouts = false
+            it.count_timeouts = false;
         }),
         (only().remove_label("tier"), |_, it| it.labels.clear()),
     ];
-    with_client("settings-queue", async |_, client| {
+    Box::pin(with_client("settings-queue", async |_, client| {
         let queues = client.queues();
         queues.create_with("dead", &only()).await?;
         let created = queues.create_with("q", &queue_options()).await?;
@@ -167,7 +167,7 @@ async fn each_setting_of_a_queue_arrives_and_changes_alone() -> anyhow::Result<(
         (expected.0.paused, expected.1.retention) = (true, Some(MINUTE));
         assert_eq!(read_queue(&queues, "q").await?, expected);
         Ok(())
-    })
+    }))
     .await
 }
 
@@ -264,15 +264,15 @@ async fn each_setting_of_a_namespace_arrives_and_changes_alone_or_is_refused() -
     };
     let changes: [(NamespaceOptions, Effect); 6] = [
         (only().write_policy(WritePolicy::Back), |it, _| {
-            it.write_policy = WritePolicy::Back
+            it.write_policy = WritePolicy::Back;
         }),
         (only().default_ttl(None), |it, _| it.default_ttl = None),
         (only().max_value_bytes(3_000), |it, _| {
-            it.max_value_bytes = 3_000
+            it.max_value_bytes = 3_000;
         }),
         (only().near_cache(true), |it, _| it.near_cache = true),
         (only().eviction(Eviction::None), |_, it| {
-            *it = Eviction::None
+            *it = Eviction::None;
         }),
         (only().max_bytes(None), |it, _| it.max_bytes = None),
     ];
