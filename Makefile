@@ -32,6 +32,9 @@ export PATH := $(shell .ci/setup.sh --tools):$(PATH):$(HOME)/.cargo/bin
 # These targets make what users get, or measure it. All others share one build with debug assertions, the profile
 # `checked` of Cargo.toml. ASSERTIONS=0 or 1 chooses otherwise: make drill NAME=kill ASSERTIONS=0
 OPTIMIZED := build operator install images dist kind-up compose-up bench% loadtest loadtest-ui check-model fuzz
+ifneq ($(and $(filter undefined,$(origin ASSERTIONS)),$(filter $(OPTIMIZED),$(MAKECMDGOALS)),$(filter test% e2e% drill,$(MAKECMDGOALS))),)
+$(warning these targets usually have different builds, and all get the optimized one: add ASSERTIONS=1 for debug assertions)
+endif
 ASSERTIONS ?= $(if $(filter $(OPTIMIZED),$(MAKECMDGOALS)),0,1)
 ifeq ($(ASSERTIONS),1)
 PROFILE := checked

@@ -36,7 +36,7 @@ jobs:
           docker run --rm --init --privileged --volume /dev:/dev --volume "$PWD:/src" --workdir /src \
             --volume ~/.cache/lockstep:/root/.cache/lockstep --env CI --env CI_SKIP_CONTAINERS=1 \
             "rust:$RUSTUP_TOOLCHAIN-bookworm" \
-            bash -ec 'git config --global safe.directory /src; rustup component add clippy rustfmt; .ci/run; make deny ARGS=advisories'
+            bash -ec 'git config --global safe.directory /src; rustup component add clippy rustfmt; .ci/run; make deny ARGS=advisories; make test-bench'
       - run: sudo chown -R "$(id -u)" ~/.cache/lockstep
 
   # The job above has no cluster, and counts these scenarios as skipped.
@@ -60,14 +60,15 @@ jobs:
             --env "LOCKSTEP_COMMIT=$GITHUB_SHA" "rust:$RUSTUP_TOOLCHAIN-bookworm" make build operator ASSERTIONS=1
           sudo chown -R "$(id -u)" target
       - name: Compose
-        run: e2e/compose/run "$BIN"
+        run: bash -c 'source .ci/steps.sh; step compose e2e/compose/run "$BIN"; conclude'
       - name: Kubernetes
         if: ${{ !cancelled() }}
         run: |
           BINARIES=prebuilt docker/images "$BIN"
           strip --strip-debug -o docker/prebuilt/lockstep-drill "$BIN/lockstep-drill"
           docker build --file e2e/compose/load.Dockerfile --tag lockstep-load:dev .
-          PATH=$PATH:$BIN PLUGIN=$BIN/kubectl-lockstep e2e/kind.sh core plugin roll_image drain
+          export PATH=$PATH:$BIN PLUGIN=$BIN/kubectl-lockstep
+          bash -c 'source .ci/steps.sh; step kubernetes e2e/kind.sh core plugin roll_image drain; conclude'
         env:
           NODE_IMAGE: lockstep-node:dev
           CLI_IMAGE: lockstep-cli:dev

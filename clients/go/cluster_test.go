@@ -59,7 +59,7 @@ func startCluster(t *testing.T, size int, settings ...string) *cluster {
 	})
 	c := &cluster{commands: commands, answers: answers}
 	if !answers.Scan() || json.Unmarshal(answers.Bytes(), c) != nil {
-		t.Fatal("the nodes did not start: run `make build`, or set LOCKSTEP_BIN")
+		t.Fatal("the nodes did not start: run `make build ASSERTIONS=1`, or set LOCKSTEP_BIN")
 	}
 	return c
 }

@@ -21,7 +21,7 @@ read_panics() {
         [[ $name =~ $node_name ]] || continue
         "$docker" logs --timestamps "$@" "$name" </dev/null 2>&1 |
             grep --text --line-buffered --after-context 1 --no-group-separator --with-filename --label "$name" \
-                ' panicked at ' >>"$panics_found" &
+                --regexp ' panicked at ' --regexp ' has overflowed its stack' >>"$panics_found" &
     done
     wait
 }

@@ -15,8 +15,8 @@ now() { date +%s.%N; }
 # since START: seconds.
 since() { awk -v from="$1" -v to="$(now)" 'BEGIN { printf "%.1f", to - from }'; }
 figure() { printf 'figure %s %s %s\n' "$1" "$2" "$3"; }
-# judge NAME VALUE UNIT GOAL: a figure that should be at most so much. One that is short fails nothing: how long
-# something takes depends on the machines.
+# judge NAME VALUE UNIT GOAL: a time that should be at most so long. How long something takes depends on the machines, so
+# it fails only at five times the goal, and never below five seconds.
 judge() {
     local verdict=met
     if ! at_most "$2" "$4"; then
@@ -24,6 +24,7 @@ judge() {
         short=$((short + 1))
     fi
     printf 'figure %s %s %s goal <= %s %s\n' "$1" "$2" "$3" "$4" "$verdict"
+    at_most "$2" "$(awk -v goal="$4" 'BEGIN { print (goal > 1 ? 5 * goal : 5) }')" || { echo "FAILED: $1 is many times its goal"; return 1; }
 }
 at_most() { awk -v value="$1" -v goal="$2" 'BEGIN { exit !(value + 0 == value && value <= goal) }'; }
 quietly() { "$@" >/dev/null 2>&1; }

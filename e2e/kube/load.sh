@@ -75,20 +75,21 @@ start_probes() {
     favour_pods
     start_load_in probes "$1" --service gaps --name "probes-$RANDOM" --seconds 1800
 }
-# end_probes NAME [SERVICE=GOAL...]: prints their longest gaps; fails if a request has failed.
+# end_probes NAME [SERVICE=GOAL...]: prints their longest gaps; fails if a request has failed, or a gap is far too long.
 end_probes() {
-    local service goal seconds
+    local service goal seconds code=0
     end_load_in probes | grep --invert-match '^figure' || true
     for service in locks queue cache; do
         seconds=$(awk -v name="${service}_gap" '$2 == name { print $3 }' "$logs/probes.log")
         [[ -n $seconds ]] || return 1
         goal=$(printf '%s\n' "${@:2}" | sed -n "s/^$service=//p")
         if [[ -n $goal ]]; then
-            judge "${1}_${service}_gap" "$seconds" s "$goal"
+            judge "${1}_${service}_gap" "$seconds" s "$goal" || code=1
         else
             figure "${1}_${service}_gap" "$seconds" s
         fi
     done
+    return "$code"
 }
 
 # Of the last load, in seconds: the longest time that a shard did not grant.

@@ -32,7 +32,7 @@ container_logs() {
 read_panics() {
     kubectl --namespace "$1" logs "$2" --container "$3" --timestamps "${@:4}" </dev/null 2>/dev/null |
         grep --text --line-buffered --after-context 1 --no-group-separator --with-filename --label "$1/$2" \
-            ' panicked at ' >>"$panics_found" || true
+            --regexp ' panicked at ' --regexp ' has overflowed its stack' >>"$panics_found" || true
 }
 
 follow_logs() {

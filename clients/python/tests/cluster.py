@@ -30,6 +30,7 @@ READY_LIMIT = 60.0
 # Blocks of ports, each for a guard and six nodes. No outgoing connection gets them, so a node that starts again finds
 # its own free. The Rust harness has those above.
 _BLOCKS = range(8_192, 10_240, 32)
+_PANIC = re.compile(r"^(.* (?:panicked at |has overflowed its stack).*)\n?(.*)", re.MULTILINE)
 
 
 class NodePanicError(AssertionError):
@@ -157,7 +158,7 @@ class Cluster:
         panics = [
             f"a node panicked: {self.log(at)}: {found[1]} {found[2]}"
             for at in started
-            if (found := re.search(r"(?m)^(.* panicked at .*)\n?(.*)", self.log(at).read_text(errors="replace")))
+            if (found := _PANIC.search(self.log(at).read_text(errors="replace")))
         ]
         if panics:
             raise NodePanicError("\n".join(panics))

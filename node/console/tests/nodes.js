@@ -16,7 +16,7 @@ const BIN = process.env.LOCKSTEP_BIN ?? join(process.env.CARGO_TARGET_DIR ?? joi
 const NODE = join(BIN, 'lockstep-node');
 const CTL = join(BIN, 'lockstepctl');
 /** Why there can be no nodes, if so. */
-export const skip = !existsSync(NODE) || !existsSync(CTL) ? `no programs in ${BIN}: make build` : false;
+export const skip = !existsSync(NODE) || !existsSync(CTL) ? `no programs in ${BIN}: make build ASSERTIONS=1` : false;
 /** How long a cluster may take to be founded, on a machine that has other things to do. */
 export const START_MS = 60_000;
 

@@ -21,7 +21,7 @@ pub(super) fn node_program() -> anyhow::Result<PathBuf> {
     let mut beside = this.ancestors().skip(1).take(2).map(|dir| dir.join(&name));
     beside.find(|path| path.is_file()).with_context(|| {
         format!(
-            "no {name} beside {}: build it with `cargo build --release -p lockstep-node`, or name it \
+            "no {name} beside {}: run this through `make`, which builds it, or name it \
              in LOCKSTEP_NODE_BIN",
             this.display()
         )
