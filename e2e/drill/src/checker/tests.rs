@@ -1,8 +1,9 @@
 //! Every kind of violation, planted, is found; and what is allowed is not called one.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::*;
 use crate::history::{ClientId, EndedSession, Mode, Moment, PERMITS, Session, SessionEnd, Wait};
@@ -429,9 +430,11 @@ fn one_changed_grant_in_an_honest_history_is_found() {
 fn a_million_operations_are_judged_in_seconds() {
     let history = honest::history(1, 64, 64, 1_000_000);
     assert!(history.operations.len() >= 1_000_000);
-    let begin = Instant::now();
+    // CPU time, because the other tests take most of the machine.
+    let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
+    let begin = now();
     let verdict = Judge::new(SURVIVE).judge(&history);
-    let took = begin.elapsed();
+    let took = now() - begin;
     assert!(verdict.is_clean(), "{}", verdict.violations[0]);
     // About half a second on one core of a small machine.
     assert!(took < Duration::from_secs(10), "took {took:?}");

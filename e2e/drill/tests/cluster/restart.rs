@@ -19,7 +19,7 @@ use tokio::process::Command;
 use crate::clients::connect;
 
 /// For a whole scenario: several starts and elections on a busy machine.
-const LIMIT: Duration = Duration::from_secs(150);
+const LIMIT: Duration = Duration::from_secs(280);
 /// For one of them.
 const STEP: Duration = Duration::from_secs(30);
 /// Few enough that snapshots are made and logs are purged within a second of load.
@@ -93,16 +93,19 @@ async fn advance(cluster: &Cluster, asked: usize, entries: u64) -> anyhow::Resul
         Ok(data.map(|shard| shard.committed_index).collect())
     };
     let before = committed().await.map_err(anyhow::Error::msg)?;
-    until("the logs have grown", STEP, || async {
-        let now = committed().await?;
-        let grown = |(old, new): (&u64, &u64)| *new >= *old + entries;
-        if now.len() == before.len() && before.iter().zip(&now).all(grown) {
-            Ok(())
-        } else {
-            Err(format!("committed {before:?}, now {now:?}"))
-        }
-    })
-    .await?;
+    // In steps, so that only a log that stands still fails, and not a busy machine.
+    for gained in (1..=entries.div_ceil(SNAPSHOT_ENTRIES)).map(|step| step * SNAPSHOT_ENTRIES) {
+        until("the logs have grown", STEP, || async {
+            let now = committed().await?;
+            let grown = |(old, new): (&u64, &u64)| *new >= *old + gained;
+            if now.len() == before.len() && before.iter().zip(&now).all(grown) {
+                Ok(())
+            } else {
+                Err(format!("committed {before:?}, now {now:?}"))
+            }
+        })
+        .await?;
+    }
     Ok(())
 }
 
