@@ -148,21 +148,7 @@ pub async fn cache(
         } else {
             fault
         };
-        let is_lossy = policy == CachePolicy::BackLocal;
-        if is_lossy {
-            // Every change of leader ends the agents' leases, so none may be left over from the last fault.
-            let running = (0..cluster.size())
-                .filter(|at| cluster.is_running(*at))
-                .count();
-            cluster
-                .wait_settled("the leaders are placed", running)
-                .await?;
-        }
-        load.ledger().next_cycle();
-        sleep(CALM).await;
-        if is_lossy {
-            load.ledger().allow_loss();
-        }
+        begin_cycle(&mut cluster, &load, policy).await?;
         let silence = inflict(&mut cluster, &load, fault, &mut rng).await?;
         silences.push((fault, silence.as_secs_f64()));
         cluster.wait_all_ready().await?;
@@ -187,6 +173,30 @@ pub async fn cache(
     let verdict = judge(&mut figures, summary);
     figure_silences(&mut figures, &silences);
     Ok(Outcome::of_cluster(cluster, figures, verdict))
+}
+
+/// Lets the load run undisturbed on new keys.
+async fn begin_cycle(
+    cluster: &mut Cluster,
+    load: &CacheLoad,
+    policy: CachePolicy,
+) -> anyhow::Result<()> {
+    let is_lossy = policy == CachePolicy::BackLocal;
+    if is_lossy {
+        // Every change of leader ends the agents' leases, so none may be left over from the last fault.
+        let running = (0..cluster.size())
+            .filter(|at| cluster.is_running(*at))
+            .count();
+        cluster
+            .wait_settled("the leaders are placed", running)
+            .await?;
+    }
+    load.ledger().next_cycle();
+    sleep(CALM).await;
+    if is_lossy {
+        load.ledger().allow_loss();
+    }
+    Ok(())
 }
 
 fn figures_of(load: &CacheLoad, has_redis: bool) -> Figures {

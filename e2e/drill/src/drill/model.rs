@@ -102,6 +102,20 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
     let has_found = !found.is_empty() || !verdict.is_clean();
     anyhow::ensure!(steps > 0 || has_found, "no step could be judged");
 
+    report(found, &options, &cluster, &mut verdict).await?;
+    Ok(Outcome {
+        kept,
+        ..Outcome::new(figures, verdict)
+    })
+}
+
+/// Adds findings, each with its seed and the steps before it, to the verdict. The first of each rule is shrunk.
+async fn report(
+    found: Vec<(u64, usize, Finding)>,
+    options: &ModelOptions,
+    cluster: &ClusterOptions,
+    verdict: &mut Verdict,
+) -> anyhow::Result<()> {
     let mut rules = BTreeSet::new();
     for (seed, checked, finding) in found {
         let mut what = format!(
@@ -111,16 +125,13 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
         if options.shrink_runs > 0 && rules.insert(finding.rule) {
             let mut program = options.program(seed);
             program.truncate(checked + 1);
-            for step in shortest(program, &finding, &options, &cluster).await {
+            for step in shortest(program, &finding, options, cluster).await {
                 write!(what, "\n    {step:?}")?;
             }
         }
         verdict.report(Violation::Unmet { what });
     }
-    Ok(Outcome {
-        kept,
-        ..Outcome::new(figures, verdict)
-    })
+    Ok(())
 }
 
 async fn shortest(

@@ -20,8 +20,8 @@ pub(super) const NODES: usize = 5;
 const CALM_GRANTS: usize = 4_000;
 /// How much longer an acquisition may take while replicas move: 99th percentiles, moving to calm.
 const SLOWDOWN_GOAL: f64 = 5.0;
-/// The hard limit is on the time itself, because one election on a busy machine multiplies that ratio.
-const MOVING_LIMIT_MS: f64 = 5_000.0;
+/// The hard limit is on the time itself, in ms, because one election on a busy machine multiplies that ratio.
+const MOVING_LIMIT: Goal = Goal::never_above(5_000.0);
 
 /// State of each shard besides what the load holds: enough that it decides what a move costs.
 const BALLAST_BYTES: usize = 1 << 20;
@@ -89,17 +89,11 @@ pub async fn scale(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Re
         exercise.cycle_done(cycle).await?;
     }
     let slowdown = quantile(&moving, 0.99) / quantile(&calm, 0.99).max(f64::MIN_POSITIVE);
-    let figures = exercise.figures();
+    let (figures, moving_ms) = (exercise.figures(), quantile(&moving, 0.99) * 1e3);
     figures.note("grow_p50", quantile(&grown, 0.5), "s");
     figures.note("shrink_p50", quantile(&shrunk, 0.5), "s");
     figures.note("calm_acquire_p99", quantile(&calm, 0.99) * 1e3, "ms");
-    let limit = Goal::never_above(MOVING_LIMIT_MS);
-    figures.judge(
-        "moving_acquire_p99",
-        quantile(&moving, 0.99) * 1e3,
-        "ms",
-        limit,
-    );
+    figures.judge("moving_acquire_p99", moving_ms, "ms", MOVING_LIMIT);
     figures.note("replicas_moved", moved.replicas as f64, "count");
     figures.note("snapshots_sent", moved.snapshots, "count");
     figures.note("snapshot_bytes_sent", moved.sent / 1e6, "MB");

@@ -168,6 +168,7 @@ const CLI: Crate = Crate {
 const HARNESS: Crate = Crate {
     src: "e2e/harness/src/",
     layers: &[
+        &["violation"],
         &["console", "credentials", "figure", "link", "poll"],
         &["cluster"],
         &["redis", "sqs"],
