@@ -32,9 +32,10 @@ GRACE = 20
 # Suites of one lane run in turn, and the lanes run side by side. The first three mostly wait for real clusters;
 # the last only computes, at the lowest priority, so that it takes the processor time that the others leave.
 LANES = (
-    ("workspace",),
+    # Some tests of the Redis port need a whole core for a second, so they come when the other lanes are done.
+    ("workspace", "redis"),
     ("console", "python", "sqs"),
-    ("go", "loadtest", "monitoring", "interfaces", "redis", "ci"),
+    ("go", "loadtest", "monitoring", "interfaces", "ci"),
     ("check", "operator", "doctests"),
 )
 
