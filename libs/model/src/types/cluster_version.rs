@@ -17,9 +17,10 @@ impl ClusterVersion {
     pub const V1: Self = Self(1);
     /// Release d300cc9, and every cluster whose meta shard records no version.
     pub const V2: Self = Self(2);
-    /// Release 0.2.0: the meta shard and every data directory record the version. Its formats are frozen; new ones
-    /// belong to version 4.
+    /// Release 0.2.0: the meta shard and every data directory record the version. Its formats are frozen.
     pub const V3: Self = Self(3);
+    /// Release 0.3.0: new formats and commands belong here.
+    pub const V4: Self = Self(4);
 }
 
 impl fmt::Display for ClusterVersion {
@@ -41,7 +42,7 @@ impl VersionRange {
     /// Those of this build.
     pub const SUPPORTED: Self = Self {
         min: ClusterVersion::V2,
-        max: ClusterVersion::V3,
+        max: ClusterVersion::V4,
     };
     /// Those of a node that reports none.
     pub const UNREPORTED: Self = Self {
