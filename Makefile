@@ -84,6 +84,7 @@ help: ## List the targets
 
 setup: ## Install what the build needs, or say what is missing
 	@.ci/setup.sh
+	@.ci/share-build '$(CARGO_TARGET_DIR)'
 
 rocksdb: setup
 	@$(if $(OWN_ROCKSDB),.ci/rocksdb)

@@ -180,7 +180,7 @@ async fn keep_asking(context: Arc<Context>, stop: CancellationToken) {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, path::Path};
+    use std::fs;
 
     /// What the chart names after the release.
     const NAMED: [&str; 2] = [
@@ -191,7 +191,7 @@ mod tests {
     /// Two releases in one namespace: neither waits for the other's lease, nor has an object of its name.
     #[test]
     fn every_object_of_the_chart_is_named_after_its_release() {
-        let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/lockstep/templates");
+        let chart = std::path::absolute("../charts/lockstep/templates").unwrap();
         let read = |name: &str| fs::read_to_string(chart.join(name)).unwrap();
         let mut found = 0;
         for entry in fs::read_dir(&chart).unwrap() {

@@ -1,6 +1,6 @@
 //! What the documents tell a reader to run works on three nodes: in a shell, and in Rust.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use lockstep_harness::cluster::{ClusterOptions, with_cluster};
@@ -11,7 +11,7 @@ const LIMIT: Duration = Duration::from_secs(180);
 
 #[tokio::test]
 async fn every_example_that_is_to_run_runs() -> anyhow::Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = std::path::absolute("../..")?;
     let mut examples = examples(&root)?;
     examples.retain(|example| example.tag == Some(Tag::Run) && example.language == "sh");
     ensure!(!examples.is_empty(), "no examples were found");
@@ -31,7 +31,7 @@ async fn every_example_that_is_to_run_runs() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn rust_that_is_to_run_is_part_of_a_program_that_runs() -> anyhow::Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = std::path::absolute("../..")?;
     let program = include_str!("../../../../clients/rust/examples/first_hour.rs");
     for example in examples(&root)? {
         let is_to_run = example.tag == Some(Tag::Run) && example.language == "rust";

@@ -11,7 +11,6 @@ mod topics;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -61,7 +60,7 @@ async fn the_sdk_passes_every_case() -> anyhow::Result<()> {
 fn cases() -> anyhow::Result<BTreeMap<String, Vec<Step>>> {
     let mut cases = BTreeMap::new();
     for file in
-        fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../clients/conformance"))?
+        fs::read_dir(std::path::absolute("../../clients/conformance")?)?
     {
         let file = file?;
         if let Some(stem) = file.file_name().to_string_lossy().strip_suffix(".json") {

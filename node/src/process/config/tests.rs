@@ -37,7 +37,7 @@ fn flags_are_stronger_than_the_file_and_lists_may_have_commas() {
 
 #[test]
 fn the_documented_examples_are_valid() {
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = std::path::absolute("..").unwrap();
     let examples = lockstep_tidy::examples(&root).unwrap();
     let checked = examples.iter().filter(|example| {
         example.language == "toml" && example.tag == Some(lockstep_tidy::Tag::Check)

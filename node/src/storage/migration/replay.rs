@@ -155,10 +155,7 @@ mod tests {
 
     /// Logs of random commands, each with the snapshot that the model of 7544b96 made of it.
     fn histories() -> Vec<(Vec<Vec<u8>>, Vec<u8>)> {
-        let path = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../e2e/testdata/releases/7544b96/histories.zlib"
-        );
+        let path = "../e2e/testdata/releases/7544b96/histories.zlib";
         let mut bytes = Vec::new();
         let mut file = ZlibDecoder::new(std::fs::File::open(path).unwrap());
         file.read_to_end(&mut bytes).unwrap();

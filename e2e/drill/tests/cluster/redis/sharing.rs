@@ -1,6 +1,6 @@
 //! A Redis that refuses things, that other programs use too, and that is set up with an ACL or with TLS.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use lockstep_client::{Cache, CacheError, Client, Reason};
@@ -301,7 +301,7 @@ async fn a_cluster_at_version_2_goes_by_the_fence_of_that_release() -> anyhow::R
         println!("skipped: there is no redis-server");
         return Ok(());
     };
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/releases");
+    let releases = std::path::absolute("../testdata/releases")?;
     let mut cluster =
         Cluster::prepare(ClusterOptions::new("redis-releases").with_shards(4)).await?;
     cluster
