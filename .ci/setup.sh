@@ -101,7 +101,7 @@ done
 
 # Debian has no packages of these. The versions build with our oldest Rust, and without optimization in a few minutes.
 crates=()
-for tool in "nextest@$(sed -n 's/^nextest-version = "\(.*\)"$/\1/p' .config/nextest.toml)" deny@0.21.0; do
+for tool in "nextest@$(sed -n 's/^nextest-version = "\(.*\)"$/\1/p' .config/nextest.toml)" deny@0.19.0; do
     is_needed "${tool%@*}" || continue
     found=$(cargo "${tool%@*}" --version 2>/dev/null | awk 'NR == 1 { print $2 }') || found=0
     at_least "${tool#*@}" "$found" || crates+=("cargo-$tool")
