@@ -20,12 +20,12 @@ scenario_from_d300cc9() {
     helm upgrade "$release-crds" charts/lockstep-crds -n "$crds_namespace" >/dev/null
     patch_cluster aged '{"upgrade":{"holdClusterVersion":true}}'
     move_release "$NODE_IMAGE" held upgrade
-    check 'd300cc9: the version is held' versions_are aged '2 3'
+    check 'd300cc9: the version is held' versions_are aged '2 4'
     move_release "$old" back helm rollback "$release" -n "$operator_namespace" --wait --timeout 120s
     check 'd300cc9: its operator is back' test "$(operator_image)" = "$OPERATOR_IMAGE_D300CC9"
     upgrade
     patch_cluster aged '{"upgrade":null}'
-    check 'd300cc9: the version is raised after the roll' versions_are aged '3 null'
+    check 'd300cc9: the version is raised after the roll' versions_are aged '4 null'
     check 'd300cc9: an event says so' await 30 'there is an event' no_event ClusterVersionRaised
     await "$change_limit" 'aged is as wanted' unsettled aged 3
     check 'd300cc9: no volume goes, no node leaves' same_kept aged "$before"
@@ -33,7 +33,7 @@ scenario_from_d300cc9() {
     check 'd300cc9: with its message' grep PRETTY_NAME <(cli aged queue consume aged --count 1 --wait 20s)
     before=$(belongings aged)
     patch_cluster aged "{\"image\":\"$old\"}"
-    check 'd300cc9: a rollback is refused' await 60 'it is' unlike aged Degraded 'True IncompatibleImage *version 3*'
+    check 'd300cc9: a rollback is refused' await 60 'it is' unlike aged Degraded 'True IncompatibleImage *version 4*'
     check 'd300cc9: no pod was touched' unchanged aged "$before"
     check 'd300cc9: no violations, no lost sessions' end_load
     recreate_pod aged-1
@@ -124,7 +124,7 @@ stop_and_upgrade() {
     patch_cluster "$cluster" '{"upgrade":{"allowFullStop":true}}'
     await 60 'the full stop begins' field "$cluster" 'select(.status.currentNodes != 0 and .status.clusterVersion == 1) | .status.phase'
     quietly operators_delete --grace-period 0 --force
-    check "$cluster: it reaches version 3" versions_are "$cluster" '3 null'
+    check "$cluster: it reaches version 4" versions_are "$cluster" '4 null'
     await "$change_limit" "$cluster is as wanted" unsettled "$cluster" 3
     figure "${cluster}_full_stop_to_settled" "$(since "$start")" s
     check "$cluster: every pod has the new image" images_are "$cluster" "$NODE_IMAGE"
