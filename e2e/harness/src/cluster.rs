@@ -7,6 +7,7 @@
 mod binary;
 mod clock;
 mod http;
+mod image;
 mod members;
 mod metrics;
 mod node;
@@ -15,6 +16,7 @@ mod panics;
 mod ports;
 mod protection;
 mod report;
+mod shim;
 mod status;
 mod tools;
 mod volume;
@@ -35,11 +37,12 @@ use tokio::{
 };
 
 pub use self::{
-    http::{HttpAnswer, get},
+    http::{HttpAnswer, get, get_within},
     members::SETTLE_LIMIT,
     metrics::Samples,
     options::{ClusterOptions, Ports, Protection},
     ports::{NodeAddresses, PortBlock},
+    shim::Syncs,
     status::Leadership,
     volume::Medium,
 };
@@ -112,6 +115,9 @@ impl Cluster {
             }
         };
         let protection = protection::set_up(&options, &dir).await?;
+        if options.shim {
+            shim::compile(&dir)?;
+        }
         let ports = PortBlock::reserve(options.ports, options.nodes)?;
         let addresses: Vec<_> = (0..options.nodes).map(|at| ports.node(at)).collect();
         let peers: Vec<_> = addresses.iter().map(|node| node.peer).collect();
@@ -133,6 +139,9 @@ impl Cluster {
             ));
             if options.own_clocks {
                 env.extend(clock::env(&dir, at)?);
+            }
+            if options.shim {
+                shim::preload(&dir, at, &mut env)?;
             }
             let node = Node::new(
                 &program,
@@ -176,7 +185,23 @@ impl Cluster {
         Ok(self.volume(at)?.fill()?)
     }
 
-    /// Gives back what [`Cluster::fill`] has taken.
+    /// Takes or gives back room on a node's volume until so many bytes are free, as far as that is possible.
+    ///
+    /// # Errors
+    /// As [`Self::fill`].
+    pub fn fill_leaving(&self, at: usize, free: u64) -> anyhow::Result<()> {
+        Ok(self.volume(at)?.fill_leaving(free)?)
+    }
+
+    /// The free bytes on a node's volume.
+    ///
+    /// # Errors
+    /// As [`Self::fill`].
+    pub fn free_bytes(&self, at: usize) -> anyhow::Result<u64> {
+        Ok(self.volume(at)?.free_bytes()?)
+    }
+
+    /// Gives back what [`Cluster::fill`] or [`Cluster::fill_leaving`] has taken.
     ///
     /// # Errors
     /// If nothing was taken.

@@ -1,6 +1,7 @@
 //! What drills, tests and benchmarks share: real nodes, the network between them, and figures.
 //!
 //! - [`cluster`]: starts, kills, pauses, wipes and asks nodes; [`link`]: cuts the network between them.
+//! - [`balancer`]: one address in front of the nodes that are ready.
 //! - [`poll`]: waits for a condition; [`console`]: talks to the person in front of the terminal.
 //! - [`credentials`]: how clients get into a protected cluster.
 //! - [`redis`]: a real Redis, for namespaces that have one behind them.
@@ -9,6 +10,7 @@
 //!
 //! Invariant: nothing here is linked into a node or a client: what is tested is what is shipped.
 
+pub mod balancer;
 pub mod cluster;
 pub mod console;
 pub mod credentials;

@@ -1,7 +1,7 @@
 //! A small client for Amazon SQS's JSON protocol, on one HTTP/1.1 connection in plain text.
 //!
-//! Invariant: it never retries, so that its caller knows what was sent. A call that fails or is cancelled closes the
-//! connection.
+//! Invariant: it never retries, so that its caller knows what was sent. Like the AWS SDKs, it keeps its connection
+//! after an error response, and closes it if a call breaks off or is cancelled.
 
 use std::net::SocketAddr;
 
@@ -160,12 +160,14 @@ impl Sqs {
             .find_map(|line| line.strip_prefix("content-length: "));
         let mut body = vec![0; length.context("a response without a length")?.parse()?];
         connection.read_exact(&mut body).await?;
+        if !head.contains("\r\nconnection: close\r\n") {
+            self.connection = Some(connection);
+        }
         ensure!(
             head.starts_with("HTTP/1.1 200"),
             "{action}: {}",
             String::from_utf8_lossy(&body)
         );
-        self.connection = Some(connection);
         Ok(serde_json::from_slice(&body)?)
     }
 }

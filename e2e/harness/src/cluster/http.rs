@@ -30,6 +30,18 @@ pub struct HttpAnswer {
 /// # Errors
 /// If there is no answer within a second, or it is not HTTP.
 pub async fn get(address: SocketAddr, path: &str) -> std::io::Result<HttpAnswer> {
+    get_within(address, path, ANSWER_LIMIT).await
+}
+
+/// As [`get`], with another timeout.
+///
+/// # Errors
+/// If there is no answer in time, or it is not HTTP.
+pub async fn get_within(
+    address: SocketAddr,
+    path: &str,
+    limit: Duration,
+) -> std::io::Result<HttpAnswer> {
     let exchange = async {
         let mut stream = credentials::connect(&address.ip().to_string(), address.port()).await?;
         let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
@@ -38,7 +50,7 @@ pub async fn get(address: SocketAddr, path: &str) -> std::io::Result<HttpAnswer>
         stream.read_to_end(&mut answer).await?;
         parse(&String::from_utf8_lossy(&answer))
     };
-    timeout(ANSWER_LIMIT, exchange)
+    timeout(limit, exchange)
         .await
         .map_err(|_elapsed| Error::from(ErrorKind::TimedOut))?
 }

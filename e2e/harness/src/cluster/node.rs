@@ -217,8 +217,16 @@ impl Node {
 
     pub(super) fn wipe(&mut self) -> anyhow::Result<()> {
         ensure!(!self.is_running(), "{} runs: stop it before", self.name);
-        fs::remove_dir_all(&self.data)?;
+        // The directory itself may be a mount point.
         fs::create_dir_all(&self.data)?;
+        for entry in fs::read_dir(&self.data)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                fs::remove_dir_all(entry.path())?;
+            } else {
+                fs::remove_file(entry.path())?;
+            }
+        }
         Ok(())
     }
 }

@@ -43,6 +43,8 @@ pub struct ClusterOptions {
     pub front_ends: bool,
     /// Whether each node has a wall clock of its own, which can be set wrong.
     pub own_clocks: bool,
+    /// Whether the nodes load the library that slows down their syncs and takes up their memory on request.
+    pub shim: bool,
     /// Whether each node's data is on a small file system of its own; that takes the right to mount one.
     pub volumes: Option<Medium>,
     /// Where data and logs go and stay. None: a temporary directory, kept only if something fails.
@@ -74,6 +76,7 @@ impl ClusterOptions {
             links: false,
             front_ends: false,
             own_clocks: false,
+            shim: false,
             volumes: None,
             dir: None,
             ports: Ports::Free,
@@ -103,6 +106,13 @@ impl ClusterOptions {
     #[must_use]
     pub fn with_own_clocks(mut self) -> Self {
         self.own_clocks = true;
+        self
+    }
+
+    /// With nodes whose syncs can be slowed down or stalled, and whose memory can be taken up.
+    #[must_use]
+    pub const fn with_shim(mut self) -> Self {
+        self.shim = true;
         self
     }
 

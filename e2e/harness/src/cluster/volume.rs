@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use rustix::{
-    fs::{FallocateFlags, fallocate},
+    fs::{FallocateFlags, fallocate, statvfs},
     io::Errno,
 };
 
@@ -90,10 +90,7 @@ impl Volume {
     /// # Errors
     /// If the file system refuses for another reason than that.
     pub(super) fn fill(&self) -> io::Result<()> {
-        let filler = File::options()
-            .create(true)
-            .append(true)
-            .open(self.0.join(FILLER))?;
+        let filler = self.filler()?;
         let mut size = filler.metadata()?.len();
         for step in STEPS {
             loop {
@@ -105,6 +102,31 @@ impl Volume {
             }
         }
         Ok(())
+    }
+
+    /// Resizes the filler so that so many bytes are free.
+    pub(super) fn fill_leaving(&self, free: u64) -> io::Result<()> {
+        let filler = self.filler()?;
+        let size = filler.metadata()?.len();
+        let wanted = (size + self.free_bytes()?).saturating_sub(free);
+        if wanted <= size {
+            return filler.set_len(wanted);
+        }
+        match fallocate(&filler, FallocateFlags::empty(), size, wanted - size) {
+            // The node has taken the room meanwhile.
+            Ok(()) | Err(Errno::NOSPC) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) fn free_bytes(&self) -> io::Result<u64> {
+        let stats = statvfs(&self.0)?;
+        Ok(stats.f_bavail * stats.f_frsize)
+    }
+
+    fn filler(&self) -> io::Result<File> {
+        let path = self.0.join(FILLER);
+        File::options().create(true).append(true).open(path)
     }
 
     /// Gives back what [`Volume::fill`] has taken.
@@ -137,7 +159,7 @@ fn mount_image(dir: &Path) -> anyhow::Result<()> {
     run("mount", &options, &[&image(dir), dir])
 }
 
-fn run(program: &str, options: &[&str], paths: &[&Path]) -> anyhow::Result<()> {
+pub(super) fn run(program: &str, options: &[&str], paths: &[&Path]) -> anyhow::Result<()> {
     let done = Command::new(program).args(options).args(paths).output();
     let done = done.with_context(|| format!("there is no {program} command"))?;
     let words = String::from_utf8_lossy(&done.stderr);

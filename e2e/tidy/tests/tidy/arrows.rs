@@ -171,7 +171,7 @@ const HARNESS: Crate = Crate {
         &["violation"],
         &["console", "credentials", "figure", "link", "poll"],
         &["cluster"],
-        &["redis", "sqs"],
+        &["balancer", "redis", "sqs"],
     ],
 };
 
