@@ -52,7 +52,7 @@ pub struct RaiseClusterVersionResponse {
     #[prost(uint32, tag = "1")]
     pub version: u32,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeStatus {
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
@@ -103,6 +103,33 @@ pub struct NodeStatus {
     /// Absent if it did not answer or runs an earlier release, and in WatchStatus: it changes all the time.
     #[prost(message, optional, tag = "110")]
     pub resources: ::core::option::Option<NodeResources>,
+    /// Absent if it did not answer or runs an earlier release.
+    #[prost(message, optional, tag = "120")]
+    pub health: ::core::option::Option<NodeHealth>,
+    /// True if its leadership was transferred away by hand: it leads only what no other node can.
+    #[prost(bool, tag = "121")]
+    pub avoids_leadership: bool,
+}
+/// NodeHealth is a node's own judgement of itself. Placement, readiness and alerts all use it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeHealth {
+    /// Empty if the node is healthy.
+    #[prost(message, repeated, tag = "1")]
+    pub problems: ::prost::alloc::vec::Vec<HealthProblem>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthProblem {
+    #[prost(enumeration = "HealthProblemKind", tag = "1")]
+    pub kind: i32,
+    /// The cause and the remedy.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// For PEER_UNREACHABLE.
+    #[prost(uint64, repeated, tag = "3")]
+    pub peers: ::prost::alloc::vec::Vec<u64>,
+    /// For DAMAGE.
+    #[prost(uint32, repeated, tag = "4")]
+    pub shards: ::prost::alloc::vec::Vec<u32>,
 }
 /// A node's memory, and the limits at which it refuses writes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -471,6 +498,53 @@ impl NodeLifecycle {
             "NODE_LIFECYCLE_ACTIVE" => Some(Self::Active),
             "NODE_LIFECYCLE_DRAINING" => Some(Self::Draining),
             "NODE_LIFECYCLE_LOST" => Some(Self::Lost),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum HealthProblemKind {
+    Unspecified = 0,
+    /// Its syncs take far longer than a healthy disk's.
+    DiskSlow = 1,
+    /// A write has not finished for seconds, or has failed.
+    DiskStalled = 2,
+    /// Its volume is nearly full.
+    DiskLow = 3,
+    /// Its memory is nearly full.
+    MemoryLow = 4,
+    /// A replica is damaged, or differs from the others, and is not repaired yet.
+    Damage = 5,
+    /// It cannot reach a node that others reach, or it reaches no majority.
+    PeerUnreachable = 6,
+}
+impl HealthProblemKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "HEALTH_PROBLEM_KIND_UNSPECIFIED",
+            Self::DiskSlow => "HEALTH_PROBLEM_KIND_DISK_SLOW",
+            Self::DiskStalled => "HEALTH_PROBLEM_KIND_DISK_STALLED",
+            Self::DiskLow => "HEALTH_PROBLEM_KIND_DISK_LOW",
+            Self::MemoryLow => "HEALTH_PROBLEM_KIND_MEMORY_LOW",
+            Self::Damage => "HEALTH_PROBLEM_KIND_DAMAGE",
+            Self::PeerUnreachable => "HEALTH_PROBLEM_KIND_PEER_UNREACHABLE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "HEALTH_PROBLEM_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "HEALTH_PROBLEM_KIND_DISK_SLOW" => Some(Self::DiskSlow),
+            "HEALTH_PROBLEM_KIND_DISK_STALLED" => Some(Self::DiskStalled),
+            "HEALTH_PROBLEM_KIND_DISK_LOW" => Some(Self::DiskLow),
+            "HEALTH_PROBLEM_KIND_MEMORY_LOW" => Some(Self::MemoryLow),
+            "HEALTH_PROBLEM_KIND_DAMAGE" => Some(Self::Damage),
+            "HEALTH_PROBLEM_KIND_PEER_UNREACHABLE" => Some(Self::PeerUnreachable),
             _ => None,
         }
     }
