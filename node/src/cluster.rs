@@ -1,9 +1,13 @@
 //! Who leads what: routing, replication, founding a cluster, and moving its replicas.
 
+mod backoff;
 pub mod clock_sync;
 pub mod fan_out;
 pub mod follow;
 pub mod formation;
+pub mod health;
+pub mod health_monitor;
+pub mod leadership;
 pub mod neighbours;
 pub mod placement;
 pub mod placement_progress;

@@ -32,7 +32,7 @@ use crate::{
         confirmations::Confirmations,
         types::{TypeConfig, Vote},
     },
-    storage::{Beat, BodyStore, EffectSink, Level, MachineStore, Space},
+    storage::{Beat, BodyStore, EffectSink, MachineStore, Space},
 };
 
 pub mod clock;
@@ -45,6 +45,7 @@ pub mod history;
 pub mod log_keeper;
 pub mod members;
 pub mod proposer;
+pub mod room;
 pub mod shard_clock;
 pub mod staleness;
 pub mod state_turns;
@@ -104,7 +105,9 @@ pub struct Replica {
     /// Cancelled once its state machine has ended.
     inert: CancellationToken,
     space: Arc<Space>,
-    pub(crate) memory: Arc<Memory>,
+    memory: Arc<Memory>,
+    /// What the other voters have left of disk space and memory.
+    pub voters_room: room::VotersRoom,
     lease: Duration,
     confirmations: Arc<Confirmations>,
     /// The vote under which the lead was last handed over.
@@ -134,6 +137,7 @@ impl Replica {
             inert: storing.inert,
             space: storing.space,
             memory: storing.memory,
+            voters_room: room::VotersRoom::default(),
             shard_time: Arc::clone(&leading.shard_time),
             time: Arc::clone(&leading.time),
             clock: Arc::clone(&leading.clock),
@@ -305,18 +309,6 @@ impl Replica {
                     Box::pin(self.await_end(session)).await.map(Response::Reply)
                 }
             }
-        }
-    }
-
-    /// Why nothing is taken on here that needs more room; none if it is.
-    #[must_use]
-    pub fn refuses_growth(&self) -> Option<RequestError> {
-        if self.space.level() != Level::Ample {
-            Some(RequestError::DiskLow)
-        } else if self.memory.is_low() {
-            Some(RequestError::MemoryLow)
-        } else {
-            None
         }
     }
 

@@ -17,7 +17,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cluster::{follow, formation::Lobby, placement, router::Router},
+    cluster::{follow, formation::Lobby, health_monitor, leadership, placement, router::Router},
     frontend::{
         grpc, http,
         peer::{MembersOnly, PeerServer, disconnect_removed},
@@ -35,7 +35,6 @@ use crate::{
         memory::{self, Memory, Share},
     },
     raft::snapshot_pace::Pace,
-    replica::handover::hand_over,
     server::replica_host::ReplicaHost,
     service::{
         Services,
@@ -195,8 +194,7 @@ async fn halt(
             "not all that the cache has acknowledged is committed"
         );
     }
-    let replicas = node.replicas();
-    hand_over(&replicas, None).await;
+    leadership::give_up(node, None).await;
     listening.cancel();
     let drained = async { while tasks.join_next().await.is_some() {} };
     if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
@@ -350,6 +348,13 @@ async fn start(
     components.spawn(component("the watch over disk space", watching));
     let watching = share_memory(Arc::clone(&node), stop.clone());
     components.spawn(component("the watch over memory", watching));
+    let monitor = health_monitor::Monitor::new(
+        Arc::clone(&router),
+        Arc::clone(storage),
+        Arc::clone(&node.memory),
+        &config.timing,
+    );
+    components.spawn(component("the health monitor", monitor.run(stop.clone())));
     let following = follow::follow(Arc::clone(&router), stop.clone());
     components.spawn(component("the follower of the tables", following));
     let chasing = chase::chase(Arc::clone(&router), stop.clone());

@@ -90,7 +90,7 @@ use self::{
         kept_entries::KeptEntries,
     },
     claim::{Claims, Part},
-    commit::writer::Writer,
+    commit::writer::{Durability, Writer},
     database::records::Records,
     directory::format::Marked,
     log::log_reader::ShardLog,
@@ -218,6 +218,15 @@ impl Storage {
     #[must_use]
     pub fn stats(&self) -> Arc<StorageStats> {
         Arc::clone(&self.shared.stats)
+    }
+
+    /// Syncs an empty group, so that the [counters](Self::stats) show the latency of an idle disk too.
+    ///
+    /// # Errors
+    /// If the write fails.
+    pub async fn probe_disk(&self) -> Result<(), WriteFailed> {
+        let writer = &self.shared.writer;
+        writer.write(Vec::new(), Durability::Synced).await
     }
 
     /// How much room its volume has.

@@ -320,7 +320,7 @@ pub(crate) enum NodeAction {
     /// Refused if a shard would lose its majority. A node that comes back with its data is active
     /// again, unless another one has taken its name.
     Replace(NodeChange),
-    /// Make a draining or lost node active again
+    /// Make a draining or lost node active again, or let it lead again after `leader transfer`
     Activate(NodeChange),
 }
 
@@ -364,14 +364,15 @@ pub(crate) enum ShardAction {
 pub(crate) enum LeaderAction {
     /// Make a node hand over its leadership of shards, now
     ///
-    /// Leadership is spread again after a while, unless the node is drained or stopped.
+    /// The node then leads only what no other node can, until `node activate` or its next restart.
+    /// With --shard the move does not last: leadership is spread evenly again after a while.
     Transfer {
         /// The node's id or name
         node: String,
         /// Hand over only this shard
         #[arg(long)]
         shard: Option<u32>,
-        /// The new leader, by id or name [default: the node with the most recent log]
+        /// The new leader, by id or name [default: the healthiest node that is up to date]
         #[arg(long, value_name = "NODE")]
         to: Option<String>,
     },

@@ -174,9 +174,13 @@ fn hear(router: &Router, told: pb::FollowResponse) {
     }
     for lead in told.leads {
         let shard = ShardId(lead.shard);
-        if router.replica(shard).is_none() {
-            let leader = NodeId(lead.node_id);
-            router.directory().hear_leader(shard, lead.term, leader);
+        // A local replica falls behind if its disk stalls, or if it is cut off from the leader.
+        if router
+            .replica(shard)
+            .is_none_or(|own| own.term() < lead.term)
+        {
+            let leader = Some(NodeId(lead.node_id));
+            router.directory().set_leader(shard, lead.term, leader);
         }
     }
 }

@@ -10,6 +10,7 @@
 //! believed.
 
 mod execute;
+mod handovers;
 mod observe;
 
 use std::{
@@ -18,6 +19,7 @@ use std::{
 };
 
 use futures::future::join_all;
+use handovers::Handovers;
 use lockstep_model::{
     MetaCommand, NodeId, Reply, ShardId,
     meta::{ClusterView, Lifecycle},
@@ -67,6 +69,7 @@ pub async fn drive(
         let driver = driver.get_or_insert_with(|| Driver {
             router: Arc::clone(&router),
             witness: Witness::default(),
+            handovers: Handovers::default(),
             uneven_since: None,
             replace_lost_after,
         });
@@ -80,6 +83,7 @@ pub async fn drive(
 struct Driver {
     router: Arc<Router>,
     witness: Witness,
+    handovers: Handovers,
     uneven_since: Option<Instant>,
     replace_lost_after: Option<Duration>,
 }
@@ -89,13 +93,16 @@ impl Driver {
         let Some(view) = observe::own_tables(&self.router) else {
             return;
         };
-        let observation = self.witness.look(&self.router, &view, MAX_MOVES).await;
+        let mut observation = self.witness.look(&self.router, &view, MAX_MOVES).await;
+        self.handovers
+            .review(&mut observation.observed.shards, Instant::now());
         self.record(&view, &observation).await;
         self.give_up_the_lost(&view).await;
         self.forget_the_replaced(&view).await;
         let mut plan = plan(&observation.observed);
         self.router.placement.set(&plan);
         self.hold_back(&view, &observation, &mut plan);
+        self.handovers.begin(&plan.steps, Instant::now());
         if !plan.steps.is_empty() {
             crash::point(Point::StepsPlanned);
         }

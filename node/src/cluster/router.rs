@@ -26,7 +26,7 @@ use tokio::{sync::watch, time::sleep};
 
 pub use crate::error::route_error::RouteError;
 use crate::{
-    cluster::placement_progress::Progress,
+    cluster::{health::Health, placement_progress::Progress},
     net::{
         directory::Directory,
         peer::Peers,
@@ -60,6 +60,8 @@ pub struct Router {
     opened: AtomicBool,
     /// What the placement driver last saw, if it runs here.
     pub placement: Progress,
+    /// The health of this node and of its peers.
+    pub health: Health,
     /// For whoever reads a shard's whole state from here.
     pub states: Turns,
     /// Replicas that should be open here and are not.
@@ -78,6 +80,7 @@ impl Router {
             replicas: RwLock::default(),
             opened: AtomicBool::new(false),
             placement: Progress::default(),
+            health: Health::default(),
             states: Turns::default(),
             closed: Closed::default(),
             unheard: Mutex::default(),

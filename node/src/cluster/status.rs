@@ -28,8 +28,7 @@ const ANSWER: Duration = Duration::from_millis(700);
 pub type NotReady = String;
 
 /// Ready: part of a cluster that has its tables, and every local replica has caught up with what it
-/// knows to be committed. A shard that has lost its quorum does not make the node unready once it was
-/// caught up.
+/// knows to be committed, and the node can [serve clients](crate::cluster::health::Health::serves).
 ///
 /// # Errors
 /// With what is missing.
@@ -69,7 +68,10 @@ pub fn ready(router: &Router) -> Result<(), NotReady> {
             "the founding plan is being written into the meta shard{}",
             unheard(router)
         )),
-        None => Ok(()),
+        None => router
+            .health
+            .serves()
+            .map_err(|why| format!("{why}{}", unheard(router))),
     }
 }
 
@@ -78,6 +80,18 @@ fn unheard(router: &Router) -> String {
     let why = router.unheard.lock();
     why.as_ref()
         .map_or_else(String::new, |why| format!(": {why}"))
+}
+
+/// What this node answers a peer that asks for its status.
+#[must_use]
+pub fn for_peer(router: &Router) -> raft_pb::ReplicaStatusResponse {
+    raft_pb::ReplicaStatusResponse {
+        replicas: local(router),
+        placement: router.placement.present(),
+        node_id: router.directory().me.0,
+        health: Some(router.health.describe()),
+        avoids_leadership: router.health.avoids_leadership(),
+    }
 }
 
 /// Describes the local replicas.
@@ -167,6 +181,8 @@ struct NodeAnswer {
     replicas: Option<Vec<raft_pb::Replica>>,
     /// From the meta shard's leader.
     placement: Option<raft_pb::PlacementProgress>,
+    health: Option<pb::NodeHealth>,
+    avoids_leadership: bool,
 }
 
 impl NodeAnswer {
@@ -182,6 +198,8 @@ impl NodeAnswer {
             supported: None,
             replicas: None,
             placement: None,
+            health: None,
+            avoids_leadership: false,
         }
     }
 }
@@ -224,6 +242,8 @@ pub async fn cluster(router: &Router, own: Own) -> pb::GetStatusResponse {
             disk_total_bytes: node.disk_total_bytes,
             resources: node.resources,
             security: node.security,
+            health: node.health,
+            avoids_leadership: node.avoids_leadership,
             cluster_versions: node.supported.map(version::to_wire),
             shards_led: led.get(&node.record.node.0).copied().unwrap_or(0),
             shards_held: node.replicas.map_or(0, |replicas| count(replicas.len())),
@@ -265,6 +285,8 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
             disk_low: own.space.problem().unwrap_or_default(),
             replicas: Some(local(router)),
             placement: router.placement.present(),
+            health: Some(router.health.describe()),
+            avoids_leadership: router.health.avoids_leadership(),
         };
     }
     let Ok(peer) = router.peers().get(record.node, &record.peer_address) else {
@@ -294,6 +316,8 @@ async fn ask(router: &Router, record: NodeRecord, own: &Own) -> NodeAnswer {
                 },
                 replicas: Some(answer.replicas),
                 placement: answer.placement,
+                health: answer.health,
+                avoids_leadership: answer.avoids_leadership,
             }
         }
         Ok(Ok(_) | Err(_)) | Err(_) => NodeAnswer::silent(record),

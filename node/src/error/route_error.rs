@@ -27,17 +27,17 @@ pub enum RouteError {
         /// The shard.
         shard: ShardId,
     },
-    /// The leader's disk is nearly full, and the request needs room. Nothing was done.
+    /// The disks of the shard's leader, or of most of its voters, are nearly full, and the request needs room. Nothing was done.
     #[error(
-        "the disk of the node that leads shard {shard} is nearly full, and this request needs space: free space on its volume or enlarge it, or release locks and close sessions, then try again"
+        "the disks of the nodes that hold shard {shard} are nearly full, and this request needs space: free space on their volumes or enlarge them, or release locks and close sessions, then try again"
     )]
     DiskLow {
         /// The shard.
         shard: ShardId,
     },
-    /// The leader's memory is nearly used up, and the request needs more. Nothing was done.
+    /// The memory of the shard's leader, or of most of its voters, is nearly used up, and the request needs more. Nothing was done.
     #[error(
-        "the memory of the node that leads shard {shard} is nearly used up, and it refuses requests that need more. Locks, sessions, queued messages and cached keys all count: release, consume or delete what there is most of, or give the nodes more memory, then try again"
+        "the memory of the nodes that hold shard {shard} is nearly used up, and they refuse requests that need more. Locks, sessions, queued messages and cached keys all count: release, consume or delete what there is most of, or give the nodes more memory, then try again"
     )]
     MemoryLow {
         /// The shard.

@@ -245,6 +245,8 @@ impl PeerService for PeerServer {
             }));
         }
         snapshot_receive::fits(&head, self.context()?.memory.limit())?;
+        let refusal = replica.refuses_snapshot(head.total_bytes);
+        refusal.map_or(Ok(()), |why| Err(Status::resource_exhausted(why)))?;
         let (from, bytes) = (head.offset, head.total_bytes);
         let receiving = self.partials.begin(replica.shard, &head)?;
         let data = snapshot_receive::chunks(&mut parts, receiving).await?;
@@ -466,12 +468,24 @@ impl PeerService for PeerServer {
         &self,
         _request: Request<pb::ReplicaStatusRequest>,
     ) -> Result<Response<pb::ReplicaStatusResponse>, Status> {
-        let router = self.router()?;
-        Ok(Response::new(pb::ReplicaStatusResponse {
-            replicas: status::local(&router),
-            placement: router.placement.present(),
-            node_id: router.directory().me.0,
-        }))
+        Ok(Response::new(status::for_peer(&*self.router()?)))
+    }
+
+    async fn get_health(
+        &self,
+        request: Request<pb::GetHealthRequest>,
+    ) -> Result<Response<pb::GetHealthResponse>, Status> {
+        self.addressed(request.into_inner().to)?;
+        Ok(Response::new(self.router()?.health.report().into()))
+    }
+
+    async fn resume_leadership(
+        &self,
+        request: Request<pb::ResumeLeadershipRequest>,
+    ) -> Result<Response<pb::ResumeLeadershipResponse>, Status> {
+        self.addressed(request.into_inner().to)?;
+        self.router()?.health.set_avoids_leadership(false);
+        Ok(Response::new(pb::ResumeLeadershipResponse {}))
     }
 
     async fn join(

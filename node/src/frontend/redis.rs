@@ -21,13 +21,14 @@ mod store;
 
 use std::sync::Arc;
 
-use tokio::sync::Semaphore;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio::{sync::Semaphore, task::JoinSet};
+use tokio_util::sync::CancellationToken;
 
 pub use self::program::RedisInterpreter;
 use crate::{net::transport::Acceptor, service::Services};
 
-/// Serves Redis's clients until `stop` is cancelled, and then lets them finish the commands that are running.
+/// Serves Redis's clients until `stop` is cancelled, and then lets them finish the commands that are running. While the node
+/// cannot serve, connections are closed at once: clients take that for its death, and connect to another.
 ///
 /// # Errors
 /// Never: a connection that fails is closed.
@@ -36,11 +37,23 @@ pub async fn serve(
     services: Services,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let (connections, services) = (TaskTracker::new(), Arc::new(services));
+    let (mut connections, services) = (JoinSet::new(), Arc::new(services));
     let buffers = Arc::new(Semaphore::new(connection::MAX_NODE_BUFFER_BYTES));
     let sources = Arc::new(script::Sources::default());
     let mut id = 0;
-    while let Some((stream, _)) = stop.run_until_cancelled(acceptor.next()).await {
+    loop {
+        let stream = tokio::select! {
+            () = stop.cancelled() => break,
+            () = services.entry.stops_serving(), if !connections.is_empty() => {
+                connections.shutdown().await;
+                continue;
+            }
+            Some(_) = connections.join_next() => continue,
+            (stream, _) = acceptor.next() => stream,
+        };
+        if services.entry.serves().is_err() {
+            continue;
+        }
         id += 1;
         let scripts = script::LoadedScripts::new(Arc::clone(&sources));
         let session =
@@ -49,7 +62,6 @@ pub async fn serve(
         connections.spawn(Box::pin(serving));
     }
     drop(acceptor);
-    connections.close();
-    connections.wait().await;
+    while connections.join_next().await.is_some() {}
     Ok(())
 }

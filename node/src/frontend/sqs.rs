@@ -153,6 +153,7 @@ impl Server {
             .authorizer
             .identify(remote, token, action.name());
         let caller = identifying.await?;
+        self.services.entry.admit_client(remote)?;
         let length = body.size_hint().exact().map(usize::try_from);
         let length = length.map_or(MAX_REQUEST_BYTES, |length| length.unwrap_or(usize::MAX));
         if length > MAX_REQUEST_BYTES {

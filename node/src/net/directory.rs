@@ -27,7 +27,7 @@ pub struct Directory {
     ring: Ring,
     tables: RwLock<Tables>,
     leaders: BTreeMap<ShardId, watch::Sender<Option<NodeId>>>,
-    /// The terms of the leaders that peers told of.
+    /// The latest term in which each shard is known to have had a leader.
     terms: Mutex<BTreeMap<ShardId, u64>>,
     changed: watch::Sender<u64>,
 }
@@ -196,33 +196,30 @@ impl Directory {
         self.leaders.get(&shard).map(watch::Sender::subscribe)
     }
 
-    /// Records who leads a shard, by the report of the replica on this node.
-    pub fn set_leader(&self, shard: ShardId, leader: Option<NodeId>) {
+    /// Records who leads a shard in a term, by the report of a replica here or on a peer. Older reports are dropped.
+    pub fn set_leader(&self, shard: ShardId, term: u64, leader: Option<NodeId>) {
         let Some(known) = self.leaders.get(&shard) else {
             return;
         };
-        let changed = known.send_if_modified(|known| {
-            let changed = *known != leader;
-            *known = leader;
-            changed
-        });
-        if changed {
+        let mut terms = self.terms.lock();
+        let newest = terms.entry(shard).or_default();
+        if term < *newest {
+            return;
+        }
+        if leader.is_some() {
+            *newest = term;
+        }
+        if known.send_if_modified(|known| std::mem::replace(known, leader) != leader) {
             self.changed.send_modify(|version| *version += 1);
         }
     }
 
-    /// Records who leads a shard without a replica here, by the report of a peer that has one.
-    /// Older reports are dropped.
-    pub fn hear_leader(&self, shard: ShardId, term: u64, leader: NodeId) {
-        {
-            let mut terms = self.terms.lock();
-            let known = terms.entry(shard).or_default();
-            if term < *known {
-                return;
-            }
-            *known = term;
-        }
-        self.set_leader(shard, Some(leader));
+    /// True if a leader of a later term is known. A replica whose disk has stalled cannot store the new vote, and so
+    /// believes that it still leads.
+    #[must_use]
+    pub fn is_superseded(&self, shard: ShardId, term: u64) -> bool {
+        let terms = self.terms.lock();
+        terms.get(&shard).is_some_and(|newest| term < *newest)
     }
 
     /// Counts changes of anything in here.

@@ -50,6 +50,8 @@ pub struct Peer {
     pub node: NodeId,
     address: String,
     client: PeerClient,
+    /// On the heartbeats' connection.
+    quick_client: PeerClient,
     /// Whether it answers.
     pub liveness: Arc<liveness::Liveness>,
     /// Heartbeats of all shards, together.
@@ -117,6 +119,7 @@ impl Peers {
             tracing::error!(%node, "a lane to a peer has ended: linking to it anew");
         }
         let client = self.apart(node, address)?;
+        let quick_client = self.apart(node, address)?;
         let stop = self.stop.child_token();
         let liveness = Arc::<liveness::Liveness>::default();
         let peer = Arc::new(Peer {
@@ -124,7 +127,7 @@ impl Peers {
             address: address.to_owned(),
             heartbeats: heartbeat::Lane::open(
                 node,
-                self.apart(node, address)?,
+                quick_client.clone(),
                 client.clone(),
                 Arc::clone(&liveness),
                 stop.clone(),
@@ -138,6 +141,7 @@ impl Peers {
                 stop.clone(),
             ),
             client,
+            quick_client,
             snapshot_turns: Semaphore::new(SNAPSHOTS_AT_ONCE),
             stop,
         });
@@ -183,6 +187,12 @@ impl Peer {
     #[must_use]
     pub fn client(&self) -> PeerClient {
         self.client.clone()
+    }
+
+    /// A client for small calls that must not wait behind bodies.
+    #[must_use]
+    pub fn quick_client(&self) -> PeerClient {
+        self.quick_client.clone()
     }
 }
 

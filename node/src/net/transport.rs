@@ -10,6 +10,7 @@ pub mod descriptors;
 mod dialer;
 mod gathered;
 mod handshake;
+mod hangup;
 pub mod origin;
 pub mod tls;
 

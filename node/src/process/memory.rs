@@ -38,6 +38,8 @@ const HIGH: u64 = 75;
 const HIGH_LOOKS: u64 = 20;
 /// Above this share nothing is taken on from the first look, in percent.
 const CRITICAL: u64 = 85;
+/// Above this share a follower takes no more log entries, in percent: leaders with more memory would write on.
+const EXHAUSTED: u64 = 90;
 /// Below this share it is taken on again, in percent: well above what the cache may keep.
 const AMPLE: u64 = 70;
 /// It is also taken on again after so many looks in a row below [`HIGH`]. A received snapshot passes the marks for a moment,
@@ -103,6 +105,13 @@ impl Memory {
     #[must_use]
     pub fn is_short(&self) -> bool {
         self.short.load(Ordering::Relaxed)
+    }
+
+    /// True while the process is about to be killed for its memory.
+    #[must_use]
+    pub fn is_exhausted(&self) -> bool {
+        self.limit
+            .is_some_and(|limit| self.used() > limit / 100 * EXHAUSTED)
     }
 
     /// Bytes that were used at the last look.

@@ -31,6 +31,12 @@ impl Closed {
         gone
     }
 
+    /// All of them.
+    #[must_use]
+    pub fn shards(&self) -> Vec<ShardId> {
+        self.0.lock().keys().copied().collect()
+    }
+
     /// The first of them, in words.
     #[must_use]
     pub fn first(&self) -> Option<String> {

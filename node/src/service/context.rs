@@ -5,15 +5,18 @@
 use std::{
     ops::Deref,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use http::HeaderMap;
 use lockstep_proto::cluster::v1::{NodeLifecycle, NodeResources};
+use tokio::time::sleep;
 use tonic::Code;
 
 use crate::{
     cluster::{formation::Lobby, router::Router, status},
     error::{fault::Fault, reason::Reason},
+    net::transport::origin::Remote,
     process::memory::Memory,
     service::{cache::coherence::Cache, connected::Connected},
     storage::Storage,
@@ -21,6 +24,17 @@ use crate::{
 
 /// An optional header with the id of the cluster that a call is meant for, as 32 hexadecimal digits.
 const CLUSTER_ID: &str = "lockstep-cluster-id";
+/// How long a connection stays open after the node has stopped serving, so that its client can read why.
+const REFUSAL_TIME: Duration = Duration::from_millis(200);
+/// How often [`EntryPoint::stops_serving`] checks whether the node has started.
+const STARTUP_POLL: Duration = Duration::from_secs(1);
+
+/// True if the gRPC service or method of this name works on a node that cannot serve: people need the status and the
+/// administration most then.
+#[must_use]
+pub fn is_administrative(name: &str) -> bool {
+    name.starts_with("lockstep.cluster.") || name.starts_with("lockstep.auth.")
+}
 
 /// The parts of a running node. It dereferences to the router, which nearly every user needs.
 pub struct NodeContext {
@@ -111,6 +125,42 @@ impl EntryPoint {
             "this node belongs to cluster {own}, but the call is meant for {meant:?}: find out where that cluster's nodes are now"
         );
         Err(Fault::new(Code::FailedPrecondition, Reason::OtherCluster, words).with("cluster", own))
+    }
+
+    /// Admits a request for locks, queues or the cache. Its connection is closed once this node cannot serve: a client
+    /// behind a load balancer gets to another node in no other way.
+    ///
+    /// # Errors
+    /// If it cannot serve now.
+    pub fn admit_client(&self, remote: &Remote) -> Result<(), Fault> {
+        remote.hangup.close_after(|| {
+            let entry = self.clone();
+            async move {
+                entry.stops_serving().await;
+                sleep(REFUSAL_TIME).await;
+            }
+        });
+        self.serves()
+            .map_err(|why| Fault::unavailable(Reason::NoLeader, why))
+    }
+
+    /// Whether clients should stay with this node. One that is still starting keeps them.
+    ///
+    /// # Errors
+    /// With the reason why not.
+    pub fn serves(&self) -> Result<(), &'static str> {
+        let node = self.context.get();
+        node.map_or(Ok(()), |node| node.health.serves())
+    }
+
+    /// Returns once [`Self::serves`] fails.
+    pub async fn stops_serving(&self) {
+        loop {
+            match self.context.get() {
+                Some(node) => return node.health.stops_serving().await,
+                None => sleep(STARTUP_POLL).await,
+            }
+        }
     }
 
     /// This node's memory and limits, once it is in a cluster.

@@ -29,10 +29,19 @@ pub(crate) async fn transfer(
             transferred,
             kept: kept.clone(),
         })?,
-        Format::Table => output.write(&format!(
-            "node {node} handed over the leadership of {} shards\n",
-            transferred.len()
-        ))?,
+        Format::Table => {
+            let led = transferred.len() + kept.len();
+            let mut text = format!(
+                "node {node} handed over {} of the {led} shards that it led\n",
+                transferred.len()
+            );
+            if shard.is_none() {
+                text += &format!(
+                    "it avoids leadership until `lockstepctl node activate {node}`, or its next restart\n"
+                );
+            }
+            output.write(&text)?;
+        }
     }
     if kept.is_empty() {
         Ok(())

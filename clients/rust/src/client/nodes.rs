@@ -55,13 +55,13 @@ impl Client {
         ReplaceNodeRequest
     );
     change!(
-        /// Makes a draining or lost node active again.
+        /// Makes a draining or lost node active again, and lets it lead again after [`Self::transfer_leaders`].
         activate_node,
         ActivateNodeRequest
     );
 
-    /// Makes a node hand over its leadership of one shard or all, to one node or to those with the
-    /// most recent log.
+    /// Makes a node hand over its leadership of one shard or all, to one node or to the healthiest ones.
+    /// After handing over all, it avoids leadership until [`Self::activate_node`] or its next restart.
     ///
     /// # Errors
     /// If a node is unknown, or the cluster does not answer.

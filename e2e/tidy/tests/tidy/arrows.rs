@@ -75,7 +75,7 @@ const NODE: Crate = Crate {
         &["auth"],
         &["replica"],
         // Who leads what: the router, then what asks shards through it.
-        &["cluster/placement_progress"],
+        &["cluster/health", "cluster/placement_progress"],
         &["cluster/router"],
         &["cluster/replication"],
         &["cluster"],

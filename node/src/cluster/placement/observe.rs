@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -17,16 +18,13 @@ use lockstep_model::{
 use lockstep_proto::raft::v1 as pb;
 use tokio::time::timeout;
 
-use crate::cluster::{router::Router, status};
+use crate::cluster::{health::report::Report, leadership::MAX_LAG, router::Router, status};
 
 /// How long a node may take to answer.
 const ANSWER: Duration = Duration::from_millis(700);
 /// A node that has been silent for this long counts as unreachable: longer than the start of a node
 /// takes, and than the pauses of an overloaded one.
 const OUT_OF_REACH: Duration = Duration::from_secs(5);
-/// How many entries a replica may lag and still count as caught up: those in flight under constant
-/// writes.
-const NEARLY: u64 = 64;
 
 /// One round's picture.
 pub(super) struct Observation {
@@ -104,14 +102,14 @@ impl Witness {
         Observation {
             observed: Observed {
                 settings: view.settings,
-                nodes: self.nodes(view),
+                nodes: self.nodes(router, view),
                 shards: view
                     .placement
                     .shards
                     .iter()
                     .map(|(shard, voters)| {
                         let view = match leading.get(shard) {
-                            Some((leader, replica)) => shard_view(*leader, replica),
+                            Some((leader, replica)) => shard_view(router, *leader, replica),
                             // Nothing happens without a leader, so these are only counted.
                             None => ShardView {
                                 voters: voters.iter().copied().collect(),
@@ -136,7 +134,7 @@ impl Witness {
         }
     }
 
-    fn nodes(&self, view: &ClusterView) -> BTreeMap<NodeId, NodeState> {
+    fn nodes(&self, router: &Router, view: &ClusterView) -> BTreeMap<NodeId, NodeState> {
         let state = |record: &NodeRecord| NodeState {
             zone: record.zone.clone(),
             lifecycle: view.lifecycle(record.node),
@@ -144,6 +142,7 @@ impl Witness {
                 .answered
                 .get(&record.node)
                 .is_some_and(|last| last.elapsed() < OUT_OF_REACH),
+            penalty: health_of(router, record.node).penalty,
         };
         let nodes = view.nodes.iter();
         nodes.map(|record| (record.node, state(record))).collect()
@@ -203,15 +202,28 @@ fn members(replica: &pb::Replica) -> Members {
     }
 }
 
-fn shard_view(leader: NodeId, replica: &pb::Replica) -> ShardView {
+/// What a node has last reported; a healthy node's report if it runs an earlier release.
+fn health_of(router: &Router, node: NodeId) -> Arc<Report> {
+    if node == router.directory().me {
+        return Arc::new(router.health.report());
+    }
+    let peer = router.health.peer(node);
+    peer.and_then(|peer| peer.report).unwrap_or_default()
+}
+
+fn shard_view(router: &Router, leader: NodeId, replica: &pb::Replica) -> ShardView {
     let nodes = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect();
     let near = |progress: &&pb::Progress| {
-        progress.matched_index > 0 && progress.matched_index + NEARLY >= replica.last_index
+        progress.matched_index > 0 && progress.matched_index + MAX_LAG >= replica.last_index
     };
     let followers = replica.progress.iter().filter(near);
     let mut caught_up: BTreeSet<_> = followers.map(|progress| NodeId(progress.node_id)).collect();
     caught_up.insert(leader);
+    let shard = ShardId(replica.shard);
+    let voters = replica.voters.iter().copied().map(NodeId);
+    let damaged = voters.filter(|node| health_of(router, *node).damaged.contains(&shard));
     ShardView {
+        barred: damaged.collect(),
         voters: nodes(&replica.voters),
         learners: nodes(&replica.learners),
         caught_up,

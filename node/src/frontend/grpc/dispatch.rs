@@ -27,7 +27,7 @@ use super::{
 use crate::{
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
-    service::Services,
+    service::{Services, context::is_administrative},
     telemetry::{metrics, traces::Span},
 };
 
@@ -121,7 +121,11 @@ impl Shared {
         if !head.headers.contains_key(API_VERSION.0) {
             caller = caller.unversioned();
         }
-        let open = match caller.admit(declaration) {
+        let serves = match is_administrative(declaration.path) {
+            true => Ok(()),
+            false => self.services.entry.admit_client(remote),
+        };
+        let open = match serves.and_then(|()| caller.admit(declaration)) {
             Ok(open) => open,
             Err(fault) => {
                 if !declaration.shape.streams_requests {

@@ -34,7 +34,7 @@ use crate::{
     auth::{Authorizer, Charge, LARGE_ANSWER_BYTES, answer_dropped, charged},
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
-    service::context::EntryPoint,
+    service::context::{EntryPoint, is_administrative},
 };
 
 /// Largest request: two of the largest messages, in base64. Larger values need gRPC.
@@ -51,6 +51,7 @@ const MIN_REQUEST_BYTES: usize = 16 << 10;
 const MAX_WAIT: Duration = Duration::from_secs(55);
 
 struct Gateway {
+    entry: EntryPoint,
     calls: Arc<Calls>,
     authorizer: Authorizer,
     room: Arc<Semaphore>,
@@ -101,7 +102,7 @@ pub fn routes(
     authorizer: Authorizer,
     stop: CancellationToken,
 ) -> Routes {
-    let host_check = HostCheck::new(entry, authorizer.authenticates());
+    let host_check = HostCheck::new(entry.clone(), authorizer.authenticates());
     let methods = calls.methods();
     let described = bytes::Bytes::from(openapi::describe(&methods).to_string());
     let room = Arc::new(Semaphore::new(ROOM_BYTES));
@@ -113,6 +114,7 @@ pub fn routes(
         )
         .route("/lockstep.{service}", any(not_offered))
         .with_state(Arc::new(Gateway {
+            entry,
             calls,
             authorizer,
             room,
@@ -138,6 +140,10 @@ async fn call(
     let room = gateway
         .reserve(&head, length.unwrap_or(usize::MAX).min(MAX_REQUEST_BYTES))
         .await?;
+    let service = format!("lockstep.{service}");
+    if !is_administrative(&service) {
+        gateway.entry.admit_client(&Remote::of(&head.extensions))?;
+    }
     let answering = async {
         let message = timeout(BODY_LIMIT, to_bytes(body, MAX_REQUEST_BYTES)).await;
         let message = message.ok().and_then(Result::ok).ok_or_else(|| {
@@ -155,10 +161,7 @@ async fn call(
             drop(room);
             gateway.reserve(&head, message.len()).await?
         };
-        gateway
-            .calls
-            .call(&format!("lockstep.{service}"), &method, &message, &head)
-            .await
+        gateway.calls.call(&service, &method, &message, &head).await
     };
     match gateway
         .stop

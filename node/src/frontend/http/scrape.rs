@@ -5,6 +5,7 @@
 
 mod cache;
 mod disk;
+mod health;
 mod memory;
 mod queues;
 
@@ -33,6 +34,7 @@ struct Figures {
     queues: queues::Queues,
     storage: StorageGauges,
     disk: disk::Disk,
+    health: health::Health,
     memory: memory::Memory,
     cache: cache::Cache,
     /// Held while figures are looked up and read.
@@ -90,6 +92,8 @@ impl Figures {
         storage.register(&mut registry);
         let disk = disk::Disk::default();
         disk.register(&mut registry);
+        let health = health::Health::default();
+        health.register(&mut registry);
         let memory = memory::Memory::default();
         memory.register(&mut registry);
         let cache = cache::Cache::default();
@@ -100,6 +104,7 @@ impl Figures {
             queues,
             storage,
             disk,
+            health,
             memory,
             cache,
             rendering: Mutex::default(),
@@ -122,6 +127,7 @@ impl Figures {
         }
         self.storage.look_up(storage);
         self.disk.look_up(router, storage);
+        self.health.look_up(router, storage);
         self.memory.look_up(node);
         self.cache.look_up(node);
         let mut text = String::new();
@@ -212,11 +218,11 @@ impl Shards {
                 let applied = metrics.last_applied.map_or(0, |id| id.index);
                 let committed = metrics.cluster_committed.map_or(0, |id| id.index);
                 set(&self.term, metrics.current_term);
-                set(&self.leader, metrics.current_leader.unwrap_or(0));
-                set(
-                    &self.leads,
-                    u64::from(metrics.current_leader == Some(metrics.id)),
-                );
+                let directory = router.directory();
+                let is_current = !directory.is_superseded(replica.shard, metrics.current_term);
+                let leader = metrics.current_leader.filter(|_| is_current);
+                set(&self.leader, leader.unwrap_or(0));
+                set(&self.leads, u64::from(leader == Some(metrics.id)));
                 set(&self.last_index, metrics.last_log_index.unwrap_or(0));
                 set(&self.applied_index, applied);
                 set(&self.purged_index, metrics.purged.map_or(0, |id| id.index));

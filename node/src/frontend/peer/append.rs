@@ -19,6 +19,11 @@ pub(super) fn append(
             Ok(replica) => replica,
             Err(status) => return wire::unavailable(status.message()),
         };
+        if !request.entries.is_empty()
+            && let Some(why) = replica.refuses_entries()
+        {
+            return wire::unavailable(why);
+        }
         let request = match wire::to_append(request) {
             Ok(request) => request,
             Err(missing) => return wire::unavailable(&missing.to_string()),

@@ -22,10 +22,12 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 use tokio_rustls::server::TlsStream;
+use tokio_util::sync::DropGuard;
 use tonic::transport::server::Connected;
 
 use super::{
     acceptor::{Place, Room},
+    hangup::Hangup,
     origin::{Origin, Remote},
     tls::Proven,
 };
@@ -69,6 +71,8 @@ pub struct Connection {
     stream: Wire,
     remote: Remote,
     slot: ConnectionSlot,
+    /// Ends what waits to close it.
+    _open: DropGuard,
 }
 
 /// What its bytes go through.
@@ -215,13 +219,16 @@ impl Connection {
             silence.is_stranger = !matches!(origin, Origin::Unasked | Origin::Certified(_));
             Arc::clone(&silence.order)
         });
+        let (hangup, open) = Hangup::open();
         Self {
             stream,
+            _open: open,
             remote: Remote {
                 origin,
                 address: Some(from),
                 budget: Arc::default(),
                 order,
+                hangup,
             },
             slot,
         }
@@ -258,6 +265,7 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.slot.obey(cx)?;
+        self.remote.hangup.check(cx)?;
         let before = buffer.filled().len();
         let read = match &mut self.stream {
             Wire::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),

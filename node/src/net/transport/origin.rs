@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::{connection::Order, tls::subject_of};
+use super::{connection::Order, hangup::Hangup, tls::subject_of};
 use crate::error::fault::Fault;
 
 /// The other end of a connection.
@@ -23,6 +23,8 @@ pub struct Remote {
     pub budget: Arc<Budget>,
     /// Of a connection that keeps its place once its caller is known.
     pub(super) order: Option<Arc<Order>>,
+    /// Closes the connection.
+    pub hangup: Arc<Hangup>,
 }
 
 /// Bounds for what HTTP/2 cannot see: streams that travel inside another stream, and calls that need no identity.
@@ -64,6 +66,7 @@ impl Remote {
             budget: Arc::default(),
             address: None,
             order: None,
+            hangup: Hangup::closed(),
         })
     }
 

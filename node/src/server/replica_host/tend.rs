@@ -66,15 +66,16 @@ pub async fn tend(
             _ = ticks.tick() => Wake::Tick,
             () = replica.clock.changed.notified() => Wake::Changed,
         };
-        let (leads, leader) = {
+        let (state, vote, leader) = {
             let seen = metrics.borrow_watched();
-            let leads = seen.state == ServerState::Leader;
-            (leads.then_some(seen.vote.leader_id), seen.current_leader)
+            (seen.state, seen.vote.leader_id, seen.current_leader)
         };
+        let is_superseded = directory.is_superseded(replica.shard, vote.term);
+        let leads = (state == ServerState::Leader && !is_superseded).then_some(vote);
         if !replica.eligibility.is_admitted() {
             admit(&replica);
         }
-        directory.set_leader(replica.shard, leader.map(lockstep_model::NodeId));
+        directory.set_leader(replica.shard, vote.term, leader.map(lockstep_model::NodeId));
         if replica.shard == ShardId::META {
             follow_tables(&replica, directory);
         }

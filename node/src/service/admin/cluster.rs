@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use lockstep_model::{ClusterVersion, backup::BackupId, meta::Lifecycle};
+use lockstep_model::{ClusterVersion, NodeId, backup::BackupId, meta::Lifecycle};
 use lockstep_proto::cluster::v1 as pb;
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
@@ -130,6 +130,7 @@ impl ClusterServer {
                 request.expected_revision,
             )
             .await?;
+        nodes::resume_leadership(&*self.entry.router()?, NodeId(request.node_id)).await;
         Ok(pb::ActivateNodeResponse { revision })
     }
 
@@ -238,6 +239,9 @@ async fn watch_status(
     }
 }
 
+/// How long a node that cannot serve keeps a watch of the placement open. Its client then asks any node again.
+const STALE_WATCH: Duration = Duration::from_secs(1);
+
 async fn watch(
     router: Arc<Router>,
     placements: mpsc::Sender<Result<pb::WatchPlacementResponse, Status>>,
@@ -245,14 +249,22 @@ async fn watch(
     let mut changes = router.directory().watch_changes();
     loop {
         changes.mark_unchanged();
-        if placements
-            .send(Ok(placement(router.directory())))
-            .await
-            .is_err()
-        {
+        let mut placement = placement(router.directory());
+        let serves = router.health.serves().is_ok();
+        if !serves {
+            // Refusing would keep clients from connecting, and so from asking for the status.
+            for shard in &mut placement.shards {
+                shard.leader = 0;
+            }
+        }
+        if placements.send(Ok(placement)).await.is_err() {
             return;
         }
+        if !serves {
+            return sleep(STALE_WATCH).await;
+        }
         tokio::select! {
+            () = router.health.stops_serving() => return,
             changed = changes.changed() => if changed.is_err() { return },
             () = placements.closed() => return,
         }

@@ -3,16 +3,25 @@
 //! Invariant: the meta shard decides, against the revision that the caller names; this node only
 //! forwards the call.
 
+use std::time::Duration;
+
 use lockstep_model::{
     Command, MetaCommand, MetaRefusal, MetaReply, NodeId, Refusal, Reply, ShardId, meta::Lifecycle,
 };
 use lockstep_proto::{cluster::v1 as pb, raft::v1 as raft_pb};
+use tokio::time::timeout;
 
 use crate::{
-    cluster::router::{Router, unexpected},
+    cluster::{
+        leadership,
+        router::{Router, unexpected},
+    },
     error::{fault::Fault, reason::Reason},
-    replica::handover::{HandedOver, hand_over},
+    replica::handover::HandedOver,
 };
+
+/// How long an activation waits for its node.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sets what a node should become. Returns the new revision of the tables.
 ///
@@ -112,13 +121,32 @@ pub async fn transfer(
     })
 }
 
-/// Hands over this node's leadership of one shard or of all.
+/// Lets a node lead again after a transfer. One that does not answer is probably down, and a restart does the same.
+pub async fn resume_leadership(router: &Router, node: NodeId) {
+    if node == router.directory().me {
+        return router.health.set_avoids_leadership(false);
+    }
+    let record = router.directory().node(node);
+    let peer = record.and_then(|record| router.peers().get(node, &record.peer_address).ok());
+    let Some(peer) = peer else { return };
+    let to = Some(router.peers().addressee(node, ShardId::META));
+    let mut client = peer.quick_client();
+    let asked = client.resume_leadership(raft_pb::ResumeLeadershipRequest { to });
+    if !matches!(timeout(RESUME_TIMEOUT, asked).await, Ok(Ok(_))) {
+        tracing::info!(%node, "the activated node was not told that it may lead again");
+    }
+}
+
+/// Hands over this node's leadership of one shard, or of all: then it also avoids leadership from now on.
 pub async fn here(router: &Router, shard: Option<u32>, to: Option<u64>) -> HandedOver {
-    let replicas = match shard {
-        Some(shard) => router.replica(ShardId(shard)).into_iter().collect(),
-        None => router.replicas(),
-    };
-    hand_over(&replicas, to.map(NodeId)).await
+    let to = to.map(NodeId);
+    match shard {
+        Some(shard) => {
+            let replicas = router.replica(ShardId(shard)).into_iter().collect();
+            leadership::transfer(router, replicas, to).await
+        }
+        None => leadership::give_up(router, to).await,
+    }
 }
 
 /// Shards as the wire has them.

@@ -1,11 +1,13 @@
 //! The writer thread's counters, for metrics.
 //!
-//! Invariant: counters only grow; reading them costs the writer nothing.
+//! Invariant: counters only grow; reading them never waits for the disk.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
+    time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 /// Counts since the storage was opened. Updated by the writer thread alone.
 #[derive(Debug, Default)]
@@ -19,6 +21,8 @@ pub struct StorageStats {
     longest_sync_nanos: AtomicU64,
     largest_group: AtomicU64,
     failures: AtomicU64,
+    /// When the writer took the requests that it is working on; none while it is idle.
+    busy_since: Mutex<Option<Instant>>,
 }
 
 /// The counts at one moment.
@@ -67,6 +71,18 @@ impl StorageStats {
             add(&self.sync_nanos, nanos);
             self.longest_sync_nanos.fetch_max(nanos, Ordering::Relaxed);
         }
+    }
+
+    /// The writer has taken requests from its queue, or is done with them.
+    pub(crate) fn set_busy(&self, is_busy: bool) {
+        *self.busy_since.lock() = is_busy.then(Instant::now);
+    }
+
+    /// For how long the writer has been working on its present requests; zero while it is idle.
+    #[must_use]
+    pub fn oldest_write(&self) -> Duration {
+        let since = *self.busy_since.lock();
+        since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Counts requests that failed.

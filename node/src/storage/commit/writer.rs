@@ -308,6 +308,7 @@ impl Writing {
         let mut messages = Vec::with_capacity(QUEUE_REQUESTS);
         while waiting.blocking_recv_many(&mut messages, QUEUE_REQUESTS) > 0 {
             crash::part("the storage writer");
+            self.stats.set_busy(true);
             let mut group = Vec::with_capacity(messages.len());
             let mut size = GroupSize::default();
             for message in messages.drain(..) {
@@ -336,6 +337,7 @@ impl Writing {
                 }
             }
             beat.during(|| self.commit(group, size));
+            self.stats.set_busy(false);
         }
         if let Some(error) = self.failed {
             return Err(error);

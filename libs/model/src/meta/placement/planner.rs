@@ -19,7 +19,7 @@ mod target;
 use std::collections::BTreeMap;
 
 use advance::{Advance, Next, Urgency};
-pub use observed::{NodeState, Observed, ShardView};
+pub use observed::{NodeState, Observed, Penalty, ShardView};
 
 use super::{leader_of_each, leaders};
 use crate::types::id::{NodeId, ShardId};
@@ -187,14 +187,14 @@ pub fn plan(observed: &Observed) -> Plan {
     Plan { steps, obstacles }
 }
 
-/// Hands leaderships over until every node leads as many shards as every other.
+/// Hands leaderships over until the healthiest nodes all lead equally many shards.
 fn spread_leaders(observed: &Observed) -> Vec<Step> {
     let mut present = BTreeMap::new();
     let mut candidates = BTreeMap::new();
     for (shard, view) in &observed.shards {
         if let Ok(leader) = observed.standing(*shard, view) {
             present.insert(*shard, leader);
-            candidates.insert(*shard, observed.successors(view).collect());
+            candidates.insert(*shard, observed.healthiest(view));
         }
     }
     let wanted = leaders(candidates, &present);

@@ -34,7 +34,7 @@ impl Disk {
         );
         registry.register(
             "disk_level",
-            "0 while there is room, 1 while requests that need more are refused, 2 while writes wait for room",
+            "0 while there is room, 1 while the volume is nearly full, 2 while writes wait for room",
             self.level.clone(),
         );
         registry.register_with_unit(

@@ -84,8 +84,6 @@ pub struct Agent {
     waiting: Arc<AtomicUsize>,
     /// The most of these.
     max_waiting: AtomicUsize,
-    /// True while this node's memory leaves the cache no room to grow.
-    is_short_of_memory: AtomicBool,
     /// True once nothing is acknowledged before it is committed.
     is_stopping: AtomicBool,
     calls: AtomicU64,
@@ -169,7 +167,6 @@ impl Agent {
             hand: AtomicUsize::new(0),
             waiting: Arc::default(),
             max_waiting: AtomicUsize::new(MAX_WAITING_BYTES),
-            is_short_of_memory: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             calls: AtomicU64::new(1),
             client: ClientId(rand::random()),

@@ -46,8 +46,8 @@ use self::{
 pub use self::{limits::EVICTED_KEYS, transactions::Reservation};
 use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
-    net::{directory::Directory, request::RequestError},
-    replica::Replica,
+    net::directory::Directory,
+    replica::{Replica, room::Room},
     service::cache::coherence::message::Letter,
 };
 
@@ -563,10 +563,11 @@ impl ShardHome {
 
     /// Why nothing is to be written here that needs more room.
     fn no_room(&self) -> Option<NoRoom> {
-        if self.replica.refuses_growth() == Some(RequestError::DiskLow) {
-            return Some(NoRoom::Disk);
+        match self.replica.room() {
+            Room::Ample | Room::Tight => None,
+            Room::MemoryShort | Room::MemoryLow => Some(NoRoom::Memory),
+            Room::DiskLow => Some(NoRoom::Disk),
         }
-        self.replica.memory.is_short().then_some(NoRoom::Memory)
     }
 
     /// For how long the oldest recall has waited for an answer, or for the end of its holder's lease.

@@ -245,13 +245,16 @@ impl<'a> Advance<'a> {
         to.map_or(step, |to| Step::TransferLeader { shard, to })
     }
 
-    /// The voter that leads the fewest shards among those that could take over.
+    /// The healthiest voter that could take over; of several, the one that leads the fewest shards.
     fn successor(&mut self, view: &ShardView, leader: NodeId) -> Option<NodeId> {
         let others = self
             .observed
             .successors(view)
             .filter(|node| *node != leader);
-        let to = others.min_by_key(|node| (self.leads.get(node).copied(), *node))?;
+        let to = others.min_by_key(|node| {
+            let leads = self.leads.get(node).copied();
+            (self.observed.penalty(*node), leads, *node)
+        })?;
         *self.leads.entry(to).or_default() += 1;
         if let Some(count) = self.leads.get_mut(&leader) {
             *count = count.saturating_sub(1);

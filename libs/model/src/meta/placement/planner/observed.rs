@@ -38,6 +38,31 @@ pub struct NodeState {
     /// Whether it answers. Should not change after a moment's silence, because learners on a silent
     /// node are given up.
     pub reachable: bool,
+    /// How unfit it is to lead.
+    pub penalty: Penalty,
+}
+
+/// How unfit a node is to lead; less is better. Penalties are only compared with each other, so nodes that are all
+/// equally bad share the work as healthy ones do. Values above [`Self::AVOIDS`] stand for faults.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Penalty(pub u32);
+
+impl Penalty {
+    /// Healthy.
+    pub const NONE: Self = Self(0);
+    /// Healthy, but only since a moment ago.
+    pub const RECOVERING: Self = Self(1);
+    /// Healthy, but it was asked not to lead.
+    pub const AVOIDS: Self = Self(2);
+
+    /// The penalty of a node that is to become this.
+    #[must_use]
+    pub fn with(self, lifecycle: Lifecycle) -> Self {
+        match lifecycle {
+            Lifecycle::Active => self,
+            Lifecycle::Draining | Lifecycle::Lost => self.max(Self::AVOIDS),
+        }
+    }
 }
 
 /// A shard as its leader sees it.
@@ -51,6 +76,8 @@ pub struct ShardView {
     pub caught_up: BTreeSet<NodeId>,
     /// The leader, where one is known.
     pub leader: Option<NodeId>,
+    /// Voters that must not be handed the leadership: their replica is damaged, or a handover to them has just failed.
+    pub barred: BTreeSet<NodeId>,
     /// True while a joint change is unfinished.
     pub joint: bool,
 }
@@ -97,10 +124,30 @@ impl Observed {
         self.answers(node) && self.lifecycle(node) == Lifecycle::Active
     }
 
-    /// The voters to which the leadership may go.
+    /// How unfit a node is to lead.
+    pub(super) fn penalty(&self, node: NodeId) -> Penalty {
+        let own = self.nodes.get(&node).map(|state| state.penalty);
+        own.unwrap_or_default().with(self.lifecycle(node))
+    }
+
+    /// The voters that may lead. None has a worse fault than the leader: it would hand the leadership straight back.
     pub(super) fn successors(&self, view: &ShardView) -> impl Iterator<Item = NodeId> {
-        let voters = view.voters.iter().copied();
-        voters.filter(|node| self.may_receive(*node) && self.is_healthy(view, *node))
+        let present = view.leader.map(|leader| self.penalty(leader));
+        let worst = present.unwrap_or_default().max(Penalty::AVOIDS);
+        view.voters.iter().copied().filter(move |node| {
+            self.may_receive(*node)
+                && self.is_healthy(view, *node)
+                && self.penalty(*node) <= worst
+                && (view.leader == Some(*node) || !view.barred.contains(node))
+        })
+    }
+
+    /// Those of the [successors](Self::successors) that have the least penalty.
+    pub(super) fn healthiest(&self, view: &ShardView) -> BTreeSet<NodeId> {
+        let least = self.successors(view).map(|node| self.penalty(node)).min();
+        self.successors(view)
+            .filter(|node| Some(self.penalty(*node)) == least)
+            .collect()
     }
 
     /// The leader of a shard that can carry out a step.

@@ -4,9 +4,9 @@
 //! present placement is a permitted move. Among the placements that are as even as the zones allow,
 //! the target is one that takes few moves.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Observed, ShardView};
+use super::{Observed, Penalty, ShardView};
 use crate::{
     meta::{
         placement::{
@@ -18,19 +18,44 @@ use crate::{
     types::id::{NodeId, ShardId},
 };
 
-/// The nodes that each shard's replicas should be on.
+/// The nodes that each shard's replicas should be on. A node with a fault keeps what it has, and gets only what no
+/// other node can take.
 pub(super) fn target(observed: &Observed) -> Settled {
+    let items = observed.shards.iter();
+    let mut items: BTreeMap<ShardId, Item> = items
+        .map(|(shard, view)| (*shard, item(observed, *shard, view)))
+        .collect();
+    let is_sound = |node: NodeId| observed.penalty(node) <= Penalty::AVOIDS;
+    if observed.nodes.keys().copied().all(is_sound) {
+        return spread(observed, items, |_| true);
+    }
+    let mut first = spread(observed, items.clone(), is_sound);
+    for (shard, item) in &mut items {
+        item.held = first.held.remove(shard).unwrap_or_default();
+        item.pinned.clone_from(&item.held);
+    }
+    let mut rest = spread(observed, items, |_| true);
+    first.order.append(&mut rest.order);
+    Settled {
+        held: rest.held,
+        order: first.order,
+    }
+}
+
+fn spread(
+    observed: &Observed,
+    items: BTreeMap<ShardId, Item>,
+    receives: impl Fn(NodeId) -> bool,
+) -> Settled {
     let nodes = observed.nodes.iter();
     let zones = Zones::new(nodes.map(|(node, state)| (*node, state.zone.as_str())));
     let active = |node: &NodeId| observed.lifecycle(*node) == Lifecycle::Active;
     let members: BTreeSet<_> = observed.nodes.keys().copied().filter(active).collect();
     let receivers = members.iter().copied();
     let receivers = receivers
-        .filter(|node| observed.may_receive(*node))
+        .filter(|node| observed.may_receive(*node) && receives(*node))
         .collect();
-    let items = observed.shards.iter();
-    let items = items.map(|(shard, view)| (*shard, item(observed, *shard, view)));
-    Spread::new(zones, &members, &receivers, items.collect()).settled()
+    Spread::new(zones, &members, &receivers, items).settled()
 }
 
 fn item(observed: &Observed, shard: ShardId, view: &ShardView) -> Item {

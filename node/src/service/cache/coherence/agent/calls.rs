@@ -26,7 +26,7 @@ use super::{
 };
 use crate::service::cache::coherence::{
     counts::Counts,
-    lease::{Lease, NoRoom},
+    lease::Lease,
     lines::{Policy, Segment},
     now,
 };
@@ -102,11 +102,8 @@ impl Agent {
             Operation::Add { .. } => Some(0),
             Operation::Get | Operation::Delete { .. } | Operation::Touch { .. } => None,
         };
-        let is_short = self.is_short_of_memory.load(Ordering::Relaxed);
         if value.is_some()
-            && let Some(no_room) = lease
-                .refuses_growth()
-                .or(is_short.then_some(NoRoom::Memory))
+            && let Some(no_room) = lease.refuses_growth()
         {
             return Err(CallError::NoRoom(lease.shard, no_room));
         }

@@ -253,3 +253,88 @@ fn two_lost_voters_of_five_leave_a_meta_shard_of_three() {
     let left = &world.shards[&ShardId::META].voters;
     assert_eq!(left.iter().copied().collect::<Vec<_>>(), meta[2..]);
 }
+
+const FAULT: Penalty = Penalty(20);
+
+fn penalize(world: &mut World, nodes: &[u64], penalty: Penalty) {
+    for node in nodes {
+        world.nodes.get_mut(&NodeId(*node)).unwrap().penalty = penalty;
+    }
+}
+
+fn leads_of(world: &World, node: u64) -> usize {
+    let shards = world.shards.values();
+    let led = shards.filter(|shard| shard.leader == Some(NodeId(node)));
+    led.count()
+}
+
+#[test]
+fn only_the_healthiest_lead_and_equally_bad_nodes_keep_what_they_have() {
+    for nodes in [3, 5] {
+        let mut world = calm(nodes, 14, 0);
+        world.settle(1_000, check_plan).unwrap();
+        let all: Vec<u64> = (1..=nodes).collect();
+        penalize(&mut world, &all, FAULT);
+        assert_eq!(plan(&world.observe()), Plan::default());
+
+        penalize(&mut world, &all, Penalty::NONE);
+        for penalty in [FAULT, Penalty::AVOIDS, Penalty::RECOVERING] {
+            penalize(&mut world, &[2], penalty);
+            world.settle(1_000, check_plan).unwrap();
+            assert_eq!(leads_of(&world, 2), 0, "{penalty:?}");
+        }
+        penalize(&mut world, &[2], Penalty::NONE);
+        world.settle(1_000, check_plan).unwrap();
+        check_settled(&world);
+        assert_eq!(world.copies, 0, "no replica has moved");
+    }
+}
+
+#[test]
+fn a_barred_voter_keeps_its_shards_and_is_handed_none() {
+    let mut world = calm(3, 8, 0);
+    penalize(&mut world, &[2], FAULT);
+    world.settle(1_000, check_plan).unwrap();
+    penalize(&mut world, &[2], Penalty::NONE);
+    let mut observed = world.observe();
+    assert_ne!(plan(&observed), Plan::default());
+    for view in observed.shards.values_mut() {
+        view.barred = [NodeId(1), NodeId(2)].into();
+    }
+    assert_eq!(plan(&observed), Plan::default());
+}
+
+#[test]
+fn a_draining_leader_does_not_hand_over_to_a_node_with_a_fault() {
+    let mut world = calm(3, 8, 0);
+    world.settle(1_000, check_plan).unwrap();
+    world.set_lifecycle(NodeId(1), Lifecycle::Draining);
+    penalize(&mut world, &[2, 3], FAULT);
+    let own = leads_of(&world, 1);
+    world.run(&plan(&world.observe()));
+    assert_eq!(leads_of(&world, 1), own);
+    penalize(&mut world, &[3], Penalty::AVOIDS);
+    let faulty = leads_of(&world, 2);
+    world.run(&plan(&world.observe()));
+    assert_eq!((leads_of(&world, 1), leads_of(&world, 2)), (0, faulty));
+}
+
+#[test]
+fn a_node_with_a_fault_gets_only_the_replicas_that_no_other_can_take() {
+    // With five nodes left there is a choice for every data shard; with three there is none.
+    for (nodes, gains) in [(6, false), (4, true)] {
+        let mut world = calm(nodes, 16, 0);
+        world.settle(1_000, check_plan).unwrap();
+        let held = |world: &World| {
+            let data = world.shards.values().skip(1);
+            data.filter(|it| it.voters.contains(&NodeId(2))).count()
+        };
+        let before = held(&world);
+        penalize(&mut world, &[2], FAULT);
+        world.set_lifecycle(NodeId(1), Lifecycle::Draining);
+        world.settle(1_000, check_plan).unwrap();
+        let mut shards = world.shards.values();
+        assert!(shards.all(|shard| !shard.voters.contains(&NodeId(1))));
+        assert_eq!(held(&world) > before, gains, "{nodes} nodes");
+    }
+}

@@ -43,6 +43,7 @@ pub(super) struct Node {
     pub(super) zone: String,
     pub(super) lifecycle: Lifecycle,
     pub(super) fate: Fate,
+    pub(super) penalty: Penalty,
 }
 
 /// Whether a node runs.
@@ -129,6 +130,7 @@ impl World {
             zone: zone.to_owned(),
             lifecycle: Lifecycle::Active,
             fate: Fate::Up,
+            penalty: Penalty::NONE,
         };
         self.nodes.insert(NodeId(self.last_node), node);
         NodeId(self.last_node)
@@ -240,6 +242,7 @@ impl World {
                 zone: node.zone.clone(),
                 lifecycle: node.lifecycle,
                 reachable: node.fate == Fate::Up,
+                penalty: node.penalty,
             };
             (*id, state)
         });
@@ -252,6 +255,7 @@ impl World {
                     .filter(|node| !shard.behind.contains_key(node))
                     .collect(),
                 leader: shard.leader,
+                barred: BTreeSet::new(),
                 joint: shard.outgoing.is_some(),
             };
             (*id, view)

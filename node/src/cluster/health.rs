@@ -1,0 +1,163 @@
+//! The health of this node and of its peers, for everything that decides by it: placement, handovers, readiness, status
+//! and metrics. [`judge`] decides, and [`crate::cluster::health_monitor`] keeps this up to date.
+//!
+//! Invariant: reading it waits for neither the disk nor a peer. Health decides only who leads and who serves; no promise
+//! of safety rests on it.
+
+mod debounce;
+pub mod judge;
+pub mod report;
+pub mod verdict;
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use lockstep_model::{NodeId, placement::planner::Penalty};
+use lockstep_proto::cluster::v1 as pb;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use self::{report::Report, verdict::Verdict};
+
+/// What is known of a peer.
+#[derive(Clone, Debug, Default)]
+pub struct PeerHealth {
+    /// The time since its last answer.
+    pub silence: Duration,
+    /// Its last report; none if it has not answered yet, or runs a release without reports.
+    pub report: Option<Arc<Report>>,
+}
+
+/// A peer's last answer.
+struct Answer {
+    at: Instant,
+    report: Option<Arc<Report>>,
+}
+
+impl Answer {
+    fn health(&self) -> PeerHealth {
+        PeerHealth {
+            silence: self.at.elapsed(),
+            report: self.report.clone(),
+        }
+    }
+}
+
+/// The latest verdict on this node, and the latest reports of its peers.
+#[derive(Default)]
+pub struct Health {
+    verdict: Mutex<Arc<Verdict>>,
+    /// Why clients are turned away. Apart from the verdict, so that only its changes wake those who wait.
+    refusal: watch::Sender<Option<&'static str>>,
+    avoids_leadership: AtomicBool,
+    peers: Mutex<BTreeMap<NodeId, Answer>>,
+}
+
+impl Health {
+    /// The latest verdict.
+    #[must_use]
+    pub fn verdict(&self) -> Arc<Verdict> {
+        Arc::clone(&self.verdict.lock())
+    }
+
+    /// Replaces it.
+    pub fn set_verdict(&self, verdict: Arc<Verdict>) {
+        let refusal = verdict.refusal;
+        *self.verdict.lock() = verdict;
+        self.refusal
+            .send_if_modified(|present| std::mem::replace(present, refusal) != refusal);
+    }
+
+    /// Whether this node can serve clients.
+    ///
+    /// # Errors
+    /// With the reason why not.
+    pub fn serves(&self) -> Result<(), &'static str> {
+        self.refusal.borrow().map_or(Ok(()), Err)
+    }
+
+    /// Returns once it cannot.
+    pub async fn stops_serving(&self) {
+        let mut refusal = self.refusal.subscribe();
+        // It cannot fail, because the sender is borrowed.
+        let _ = refusal.wait_for(Option::is_some).await;
+    }
+
+    /// True after a transfer of all its leadership. It is kept in memory, so a restart ends it.
+    #[must_use]
+    pub fn avoids_leadership(&self) -> bool {
+        self.avoids_leadership.load(Ordering::Relaxed)
+    }
+
+    /// Starts or ends that.
+    pub fn set_avoids_leadership(&self, avoids: bool) {
+        self.avoids_leadership.store(avoids, Ordering::Relaxed);
+    }
+
+    /// A penalty for this node's faults, raised if it avoids leadership.
+    #[must_use]
+    pub fn with_avoidance(&self, penalty: Penalty) -> Penalty {
+        match self.avoids_leadership() {
+            true => penalty.max(Penalty::AVOIDS),
+            false => penalty,
+        }
+    }
+
+    /// What this node tells its peers.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        let mut report = self.verdict().report.clone();
+        report.penalty = self.with_avoidance(report.penalty);
+        report
+    }
+
+    /// What it tells people.
+    #[must_use]
+    pub fn describe(&self) -> pb::NodeHealth {
+        let verdict = self.verdict();
+        let problems = verdict.problems.iter().map(verdict::Problem::describe);
+        pb::NodeHealth {
+            problems: problems.collect(),
+        }
+    }
+
+    /// Sets who the peers are. A new one counts as having just answered.
+    pub fn set_peers(&self, nodes: &[NodeId]) {
+        let mut peers = self.peers.lock();
+        peers.retain(|node, _| nodes.contains(node));
+        for node in nodes {
+            peers.entry(*node).or_insert_with(|| Answer {
+                at: Instant::now(),
+                report: None,
+            });
+        }
+    }
+
+    /// A peer has answered.
+    pub fn answered(&self, node: NodeId, report: Option<Report>) {
+        if let Some(answer) = self.peers.lock().get_mut(&node) {
+            answer.at = Instant::now();
+            answer.report = report.map(Arc::new);
+        }
+    }
+
+    /// One peer.
+    #[must_use]
+    pub fn peer(&self, node: NodeId) -> Option<PeerHealth> {
+        self.peers.lock().get(&node).map(Answer::health)
+    }
+
+    /// All peers.
+    #[must_use]
+    pub fn peers(&self) -> BTreeMap<NodeId, PeerHealth> {
+        let peers = self.peers.lock();
+        let all = peers.iter().map(|(node, answer)| (*node, answer.health()));
+        all.collect()
+    }
+}

@@ -1,0 +1,299 @@
+//! Judges a node's health from samples. It is pure: time comes in with each sample.
+//!
+//! Invariants: a slow or full disk earns a penalty only in comparison with the peers' disks, and a peer is unreachable
+//! only if another node reaches it. Time in which this process did not run counts against nobody. So neither overload nor a dead
+//! peer makes a node unhealthy.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use lockstep_model::{NodeId, ShardId, placement::planner::Penalty};
+
+use super::{
+    PeerHealth,
+    debounce::Debounce,
+    report::Report,
+    verdict::{ISOLATED, MISSES_LEADER, Problem, STALLED, Verdict},
+};
+use crate::replica::room::Room;
+
+/// The time between two samples, and between two probes of a peer.
+pub const TICK: Duration = Duration::from_millis(250);
+/// A sample that comes later than this shows that the process was paused or starved, and nothing else.
+const MAX_TICK: Duration = Duration::from_secs(1);
+
+/// A write is slow from here on: far above a busy cloud volume's tens of milliseconds.
+const SLOW_WRITE: Duration = Duration::from_millis(250);
+/// A write has stalled from here on. With the debounce, clients are sent away after less than four seconds.
+const STALLED_WRITE: Duration = Duration::from_millis(2_500);
+/// Either earns a penalty only if it also takes this many times as long as on most peers.
+const PEER_FACTOR: u32 = 4;
+/// A write has stalled from here on, whatever the peers' disks do.
+const HOPELESS_WRITE: Duration = Duration::from_secs(15);
+/// How long a node stays [`Penalty::RECOVERING`] after its last fault has cleared.
+const PROBATION: Duration = Duration::from_secs(10);
+
+// For how many milliseconds each condition must hold to be raised, and be gone to be cleared.
+const SLOW: (u64, u64) = (5_000, 5_000);
+const STALL: (u64, u64) = (1_000, 2_000);
+/// Nodes check their free space once a second, so of volumes that fill up together none is alone for this long.
+const SHORTAGE: (u64, u64) = (2_000, 1_000);
+/// Most damage is repaired sooner, and needs no handover.
+const DAMAGE: (u64, u64) = (1_000, 0);
+const LASTING_DAMAGE: (u64, u64) = (5_000, 0);
+/// Longer than peers differ in noticing that a node has died or come back.
+const CUT: (u64, u64) = (1_500, 1_000);
+const ISOLATION: (u64, u64) = (1_500, 500);
+/// Counted from the cut: the leader has had time to hand over.
+const MISSED_LEADER: (u64, u64) = (2_500, 500);
+
+// The penalties of faults, by what they cost the clients of a leader. Peers compare them, so they never change.
+const DAMAGED_PENALTY: u32 = 10;
+const SLOW_PENALTY: u32 = 20;
+/// Plus one for each peer.
+const CUT_PENALTY: u32 = 100;
+const SHORT_PENALTY: u32 = 10_000;
+const STALLED_PENALTY: u32 = 20_000;
+
+/// What was measured at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Sample {
+    /// The time since the last sample.
+    pub elapsed: Duration,
+    /// How long the latest syncs took.
+    pub sync_latency: Duration,
+    /// How long the unfinished write has waited; zero if there is none.
+    pub oldest_write: Duration,
+    /// True once a write has failed.
+    pub storage_failed: bool,
+    /// What is left of disk space and memory.
+    pub room: Room,
+    /// True if memory is short, whatever the disk is.
+    pub memory_short: bool,
+    /// True if the process is about to be killed for its memory.
+    pub memory_exhausted: bool,
+    /// The shards whose replicas are damaged or have stopped.
+    pub damaged: BTreeSet<ShardId>,
+    /// The nodes that lead a shard.
+    pub leaders: BTreeSet<NodeId>,
+    /// The voters of each data shard.
+    pub voters: Vec<Vec<NodeId>>,
+    /// All other nodes.
+    pub peers: BTreeMap<NodeId, PeerHealth>,
+}
+
+/// What a node remembers between samples.
+#[derive(Debug)]
+pub struct Judge {
+    me: NodeId,
+    /// A peer that is silent for this long does not answer.
+    timeout: Duration,
+    slow: Debounce,
+    slower_than_peers: Debounce,
+    stalled: Debounce,
+    short: Debounce,
+    damaged: Debounce,
+    long_damaged: Debounce,
+    isolated: Debounce,
+    misses_leader: Debounce,
+    cuts: BTreeMap<NodeId, Debounce>,
+    /// What is left of it.
+    probation: Duration,
+}
+
+impl Judge {
+    /// The judge of a healthy node, whose peers count as unreachable after `timeout` without an answer.
+    #[must_use]
+    pub const fn new(me: NodeId, timeout: Duration) -> Self {
+        Self {
+            me,
+            timeout,
+            slow: Debounce::new(SLOW),
+            slower_than_peers: Debounce::new(SLOW),
+            stalled: Debounce::new(STALL),
+            short: Debounce::new(SHORTAGE),
+            damaged: Debounce::new(DAMAGE),
+            long_damaged: Debounce::new(LASTING_DAMAGE),
+            isolated: Debounce::new(ISOLATION),
+            misses_leader: Debounce::new(MISSED_LEADER),
+            cuts: BTreeMap::new(),
+            probation: Duration::ZERO,
+        }
+    }
+
+    /// Takes in the next sample.
+    pub fn judge(&mut self, sample: &Sample) -> Verdict {
+        let elapsed = match sample.elapsed > MAX_TICK {
+            true => Duration::ZERO,
+            false => sample.elapsed.min(2 * TICK),
+        };
+        let answering = sample.peers.iter();
+        let answering = answering.filter(|(_, peer)| peer.silence < self.timeout);
+        let mut verdict = Verdict {
+            reachable: answering.map(|(node, _)| *node).collect(),
+            ..Verdict::default()
+        };
+        self.judge_disk(sample, elapsed, &mut verdict);
+        self.judge_room(sample, elapsed, &mut verdict);
+        self.judge_damage(sample, elapsed, &mut verdict);
+        self.judge_network(sample, elapsed, &mut verdict);
+        if verdict.report.penalty > Penalty::NONE {
+            self.probation = PROBATION;
+        } else if !self.probation.is_zero() {
+            self.probation = self.probation.saturating_sub(elapsed);
+            verdict.report.penalty = Penalty::RECOVERING;
+        }
+        verdict
+    }
+
+    fn judge_disk(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
+        let latency = sample.sync_latency.max(sample.oldest_write);
+        verdict.report.write_latency = latency;
+        let mut others: Vec<_> = reports(sample, self.timeout)
+            .map(|(_, report)| report.write_latency)
+            .collect();
+        others.sort_unstable();
+        let usual = others.get(others.len() / 2).copied().unwrap_or_default();
+        let unusual = usual.saturating_mul(PEER_FACTOR);
+        // What has delayed this sample has delayed the writer's thread too.
+        let starved = sample.elapsed.saturating_sub(TICK);
+        let waited = sample.oldest_write.saturating_sub(starved);
+        let is_stalled =
+            sample.storage_failed || waited >= unusual.clamp(STALLED_WRITE, HOPELESS_WRITE);
+        let is_stalled = self.stalled.update(is_stalled, elapsed);
+        let latency = latency.saturating_sub(starved);
+        let is_slow = !is_stalled && latency >= SLOW_WRITE;
+        self.slower_than_peers
+            .update(is_slow && latency >= unusual, elapsed);
+        let is_slow = self.slow.update(is_slow, elapsed);
+        if is_stalled {
+            verdict.problems.push(Problem::DiskStalled);
+            verdict.refusal = Some(STALLED);
+        } else if is_slow {
+            verdict.problems.push(Problem::DiskSlow);
+        }
+        penalize(verdict, &self.stalled, STALLED_PENALTY);
+        penalize(verdict, &self.slower_than_peers, SLOW_PENALTY);
+    }
+
+    fn judge_room(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
+        verdict.report.room = sample.room;
+        verdict.report.memory_exhausted = sample.memory_exhausted;
+        if sample.room == Room::DiskLow {
+            verdict.problems.push(Problem::DiskLow);
+        }
+        if sample.memory_short {
+            verdict.problems.push(Problem::MemoryLow);
+        }
+        // Once most nodes are as short, shards refuse to grow wherever they are led.
+        let better = reports(sample, self.timeout)
+            .filter(|(_, report)| report.room < sample.room.min(Room::MemoryLow));
+        let nodes = verdict.reachable.len() + 1;
+        let is_outlier = sample.room.is_short() && 2 * better.count() > nodes;
+        self.short.update(is_outlier, elapsed);
+        penalize(verdict, &self.short, SHORT_PENALTY);
+    }
+
+    fn judge_damage(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
+        let is_damaged = !sample.damaged.is_empty();
+        if is_damaged {
+            let shards = sample.damaged.clone();
+            verdict.problems.push(Problem::Damage(shards));
+        }
+        if self.damaged.update(is_damaged, elapsed) {
+            verdict.report.damaged.clone_from(&sample.damaged);
+        }
+        self.long_damaged.update(is_damaged, elapsed);
+        penalize(verdict, &self.long_damaged, DAMAGED_PENALTY);
+    }
+
+    fn judge_network(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
+        // Short enough that a witness has stopped vouching for a dead node before this one misses it.
+        let recent = self.timeout * 3 / 8;
+        let reached = sample.peers.iter().filter(|(_, peer)| {
+            let is_isolated = peer.report.as_ref().is_some_and(|report| report.isolated);
+            peer.silence < recent && !is_isolated
+        });
+        verdict.report.reaches = reached.map(|(node, _)| *node).collect();
+        let silent = sample.peers.keys().copied();
+        let silent: BTreeSet<_> = silent
+            .filter(|node| !verdict.reachable.contains(node))
+            .collect();
+        let is_isolated = lacks_majority(&sample.voters, &silent);
+        verdict.report.isolated = is_isolated;
+
+        self.cuts.retain(|node, _| sample.peers.contains_key(node));
+        let (mut cut, mut is_acute) = (BTreeSet::new(), false);
+        for node in sample.peers.keys() {
+            let is_cut = !is_isolated
+                && silent.contains(node)
+                && reports(sample, recent).any(|(_, report)| report.reaches.contains(node));
+            let state = self.cuts.entry(*node).or_insert(Debounce::new(CUT));
+            cut.extend(state.update(is_cut, elapsed).then_some(*node));
+            is_acute |= state.is_acute();
+        }
+        let misses_leader = !cut.is_disjoint(&sample.leaders);
+        verdict.report.misses_leader = misses_leader;
+        verdict.report.cut_from.clone_from(&cut);
+        // A firewall may block only the connections that the peer opens.
+        for (node, report) in reports(sample, self.timeout) {
+            if report.cut_from.contains(&self.me) {
+                cut.insert(node);
+                is_acute = true;
+            }
+        }
+
+        // If every node misses some leader, each still serves the other shards.
+        let others_serve = reports(sample, self.timeout).any(|(_, report)| !report.misses_leader);
+        if self
+            .misses_leader
+            .update(misses_leader && others_serve, elapsed)
+        {
+            verdict.refusal.get_or_insert(MISSES_LEADER);
+        }
+        // Isolation needs no penalty: Raft takes the leadership away, as from a dead node.
+        if self.isolated.update(is_isolated, elapsed) {
+            verdict.problems.push(Problem::Isolated(silent));
+            verdict.refusal.get_or_insert(ISOLATED);
+        } else if !cut.is_empty() {
+            let peers = u32::try_from(cut.len()).unwrap_or_default();
+            add_penalty(verdict, Penalty(CUT_PENALTY + peers), is_acute);
+            verdict.problems.push(Problem::Cut(cut));
+        }
+    }
+}
+
+/// The reports of the peers that have answered within this time.
+fn reports(sample: &Sample, within: Duration) -> impl Iterator<Item = (NodeId, &Report)> {
+    let peers = sample.peers.iter();
+    peers
+        .filter(move |(_, peer)| peer.silence < within)
+        .filter_map(|(node, peer)| Some((*node, peer.report.as_deref()?)))
+}
+
+/// True if most shards have no majority without the silent nodes. At most one side of a split cluster finds that.
+fn lacks_majority(shards: &[Vec<NodeId>], silent: &BTreeSet<NodeId>) -> bool {
+    let lost = shards.iter().filter(|voters| {
+        let answering = voters.iter().filter(|node| !silent.contains(node));
+        answering.count() <= voters.len() / 2
+    });
+    2 * lost.count() > shards.len()
+}
+
+fn penalize(verdict: &mut Verdict, fault: &Debounce, penalty: u32) {
+    if fault.is_raised() {
+        add_penalty(verdict, Penalty(penalty), fault.is_acute());
+    }
+}
+
+fn add_penalty(verdict: &mut Verdict, penalty: Penalty, is_acute: bool) {
+    verdict.report.penalty = verdict.report.penalty.max(penalty);
+    if is_acute {
+        verdict.acute = verdict.acute.max(penalty);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,79 @@
+//! What a node tells its peers about its health.
+//!
+//! Invariant: a missing field reads as a healthy node's.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use lockstep_model::{NodeId, ShardId, placement::planner::Penalty};
+use lockstep_proto::raft::v1 as pb;
+
+use crate::replica::room::Room;
+
+/// One node's report.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// How unfit it is to lead.
+    pub penalty: Penalty,
+    /// How long its syncs take, or its oldest write has waited if that is longer.
+    pub write_latency: Duration,
+    /// What it has left of disk space and memory.
+    pub room: Room,
+    /// True if more log entries could make it run out of memory.
+    pub memory_exhausted: bool,
+    /// The shards whose replicas on it are damaged.
+    pub damaged: BTreeSet<ShardId>,
+    /// The nodes that have just answered it, and that reach a majority.
+    pub reaches: BTreeSet<NodeId>,
+    /// The nodes that it cannot reach, although others do.
+    pub cut_from: BTreeSet<NodeId>,
+    /// True if it reaches no majority.
+    pub isolated: bool,
+    /// True if a node that it is cut from leads a shard.
+    pub misses_leader: bool,
+}
+
+impl From<Report> for pb::GetHealthResponse {
+    fn from(report: Report) -> Self {
+        let room = match report.room {
+            Room::Ample => pb::NodeRoom::Ample,
+            Room::Tight => pb::NodeRoom::Tight,
+            Room::MemoryShort => pb::NodeRoom::MemoryShort,
+            Room::MemoryLow => pb::NodeRoom::MemoryLow,
+            Room::DiskLow => pb::NodeRoom::DiskLow,
+        };
+        Self {
+            penalty: report.penalty.0,
+            write_latency_ms: u64::try_from(report.write_latency.as_millis()).unwrap_or(u64::MAX),
+            room: room.into(),
+            memory_exhausted: report.memory_exhausted,
+            damaged: report.damaged.iter().map(|shard| shard.0).collect(),
+            reaches: report.reaches.iter().map(|node| node.0).collect(),
+            cut_from: report.cut_from.iter().map(|node| node.0).collect(),
+            isolated: report.isolated,
+            misses_leader: report.misses_leader,
+        }
+    }
+}
+
+impl From<pb::GetHealthResponse> for Report {
+    fn from(wire: pb::GetHealthResponse) -> Self {
+        let room = match wire.room() {
+            pb::NodeRoom::Ample => Room::Ample,
+            pb::NodeRoom::Unspecified | pb::NodeRoom::Tight => Room::Tight,
+            pb::NodeRoom::MemoryShort => Room::MemoryShort,
+            pb::NodeRoom::MemoryLow => Room::MemoryLow,
+            pb::NodeRoom::DiskLow => Room::DiskLow,
+        };
+        Self {
+            penalty: Penalty(wire.penalty),
+            write_latency: Duration::from_millis(wire.write_latency_ms),
+            room,
+            memory_exhausted: wire.memory_exhausted,
+            damaged: wire.damaged.into_iter().map(ShardId).collect(),
+            reaches: wire.reaches.into_iter().map(NodeId).collect(),
+            cut_from: wire.cut_from.into_iter().map(NodeId).collect(),
+            isolated: wire.isolated,
+            misses_leader: wire.misses_leader,
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Whether a shard has the disk space and the memory to grow.
+//!
+//! Every voter stores what the leader accepts, so the leader goes by the room of a majority. One voter that is short
+//! stops nothing, and a leader with plenty cannot fill up the followers that it needs for a quorum.
+//!
+//! Invariant: a follower refuses entries only while the other voters are a majority without it.
+
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+
+use lockstep_model::ShardId;
+
+use super::Replica;
+use crate::{
+    net::request::RequestError,
+    process::memory::Memory,
+    storage::{Level, Space},
+};
+
+/// Installing a snapshot takes up to so many times its size in memory.
+const SNAPSHOT_EXPANSION: u64 = 4;
+const EXHAUSTED: &str =
+    "the follower's memory is used up: give that node more memory, or raise its memory_mib";
+
+/// What a node has left of disk space and memory, from best to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Room {
+    /// Plenty.
+    Ample,
+    /// Enough, as far as is known. The disk may be nearly full before the next report says so.
+    #[default]
+    Tight,
+    /// The cache must not grow.
+    MemoryShort,
+    /// Nothing must grow, for lack of memory.
+    MemoryLow,
+    /// Nothing must grow, for lack of disk space.
+    DiskLow,
+}
+
+impl Room {
+    /// This node's.
+    #[must_use]
+    pub fn of(space: &Space, memory: &Memory) -> Self {
+        if space.level() != Level::Ample {
+            Self::DiskLow
+        } else if memory.is_low() {
+            Self::MemoryLow
+        } else if memory.is_short() {
+            Self::MemoryShort
+        } else if space.free() / 2 < space.budget().low {
+            Self::Tight
+        } else {
+            Self::Ample
+        }
+    }
+
+    /// True if something is refused.
+    #[must_use]
+    pub fn is_short(self) -> bool {
+        self > Self::Tight
+    }
+}
+
+/// What the health monitor last knew of a shard's other voters.
+#[derive(Debug)]
+pub struct VotersRoom {
+    room: AtomicU8,
+    can_spare_this: AtomicBool,
+}
+
+impl Default for VotersRoom {
+    fn default() -> Self {
+        Self {
+            room: AtomicU8::new(Room::default() as u8),
+            can_spare_this: AtomicBool::new(false),
+        }
+    }
+}
+
+impl VotersRoom {
+    /// Takes in the other voters that answer: the room of each, and whether its memory is exhausted. `voters` counts
+    /// all, this node included.
+    pub fn update(&self, voters: usize, mut others: Vec<(Room, bool)>) {
+        let majority = voters / 2 + 1;
+        others.sort_unstable();
+        let nth_best = |count: usize| Some(others.get(count.checked_sub(1)?)?.0);
+        let room = match nth_best(majority) {
+            Some(Room::Ample) => Room::Ample,
+            Some(_) | None => nth_best(majority - 1).unwrap_or_default().max(Room::Tight),
+        };
+        self.room.store(room as u8, Ordering::Relaxed);
+        let sound = others.iter().filter(|(_, is_exhausted)| !is_exhausted);
+        self.can_spare_this
+            .store(sound.count() >= majority, Ordering::Relaxed);
+    }
+
+    /// [`Room::Ample`] if they are a majority with plenty by themselves. Otherwise the room of those that a leader here
+    /// needs for a majority.
+    fn get(&self) -> Room {
+        let stored = self.room.load(Ordering::Relaxed);
+        let rooms = [
+            Room::Ample,
+            Room::MemoryShort,
+            Room::MemoryLow,
+            Room::DiskLow,
+        ];
+        let found = rooms.into_iter().find(|room| *room as u8 == stored);
+        found.unwrap_or_default()
+    }
+}
+
+impl Replica {
+    /// The room by which this replica accepts growth while it leads.
+    #[must_use]
+    pub fn room(&self) -> Room {
+        let others = self.voters_room.get();
+        // As a follower it would store the same, so refusing until it has handed over would gain nothing.
+        if others == Room::Ample && self.space.level() != Level::Full && !self.memory.is_exhausted()
+        {
+            return Room::Ample;
+        }
+        Room::of(&self.space, &self.memory).max(others)
+    }
+
+    /// Why nothing is taken on here that needs more room; none if it is.
+    #[must_use]
+    pub fn refuses_growth(&self) -> Option<RequestError> {
+        match self.room() {
+            Room::Ample | Room::Tight | Room::MemoryShort => None,
+            Room::MemoryLow => Some(RequestError::MemoryLow),
+            Room::DiskLow => Some(RequestError::DiskLow),
+        }
+    }
+
+    /// Why this follower takes no entries, if so. It falls behind instead of being killed for its memory.
+    #[must_use]
+    pub fn refuses_entries(&self) -> Option<&'static str> {
+        // The meta shard is small, and the node needs its tables to forward requests.
+        let refuses = self.memory.is_exhausted()
+            && self.shard != ShardId::META
+            && self.voters_room.can_spare_this.load(Ordering::Relaxed);
+        refuses.then_some(EXHAUSTED)
+    }
+
+    /// The same for a snapshot of this size. A small one is taken: it may replace a large state.
+    #[must_use]
+    pub fn refuses_snapshot(&self, bytes: u64) -> Option<&'static str> {
+        let free = self.memory.limit().saturating_sub(self.memory.used());
+        self.refuses_entries()
+            .filter(|_| bytes > free / SNAPSHOT_EXPANSION)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Room::*, *};
+
+    fn judged(voters: usize, others: &[(Room, bool)]) -> (Room, bool) {
+        let room = VotersRoom::default();
+        room.update(voters, others.to_vec());
+        (room.get(), room.can_spare_this.load(Ordering::Relaxed))
+    }
+
+    #[test]
+    fn a_shard_has_the_room_of_its_best_majority() {
+        let room = |voters, others: &[Room]| {
+            let others: Vec<_> = others.iter().map(|room| (*room, false)).collect();
+            judged(voters, &others).0
+        };
+        assert_eq!(room(3, &[Ample, Ample]), Ample);
+        assert_eq!(room(3, &[DiskLow, Ample]), Tight, "the leader's own counts");
+        assert_eq!(room(3, &[DiskLow, MemoryShort]), MemoryShort);
+        assert_eq!(room(3, &[DiskLow, DiskLow]), DiskLow);
+        assert_eq!(room(3, &[DiskLow]), DiskLow, "the third voter is down");
+        assert_eq!(room(5, &[MemoryLow, Ample, Ample, Ample]), Ample);
+        assert_eq!(room(5, &[MemoryLow, MemoryLow, Ample, DiskLow]), MemoryLow);
+        assert_eq!(room(1, &[]), Tight);
+    }
+
+    #[test]
+    fn a_follower_refuses_entries_only_if_a_quorum_is_left() {
+        let (sound, exhausted) = ((Ample, false), (MemoryLow, true));
+        assert!(judged(3, &[sound, sound]).1);
+        assert!(!judged(3, &[sound, exhausted]).1);
+        assert!(!judged(3, &[sound]).1);
+        assert!(!judged(1, &[]).1);
+    }
+}
