@@ -15,6 +15,7 @@ mod disk_use;
 mod documents;
 mod expiry;
 mod faults;
+mod health;
 mod lanes;
 mod missing_nodes;
 mod namespace_changes;

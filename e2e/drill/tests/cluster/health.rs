@@ -1,0 +1,207 @@
+//! Half-broken nodes give up their shards, and their clients if they cannot serve them.
+
+use std::{net::SocketAddr, time::Duration};
+
+use anyhow::{Context as _, ensure};
+use lockstep_harness::{
+    cluster::{Cluster, ClusterOptions, Syncs, with_cluster},
+    poll::until,
+};
+use lockstep_proto::{
+    cluster::v1::{HealthProblemKind as Kind, NodeStatus},
+    session::v1::OpenSessionRequest,
+};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    net::TcpStream,
+    time::timeout,
+};
+
+/// For a whole scenario, on a busy machine.
+const LIMIT: Duration = Duration::from_secs(180);
+const STEP: Duration = Duration::from_secs(40);
+const MEMORY_MIB: u64 = 512;
+
+/// Three shards with the meta shard, so that each node leads one.
+fn options(name: &str) -> ClusterOptions {
+    ClusterOptions::new(name).with_shards(2).with_front_ends()
+}
+
+/// Waits until the status of the nodes, in their order and as node `asked` has it, passes a test.
+async fn nodes_are(
+    cluster: &Cluster,
+    asked: usize,
+    what: &str,
+    test: impl Fn(&[NodeStatus]) -> bool,
+) -> anyhow::Result<()> {
+    let passed = until(what, STEP, || async {
+        let status = cluster.status(asked).await;
+        let mut nodes = status.map_err(|error| format!("{error:#}"))?.nodes;
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        test(&nodes).then_some(()).ok_or(format!("{nodes:?}"))
+    });
+    Ok(passed.await?)
+}
+
+fn problems(node: &NodeStatus) -> Vec<Kind> {
+    let all = node.health.iter().flat_map(|health| &health.problems);
+    all.map(|problem| problem.kind()).collect()
+}
+
+/// True if the nodes at these places lead all shards.
+fn lead_all(nodes: &[NodeStatus], places: &[usize]) -> bool {
+    places.iter().map(|at| nodes[*at].shards_led).sum::<u32>() == 3
+}
+
+async fn set(connection: &mut BufReader<TcpStream>) -> anyhow::Result<String> {
+    let command = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
+    connection.write_all(command).await?;
+    let mut reply = String::new();
+    connection.read_line(&mut reply).await?;
+    Ok(reply)
+}
+
+async fn redis(address: SocketAddr) -> anyhow::Result<BufReader<TcpStream>> {
+    Ok(BufReader::new(TcpStream::connect(address).await?))
+}
+
+/// Waits until a Redis write through a node gets a reply that begins so, and returns its connection.
+async fn redis_says(
+    cluster: &Cluster,
+    at: usize,
+    start: &str,
+) -> anyhow::Result<BufReader<TcpStream>> {
+    let address = cluster.addresses(at)?.redis;
+    let what = format!("node-{} answers a Redis write with {start}", at + 1);
+    let answered = until(what, STEP, || async {
+        let mut connection = redis(address).await.map_err(|error| error.to_string())?;
+        match set(&mut connection).await {
+            Ok(reply) if reply.starts_with(start) => Ok(connection),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    Ok(answered.await?)
+}
+
+/// Checks that a node closes an idle Redis connection, turns all clients away, and still says why.
+async fn sends_clients_away(
+    cluster: &Cluster,
+    at: usize,
+    mut idle: BufReader<TcpStream>,
+    why: &str,
+) -> anyhow::Result<()> {
+    let end = timeout(STEP, idle.read_u8()).await;
+    ensure!(end.context("the Redis connection stays open")?.is_err());
+    let ready = cluster.http(at, "/readyz").await?;
+    ensure!(ready.status == 503 && ready.body.contains(why), "{ready:?}");
+    ensure!(cluster.http(at, "/healthz").await?.status == 200);
+    let reply = set(&mut redis(cluster.addresses(at)?.redis).await?).await;
+    ensure!(!reply.as_ref().is_ok_and(|it| !it.is_empty()), "{reply:?}");
+    let mut sessions = cluster.sessions(at)?;
+    let opened = sessions.open_session(OpenSessionRequest::default()).await;
+    let refusal = opened.err().context("it opened a session")?;
+    ensure!(refusal.message().contains(why), "{refusal:?}");
+    let endpoint = cluster.addresses(at)?.client;
+    let script = format!("lockstepctl --endpoints {endpoint} --only-endpoints status");
+    let status = cluster.script(&script, cluster.dir()).await?;
+    ensure!(status.contains(why), "{status}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transfer_outlasts_the_driver_and_ends_with_an_activation() -> anyhow::Result<()> {
+    with_cluster(options("transfer"), LIMIT, async |cluster| {
+        cluster.make_driver(0).await?;
+        let said = cluster
+            .lockstepctl(&["leader", "transfer", "node-1"])
+            .await?;
+        ensure!(
+            !said.contains("over 0") && said.contains("node activate"),
+            "{said}"
+        );
+        // The new driver has nothing left to do only if it means to give node-1 nothing.
+        cluster.wait_settled("the others lead all", 3).await?;
+        let avoids = |nodes: &[NodeStatus]| nodes[0].avoids_leadership && lead_all(nodes, &[1, 2]);
+        nodes_are(cluster, 1, "node-1 leads nothing", avoids).await?;
+        cluster.lockstepctl(&["node", "activate", "node-1"]).await?;
+        let leads = |nodes: &[NodeStatus]| !nodes[0].avoids_leadership && nodes[0].shards_led > 0;
+        nodes_are(cluster, 1, "node-1 leads again", leads).await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cut_link_moves_all_leaders_and_only_isolation_costs_clients() -> anyhow::Result<()> {
+    with_cluster(options("cut").with_links(), LIMIT, async |cluster| {
+        let mut kept = redis_says(cluster, 0, "+OK").await?;
+        cluster.links()?.cut_one_way(0, 1);
+        nodes_are(cluster, 2, "node-3 leads all", |nodes| {
+            let found: Vec<_> = nodes.iter().map(problems).collect();
+            let cut = vec![Kind::PeerUnreachable];
+            found == [cut.clone(), cut, vec![]] && lead_all(nodes, &[2])
+        })
+        .await?;
+        redis_says(cluster, 1, "+OK").await?;
+        ensure!(set(&mut kept).await? == "+OK\r\n");
+
+        cluster.links()?.isolate(0);
+        sends_clients_away(cluster, 0, kept, "reaches no majority").await?;
+        cluster.links()?.heal();
+        redis_says(cluster, 0, "+OK").await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_disk_is_noticed_without_any_load() -> anyhow::Result<()> {
+    with_cluster(options("stalled").with_shim(), LIMIT, async |cluster| {
+        let idle = redis_says(cluster, 0, "+OK").await?;
+        cluster.make_driver(0).await?;
+        cluster.set_syncs(0, Syncs::Stalled)?;
+        sends_clients_away(cluster, 0, idle, "disk has stalled").await?;
+        nodes_are(cluster, 0, "the others lead all", |nodes| {
+            problems(&nodes[0]) == [Kind::DiskStalled] && lead_all(nodes, &[1, 2])
+        })
+        .await?;
+        redis_says(cluster, 1, "+OK").await?;
+        let metrics = cluster.metrics(0).await?;
+        ensure!(metrics.sum("lockstep_storage_oldest_write_seconds") > 2.0);
+        ensure!(metrics.sum("lockstep_node_health_problem") == 1.0);
+        cluster.set_syncs(0, Syncs::Normal)?;
+        redis_says(cluster, 0, "+OK").await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_are_refused_only_when_no_majority_has_memory() -> anyhow::Result<()> {
+    let options = options("short").with_shim();
+    let options = options.with_env("LOCKSTEP_MEMORY_MIB", MEMORY_MIB);
+    with_cluster(options, LIMIT, async |cluster| {
+        redis_says(cluster, 0, "+OK").await?;
+        let occupy = |at| {
+            let bytes = (MEMORY_MIB << 20) * 68 / 100;
+            cluster.occupy_memory(at, bytes.saturating_sub(cluster.resident_bytes(at)?))
+        };
+        occupy(0)?;
+        nodes_are(cluster, 0, "the others lead all", |nodes| {
+            problems(&nodes[0]) == [Kind::MemoryLow] && nodes[0].ready && lead_all(nodes, &[1, 2])
+        })
+        .await?;
+        redis_says(cluster, 0, "+OK").await?;
+        cluster.lockstepctl(&["cache", "ns", "create", "c"]).await?;
+        let endpoint = cluster.addresses(0)?.http;
+        let put = format!(
+            r#"curl -fsS http://{endpoint}/lockstep.cache.v1.CacheService/Put -H 'Content-Type: application/json' -d '{{"namespace": "c", "key": "aw==", "value": "dg=="}}'"#
+        );
+        cluster.script(&put, cluster.dir()).await?;
+
+        // The leader has plenty, and must not fill up the followers that it needs.
+        for shard in 1..=2 {
+            cluster.make_leader(shard, 2).await?;
+        }
+        occupy(1)?;
+        redis_says(cluster, 2, "-OOM").await.map(drop)
+    })
+    .await
+}
