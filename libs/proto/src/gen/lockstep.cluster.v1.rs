@@ -257,7 +257,7 @@ pub struct TransferLeadersRequest {
     /// Only this shard's, if set.
     #[prost(uint32, optional, tag = "2")]
     pub shard: ::core::option::Option<u32>,
-    /// To this voter, if set; else to the one whose log is furthest.
+    /// To this voter, if set; else to the healthiest one that is up to date.
     #[prost(uint64, optional, tag = "3")]
     pub to_node_id: ::core::option::Option<u64>,
 }
@@ -813,8 +813,8 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Makes a draining or lost node active again: cancels DrainNode and ReplaceNode. Refused for a node
-        /// whose place another of the same name has taken.
+        /// Makes a draining or lost node active again: cancels DrainNode, ReplaceNode and TransferLeaders. Refused
+        /// for a node whose place another of the same name has taken.
         pub async fn activate_node(
             &mut self,
             request: impl tonic::IntoRequest<super::ActivateNodeRequest>,
@@ -841,8 +841,8 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Hands shards' leads over to other nodes, now. They come back in time unless the node is drained
-        /// or stopped.
+        /// Hands shards' leads over to other nodes, now. Without `shard`, the node then avoids leadership until it
+        /// restarts or is activated. A single shard may come back when leadership is next spread.
         pub async fn transfer_leaders(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeadersRequest>,
@@ -1071,8 +1071,8 @@ pub mod cluster_service_server {
             tonic::Response<super::ReplaceNodeResponse>,
             tonic::Status,
         >;
-        /// Makes a draining or lost node active again: cancels DrainNode and ReplaceNode. Refused for a node
-        /// whose place another of the same name has taken.
+        /// Makes a draining or lost node active again: cancels DrainNode, ReplaceNode and TransferLeaders. Refused
+        /// for a node whose place another of the same name has taken.
         async fn activate_node(
             &self,
             request: tonic::Request<super::ActivateNodeRequest>,
@@ -1080,8 +1080,8 @@ pub mod cluster_service_server {
             tonic::Response<super::ActivateNodeResponse>,
             tonic::Status,
         >;
-        /// Hands shards' leads over to other nodes, now. They come back in time unless the node is drained
-        /// or stopped.
+        /// Hands shards' leads over to other nodes, now. Without `shard`, the node then avoids leadership until it
+        /// restarts or is activated. A single shard may come back when leadership is next spread.
         async fn transfer_leaders(
             &self,
             request: tonic::Request<super::TransferLeadersRequest>,

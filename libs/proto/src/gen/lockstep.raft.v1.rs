@@ -902,6 +902,11 @@ pub struct ReplicaStatusResponse {
     /// The callee.
     #[prost(uint64, tag = "3")]
     pub node_id: u64,
+    /// As in NodeStatus.
+    #[prost(message, optional, tag = "120")]
+    pub health: ::core::option::Option<super::super::cluster::v1::NodeHealth>,
+    #[prost(bool, tag = "121")]
+    pub avoids_leadership: bool,
 }
 /// How far the placement is from what it should be.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1040,6 +1045,47 @@ pub struct HandOverResponse {
     pub transferred: ::prost::alloc::vec::Vec<u32>,
     #[prost(uint32, repeated, tag = "2")]
     pub kept: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeLeadershipRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeLeadershipResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetHealthRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetHealthResponse {
+    /// How unfit the callee is to lead: a `lockstep_model::placement::planner::Penalty`.
+    #[prost(uint32, tag = "1")]
+    pub penalty: u32,
+    /// How long its syncs take, or its oldest write has waited if that is longer.
+    #[prost(uint64, tag = "2")]
+    pub write_latency_ms: u64,
+    #[prost(enumeration = "NodeRoom", tag = "3")]
+    pub room: i32,
+    /// True if more log entries could make it run out of memory.
+    #[prost(bool, tag = "4")]
+    pub memory_exhausted: bool,
+    /// The shards whose replicas on it are damaged.
+    #[prost(uint32, repeated, tag = "5")]
+    pub damaged: ::prost::alloc::vec::Vec<u32>,
+    /// The nodes that have just answered it, and that reach a majority.
+    #[prost(uint64, repeated, tag = "6")]
+    pub reaches: ::prost::alloc::vec::Vec<u64>,
+    /// The nodes that it cannot reach, although others do.
+    #[prost(uint64, repeated, tag = "7")]
+    pub cut_from: ::prost::alloc::vec::Vec<u64>,
+    /// True if it reaches no majority.
+    #[prost(bool, tag = "8")]
+    pub isolated: bool,
+    /// True if a node in `cut_from` leads a shard.
+    #[prost(bool, tag = "9")]
+    pub misses_leader: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Replica {
@@ -1228,6 +1274,47 @@ impl ExecuteErrorKind {
             "EXECUTE_ERROR_KIND_NO_SESSION" => Some(Self::NoSession),
             "EXECUTE_ERROR_KIND_DISK_LOW" => Some(Self::DiskLow),
             "EXECUTE_ERROR_KIND_MEMORY_LOW" => Some(Self::MemoryLow),
+            _ => None,
+        }
+    }
+}
+/// What a node has left of disk space and memory; the worse of the two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum NodeRoom {
+    Unspecified = 0,
+    Ample = 1,
+    /// Enough, but its disk may soon be nearly full.
+    Tight = 2,
+    /// No memory for the cache to grow.
+    MemoryShort = 3,
+    MemoryLow = 4,
+    DiskLow = 5,
+}
+impl NodeRoom {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "NODE_ROOM_UNSPECIFIED",
+            Self::Ample => "NODE_ROOM_AMPLE",
+            Self::Tight => "NODE_ROOM_TIGHT",
+            Self::MemoryShort => "NODE_ROOM_MEMORY_SHORT",
+            Self::MemoryLow => "NODE_ROOM_MEMORY_LOW",
+            Self::DiskLow => "NODE_ROOM_DISK_LOW",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NODE_ROOM_UNSPECIFIED" => Some(Self::Unspecified),
+            "NODE_ROOM_AMPLE" => Some(Self::Ample),
+            "NODE_ROOM_TIGHT" => Some(Self::Tight),
+            "NODE_ROOM_MEMORY_SHORT" => Some(Self::MemoryShort),
+            "NODE_ROOM_MEMORY_LOW" => Some(Self::MemoryLow),
+            "NODE_ROOM_DISK_LOW" => Some(Self::DiskLow),
             _ => None,
         }
     }
@@ -2033,6 +2120,58 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "HandOver"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lets the callee lead again after a HandOver of all its shards. Release 0.2.0 lacks it.
+        pub async fn resume_leadership(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeLeadershipRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeLeadershipResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/ResumeLeadership",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ResumeLeadership"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// The callee's judgement of itself. Every node asks every other, four times a second. Release 0.2.0 lacks it.
+        pub async fn get_health(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetHealthResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/GetHealth",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "GetHealth"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The state of a shard that the callee leads: a head, then chunks.
         pub async fn read_shard(
             &mut self,
@@ -2335,6 +2474,22 @@ pub mod peer_service_server {
             request: tonic::Request<super::HandOverRequest>,
         ) -> std::result::Result<
             tonic::Response<super::HandOverResponse>,
+            tonic::Status,
+        >;
+        /// Lets the callee lead again after a HandOver of all its shards. Release 0.2.0 lacks it.
+        async fn resume_leadership(
+            &self,
+            request: tonic::Request<super::ResumeLeadershipRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeLeadershipResponse>,
+            tonic::Status,
+        >;
+        /// The callee's judgement of itself. Every node asks every other, four times a second. Release 0.2.0 lacks it.
+        async fn get_health(
+            &self,
+            request: tonic::Request<super::GetHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetHealthResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the ReadShard method.
@@ -3655,6 +3810,96 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HandOverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/ResumeLeadership" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResumeLeadershipSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ResumeLeadershipRequest>
+                    for ResumeLeadershipSvc<T> {
+                        type Response = super::ResumeLeadershipResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResumeLeadershipRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::resume_leadership(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResumeLeadershipSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/GetHealth" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetHealthSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::GetHealthRequest>
+                    for GetHealthSvc<T> {
+                        type Response = super::GetHealthResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetHealthRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::get_health(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetHealthSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
