@@ -8,6 +8,7 @@ mod certificate;
 mod deadlock;
 mod election;
 mod lock;
+mod node;
 mod queue;
 mod upgrade;
 mod watch;
@@ -19,7 +20,7 @@ use std::{
 };
 
 use lockstep_client::{
-    Lifecycle, NodeStatus, ReplicaStatus, SessionInfo, SessionView, ShardStatus, UpgradeStatus,
+    Lifecycle, ReplicaStatus, SessionInfo, SessionView, ShardStatus, UpgradeStatus,
 };
 use serde::Serialize;
 
@@ -32,6 +33,7 @@ pub(crate) use self::{
     deadlock::DeadlockList,
     election::{Election, Leads},
     lock::{Lock, LockList, Passed, Validated, mode},
+    node::NodeList,
     queue::{
         MessageList, Queue, QueueList, QueueMessage, QueueMessages, QueuePublished, QueueRedriven,
         QueueRemoved, overflow, peeked_state,
@@ -91,14 +93,8 @@ pub(crate) struct Status {
     pub(crate) replication_factor: u32,
     pub(crate) settled: bool,
     pub(crate) obstacles: Vec<String>,
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<node::Node>,
     pub(crate) shards: Vec<Shard>,
-}
-
-/// `node ls`.
-#[derive(Debug, Serialize)]
-pub(crate) struct NodeList {
-    pub(crate) nodes: Vec<Node>,
 }
 
 /// `shard ls`.
@@ -159,29 +155,6 @@ pub(crate) struct BackupRestored {
     pub(crate) tokens_above: u64,
     #[serde(flatten)]
     pub(crate) held: Held,
-}
-
-/// A node of `status`.
-#[derive(Debug, Serialize)]
-pub(crate) struct Node {
-    pub(crate) node_id: u64,
-    pub(crate) name: String,
-    pub(crate) client_address: String,
-    pub(crate) peer_address: String,
-    pub(crate) version: String,
-    pub(crate) zone: String,
-    pub(crate) reachable: bool,
-    pub(crate) ready: bool,
-    /// Why not; absent if it is.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) not_ready: Option<String>,
-    /// That its disk is nearly full; absent if it is not.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) disk_low: Option<String>,
-    pub(crate) shards_led: u32,
-    pub(crate) shards_held: u32,
-    pub(crate) shards_placed: u32,
-    pub(crate) lifecycle: &'static str,
 }
 
 /// A shard of `status`.
@@ -273,29 +246,8 @@ impl From<&UpgradeStatus> for Status {
             replication_factor: status.replication_factor,
             settled: status.settled,
             obstacles: status.obstacles.clone(),
-            nodes: status.nodes.iter().map(Into::into).collect(),
+            nodes: NodeList::from(upgrade).nodes,
             shards: status.shards.iter().map(Into::into).collect(),
-        }
-    }
-}
-
-impl From<&NodeStatus> for Node {
-    fn from(node: &NodeStatus) -> Self {
-        Self {
-            node_id: node.id.0,
-            name: node.name.clone(),
-            client_address: node.client_address.clone(),
-            peer_address: node.peer_address.clone(),
-            version: node.version.clone(),
-            zone: node.zone.clone(),
-            reachable: node.reachable,
-            ready: node.ready,
-            not_ready: node.not_ready.clone(),
-            disk_low: node.disk_low.clone(),
-            shards_led: node.shards_led,
-            shards_held: node.shards_held,
-            shards_placed: node.shards_placed,
-            lifecycle: lifecycle(node.lifecycle),
         }
     }
 }

@@ -116,6 +116,8 @@ pub struct State {
     refuse_watches: Option<(Code, &'static str)>,
     /// What is told of deadlocks.
     pub deadlocks: Vec<Deadlock>,
+    /// What nodes report to be wrong with them.
+    pub problems: BTreeMap<u64, Vec<lockstep_proto::cluster::v1::HealthProblem>>,
     faults: VecDeque<Fault>,
     mute: BTreeSet<u64>,
     down: BTreeSet<u64>,
@@ -389,6 +391,7 @@ impl State {
             cut_tellings: 0,
             refuse_watches: None,
             deadlocks: Vec::new(),
+            problems: BTreeMap::new(),
             faults: VecDeque::new(),
             mute: BTreeSet::new(),
             down: BTreeSet::new(),

@@ -129,8 +129,8 @@ pub use self::{
     security::SecurityError,
     session::{Session, SessionOptions, SessionState},
     status::{
-        ClusterStatus, Lifecycle, NodeSecurity, NodeStatus, ReplicaStatus, ShardStatus,
-        Transferred, UpgradeStatus,
+        ClusterStatus, HealthProblem, HealthProblemKind, Lifecycle, NodeHealth, NodeSecurity,
+        NodeStatus, ReplicaStatus, ShardStatus, Transferred, UpgradeStatus,
     },
 };
 

@@ -2,14 +2,18 @@
 //!
 //! Invariant: an id of 0, which means "none" on the wire, is `None` here.
 
+mod health;
+
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
     time::{Duration, SystemTime},
 };
 
 use lockstep_model::id::{NodeId, ShardId};
 use lockstep_proto::cluster::v1 as wire;
+
+pub use self::health::{HealthProblem, HealthProblemKind, NodeHealth};
 
 /// Nodes and shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +36,7 @@ pub struct ClusterStatus {
     pub obstacles: Vec<String>,
 }
 
-/// How far an upgrade has come.
+/// The cluster's status, with the nodes' health and how far an upgrade has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UpgradeStatus {
@@ -45,6 +49,10 @@ pub struct UpgradeStatus {
     pub available: Option<u32>,
     /// The cluster versions that each node's release supports; only nodes that answered.
     pub supported: BTreeMap<NodeId, RangeInclusive<u32>>,
+    /// The health of each node that answered, unless its release does not report any.
+    pub health: BTreeMap<NodeId, NodeHealth>,
+    /// The nodes whose leadership was transferred away by hand. They lead only what no other node can.
+    pub avoiding_leadership: BTreeSet<NodeId>,
 }
 
 /// The result of a hand-over of leadership.
@@ -155,7 +163,13 @@ impl From<wire::GetStatusResponse> for UpgradeStatus {
             let range = node.cluster_versions?;
             Some((NodeId(node.node_id), range.min..=range.max))
         });
+        let nodes = status.nodes.iter();
+        let health =
+            nodes.filter_map(|node| Some((NodeId(node.node_id), node.health.clone()?.into())));
+        let avoiding = status.nodes.iter().filter(|node| node.avoids_leadership);
         Self {
+            health: health.collect(),
+            avoiding_leadership: avoiding.map(|node| NodeId(node.node_id)).collect(),
             version: Some(status.cluster_version).filter(|version| *version > 0),
             available: Some(status.available_cluster_version).filter(|version| *version > 0),
             supported: supported.collect(),

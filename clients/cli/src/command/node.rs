@@ -68,12 +68,9 @@ pub(crate) async fn act(
 }
 
 async fn list(client: &Client, output: &Output) -> Result<(), Failure> {
-    let status = client.status().await?;
+    let status = client.upgrade_status().await?;
     match output.format() {
-        Format::Json => {
-            let nodes = status.nodes.iter().map(Into::into).collect();
-            output.json(&NodeList { nodes })
-        }
+        Format::Json => output.json(&NodeList::from(&status)),
         Format::Table => output.write(&node_table(&status).render(output.has_colour())),
     }
 }

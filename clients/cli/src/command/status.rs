@@ -1,7 +1,8 @@
-//! `status`: nodes, shards, leaders, lag.
+//! `status`: nodes and their health, shards, leaders, lag.
 
 use lockstep_client::{
-    Client, ClusterStatus, Lifecycle, NodeId, NodeStatus, ShardStatus, UpgradeStatus,
+    Client, ClusterStatus, HealthProblem, HealthProblemKind, Lifecycle, NodeId, NodeStatus,
+    ShardStatus, UpgradeStatus,
 };
 
 use crate::{
@@ -48,7 +49,7 @@ fn in_words(upgrade: &UpgradeStatus, colour: bool) -> String {
         printable(&status.cluster_id),
         printable(&name(status, status.answered_by)),
         super::upgrade::summary(upgrade),
-        node_table(status).render(colour),
+        node_table(upgrade).render(colour),
         shard_table(status).render(colour),
     );
     let stopped = status
@@ -62,12 +63,8 @@ fn in_words(upgrade: &UpgradeStatus, colour: bool) -> String {
         );
     }
     for node in &status.nodes {
-        if let Some(why) = &node.not_ready {
-            let name = printable(&name(status, node.id));
-            text += &format!("\n{name} is not ready: {}\n", printable(why));
-        } else if let Some(words) = &node.disk_low {
-            let name = printable(&name(status, node.id));
-            text += &format!("\n{name}: {}\n", printable(words));
+        for remark in remarks(upgrade, node) {
+            text += &format!("\n{}\n", printable(&remark));
         }
     }
     let mut protected = status
@@ -87,6 +84,49 @@ fn in_words(upgrade: &UpgradeStatus, colour: bool) -> String {
     text
 }
 
+fn problems<'a>(status: &'a UpgradeStatus, node: &NodeStatus) -> &'a [HealthProblem] {
+    status
+        .health
+        .get(&node.id)
+        .map_or(&[], |health| &health.problems)
+}
+
+/// What is wrong with a node, each cause once.
+fn remarks(status: &UpgradeStatus, node: &NodeStatus) -> Vec<String> {
+    let name = name(&status.cluster, node.id);
+    let problems = problems(status, node);
+    let mut remarks = Vec::new();
+    if let Some(why) = &node.not_ready {
+        remarks.push(format!("{name} is not ready: {why}"));
+    }
+    let said = node.not_ready.as_deref().unwrap_or_default();
+    for problem in problems
+        .iter()
+        .filter(|problem| !said.contains(&problem.message))
+    {
+        remarks.push(format!(
+            "{name} is unhealthy ({}): {}",
+            problem.kind.name(),
+            problem.message
+        ));
+    }
+    // Earlier releases report a full disk only here.
+    if let Some(message) = &node.disk_low
+        && node.ready
+        && problems
+            .iter()
+            .all(|problem| problem.kind != HealthProblemKind::DiskLow)
+    {
+        remarks.push(format!("{name}: {message}"));
+    }
+    if status.avoiding_leadership.contains(&node.id) {
+        remarks.push(format!(
+            "{name} avoids leadership since a `leader transfer`; `node activate` ends that"
+        ));
+    }
+    remarks
+}
+
 /// A leader that has lost its majority may still call itself one, so this counts voters that answer.
 fn has_majority(status: &ClusterStatus, shard: &ShardStatus) -> bool {
     let voters = || shard.replicas.iter().filter(|replica| replica.voter);
@@ -101,15 +141,15 @@ fn has_majority(status: &ClusterStatus, shard: &ShardStatus) -> bool {
 }
 
 /// The nodes, a row each.
-pub(crate) fn node_table(status: &ClusterStatus) -> Table {
+pub(crate) fn node_table(status: &UpgradeStatus) -> Table {
     let mut nodes = Table::new([
         "NODE", "NAME", "STATE", "LEADS", "HOLDS", "CLIENTS", "PEERS", "ZONE", "VERSION",
     ]);
-    for node in &status.nodes {
+    for node in &status.cluster.nodes {
         nodes.row([
             node.id.0.into(),
             node.name.as_str().into(),
-            state(node),
+            state(node, problems(status, node)),
             node.shards_led.into(),
             node.shards_placed.into(),
             node.client_address.as_str().into(),
@@ -151,12 +191,13 @@ fn shard_table(status: &ClusterStatus) -> Table {
     shards
 }
 
-fn state(node: &NodeStatus) -> Cell {
+fn state(node: &NodeStatus, problems: &[HealthProblem]) -> Cell {
     match (node.lifecycle, node.reachable, node.ready) {
         (Lifecycle::Lost, ..) => Cell::bad("lost"),
         (_, false, _) => Cell::bad("unreachable"),
         (_, true, false) => Cell::bad("not ready"),
         (Lifecycle::Draining, true, true) => "draining".into(),
+        (_, true, true) if !problems.is_empty() => Cell::bad("unhealthy"),
         (Lifecycle::Active | Lifecycle::Unknown, true, true) => "ready".into(),
     }
 }

@@ -417,6 +417,48 @@ async fn the_status_is_shown_once_or_again_and_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_status_names_the_problems_of_a_node() {
+    use lockstep_proto::cluster::v1::{HealthProblem, HealthProblemKind};
+
+    let fake = FakeCluster::start(3).await;
+    let problem = |kind, message: &str, peers| HealthProblem {
+        kind,
+        message: message.to_owned(),
+        peers,
+        shards: Vec::new(),
+    };
+    let cut = problem(
+        HealthProblemKind::PeerUnreachable.into(),
+        "check the network",
+        vec![3],
+    );
+    let of_a_later_release = problem(99, "too hot\u{1b}[2J", Vec::new());
+    fake.state()
+        .problems
+        .insert(2, vec![cut, of_a_later_release]);
+    for command in [&["status", "-o", "json"][..], &["node", "ls", "-o", "json"]] {
+        let nodes = json(&run(&fake, command).await)["nodes"].take();
+        assert_eq!(nodes[0]["problems"], serde_json::json!([]));
+        assert_eq!(
+            nodes[1]["problems"],
+            serde_json::json!([
+                {"kind": "peer_unreachable", "message": "check the network", "peers": [3], "shards": []},
+                {"kind": "unknown", "message": "too hot\u{1b}[2J", "peers": [], "shards": []},
+            ])
+        );
+    }
+    let table = text(&run(&fake, &["status"]).await.stdout);
+    for expected in [
+        "node-2  unhealthy",
+        "node-2 is unhealthy (peer_unreachable): check the network\n",
+        "node-2 is unhealthy (unknown): too hot",
+    ] {
+        assert!(table.contains(expected), "{table}");
+    }
+    assert!(!table.contains('\u{1b}'), "{table:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_needs_no_cluster_works_without() {
     let fake = FakeCluster::start(1).await;
     fake.down(1, true);

@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Client {
-    /// [`Client::status`], with the cluster version and what each node supports.
+    /// [`Client::status`], with the cluster version, and each node's health and supported versions.
     ///
     /// # Errors
     /// If no node answers.

@@ -13,6 +13,7 @@ impl Node {
         _: cluster::GetStatusRequest,
     ) -> Answered<cluster::GetStatusResponse> {
         let placement = self.shared.placement.borrow().clone();
+        let problems = self.shared.state.lock().problems.clone();
         let led = |node| placement.shards.iter().filter(|s| s.leader == node).count();
         let nodes = placement.nodes.iter().map(|node| cluster::NodeStatus {
             node_id: node.node_id,
@@ -28,6 +29,10 @@ impl Node {
             disk_total_bytes: 0,
             security: None,
             resources: None,
+            health: Some(cluster::NodeHealth {
+                problems: problems.get(&node.node_id).cloned().unwrap_or_default(),
+            }),
+            avoids_leadership: false,
             cluster_versions: Some(cluster::ClusterVersionRange { min: 2, max: 3 }),
             shards_led: u32::try_from(led(node.node_id)).unwrap_or(u32::MAX),
             shards_held: u32::try_from(placement.shards.len()).unwrap_or(u32::MAX),
