@@ -10,6 +10,7 @@ from cluster import Cluster, until
 
 import lockstep
 from lockstep import InvalidArgumentError, RefusedError
+from lockstep.connection.wire import CLUSTER
 
 
 @pytest.fixture(scope="module")
@@ -110,6 +111,15 @@ def test_a_token_that_cannot_be_sent_is_refused_without_being_shown(guarded: dic
         with pytest.raises(InvalidArgumentError, match="token") as refused:
             connect(**guarded | options)
         assert "secret" not in str(refused.value)
+
+
+def test_the_problems_of_a_node_are_kept_even_if_their_kind_is_new() -> None:
+    problems = [{"kind": 6, "message": "check the network", "peers": [3]}, {"kind": 99, "message": "too hot"}]
+    answer = CLUSTER.GetStatus.response(nodes=[{"health": {"problems": problems}}])
+    assert lockstep.NodeStatus.from_wire(answer.nodes[0]).problems == (
+        lockstep.HealthProblem("peer_unreachable", "check the network", (3,), ()),
+        lockstep.HealthProblem("unknown", "too hot", (), ()),
+    )
 
 
 def test_nodes_are_shown_and_changes_reach_them(cluster: Cluster) -> None:

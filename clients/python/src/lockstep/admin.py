@@ -16,10 +16,31 @@ from lockstep.connection.wire import AUTH, CLUSTER, Method
 from lockstep.errors import InvalidArgumentError
 from lockstep.locks.view import constant, moment
 
-__all__ = ["Admin", "ClusterStatus", "Identity", "NodeStatus", "ShardStatus", "Token", "User"]
+__all__ = ["Admin", "ClusterStatus", "HealthProblem", "Identity", "NodeStatus", "ShardStatus", "Token", "User"]
 
 # How long a node may take to hand its shards over, in seconds.
 _TRANSFER_LIMIT = 60.0
+
+
+@dataclass(frozen=True)
+class HealthProblem:
+    """Something that is wrong with a node."""
+
+    kind: str
+    """`disk_slow`, `disk_stalled`, `disk_low`, `memory_low`, `damage`, `peer_unreachable`, or `unknown`."""
+    message: str
+    """The cause and the remedy."""
+    peers: tuple[int, ...]
+    """The nodes that it cannot reach."""
+    shards: tuple[int, ...]
+    """The shards whose replicas are damaged."""
+
+    @classmethod
+    def from_wire(cls, of: Any) -> Self:
+        """Take over a `HealthProblem`."""
+        known = of.kind and of.DESCRIPTOR.fields_by_name["kind"].enum_type.values_by_number.get(of.kind)
+        kind = known.name.removeprefix("HEALTH_PROBLEM_KIND_").lower() if known else "unknown"
+        return cls(kind, of.message, tuple(of.peers), tuple(of.shards))
 
 
 @dataclass(frozen=True)
@@ -48,6 +69,10 @@ class NodeStatus:
     """0 if that is unknown."""
     memory_watermark_bytes: int
     """Above this it refuses writes to the cache."""
+    problems: tuple[HealthProblem, ...] = ()
+    """Empty if it is healthy, did not answer, or runs a release that does not tell."""
+    avoids_leadership: bool = False
+    """True after `transfer_leaders`: it leads only what no other node can."""
 
     @classmethod
     def from_wire(cls, of: Any) -> Self:
@@ -60,6 +85,8 @@ class NodeStatus:
             lifecycle=constant(of, "lifecycle"),
             is_reachable=of.reachable,
             is_ready=of.ready,
+            problems=tuple(map(HealthProblem.from_wire, of.health.problems)),
+            avoids_leadership=of.avoids_leadership,
             **{name: getattr(of, name) for name in (*same, "disk_free_bytes", "disk_total_bytes")},
         )
 

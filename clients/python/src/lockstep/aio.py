@@ -1,6 +1,6 @@
 """Lockstep for asyncio: begin with `connect`."""
 
-from lockstep.admin import Admin, ClusterStatus, Identity, NodeStatus, ShardStatus, Token, User
+from lockstep.admin import Admin, ClusterStatus, HealthProblem, Identity, NodeStatus, ShardStatus, Token, User
 from lockstep.cache import Cache, Entry, Version, Written
 from lockstep.caches.entry import CacheActivity, CacheLine, KeyInfo, Row
 from lockstep.caches.namespace import NamespaceDefinition, NamespaceInfo, NamespaceSettings, RedisSettings, RedisStatus
@@ -52,6 +52,7 @@ __all__ = [
     "Entry",
     "Hold",
     "Holder",
+    "HealthProblem",
     "Identity",
     "KeyInfo",
     "Leader",
