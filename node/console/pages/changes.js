@@ -1,13 +1,17 @@
 // What has changed in the cluster while this page was open.
 
-import { nameOf, shardName } from './health.js';
+import { nameOf, problemsOf, shardName } from './health.js';
 import { list } from './words.js';
 
 /** Most changes that are remembered. */
 const MAX_CHANGES = 100;
 
-const stateOf = (node) =>
-  node.lifecycle === 'NODE_LIFECYCLE_LOST' ? 'was declared lost' : !node.reachable ? 'is unreachable' : node.ready ? 'is ready' : 'is not ready';
+function stateOf(node) {
+  if (node.lifecycle === 'NODE_LIFECYCLE_LOST') return 'was declared lost';
+  if (!node.reachable) return 'is unreachable';
+  if (!node.ready) return 'is not ready';
+  return problemsOf(node).length > 0 ? 'is unhealthy' : 'is ready';
+}
 
 /** In words, what is different in the later of two statuses. */
 export function differences(before, after) {

@@ -70,6 +70,9 @@ function missing(status, away) {
   };
 }
 
+/** What a node reports to be wrong with it. One that does not answer, or of an earlier release, reports nothing. */
+export const problemsOf = (node) => node.health?.problems ?? [];
+
 /** What a single node says of itself. */
 function ofNode(node) {
   if (node.lifecycle === 'NODE_LIFECYCLE_LOST') {
@@ -81,8 +84,23 @@ function ofNode(node) {
   if (node.reachable && !node.ready) {
     found.push({ level: 'warning', words: `${node.name} is not ready: ${node.notReady || 'no reason given'}.` });
   }
-  if (node.diskLow) found.push({ level: 'warning', words: `${node.name}: ${node.diskLow}.` });
-  if (node.resources?.memoryLow) found.push({ level: 'warning', words: `${node.name}: ${node.resources.memoryLow}.` });
+  const problems = problemsOf(node);
+  for (const { message } of problems.filter((problem) => !node.notReady.includes(problem.message))) {
+    found.push({ level: 'warning', words: `${node.name} is unhealthy: ${message}.` });
+  }
+  // Earlier releases report shortages only in these fields.
+  for (const [kind, message] of [['DISK_LOW', node.diskLow], ['MEMORY_LOW', node.resources?.memoryLow]]) {
+    const isSaid = problems.some((problem) => problem.kind === `HEALTH_PROBLEM_KIND_${kind}`);
+    if (message && !isSaid) found.push({ level: 'warning', words: `${node.name}: ${message}.` });
+  }
+  if (node.avoidsLeadership) {
+    found.push({
+      level: 'busy',
+      words: `${node.name} avoids leadership since a transfer.`,
+      advice: 'To let it lead again:',
+      command: `lockstepctl node activate ${operand(node.name)}`,
+    });
+  }
   if (node.lifecycle === 'NODE_LIFECYCLE_DRAINING') {
     found.push(
       node.shardsPlaced > 0

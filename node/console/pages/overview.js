@@ -3,6 +3,7 @@
 import { html } from './view.js';
 import { queueSummary } from './calls.js';
 import { Command, Figure, inAWord, Nothing, Sign, Table, Usage, numbers } from './elements.js';
+import { problemsOf } from './health.js';
 import { useLive } from './live.js';
 import { bytes, clock, count, several, span, staleness } from './words.js';
 
@@ -10,6 +11,7 @@ const STATES = {
   lost: ['down', 'lost'],
   away: ['down', 'unreachable'],
   unready: ['warning', 'not ready'],
+  unhealthy: ['warning', 'unhealthy'],
   draining: ['busy', 'draining'],
   ready: ['good', 'ready'],
 };
@@ -18,6 +20,7 @@ function stateOf(node) {
   if (node.lifecycle === 'NODE_LIFECYCLE_LOST') return STATES.lost;
   if (!node.reachable) return STATES.away;
   if (!node.ready) return STATES.unready;
+  if (problemsOf(node).length > 0) return STATES.unhealthy;
   return node.lifecycle === 'NODE_LIFECYCLE_DRAINING' ? STATES.draining : STATES.ready;
 }
 

@@ -439,7 +439,8 @@ function hostile() {
   }));
   const [name] = HOSTILE;
   const security = { ...node(1).security, certificateSubject: name, encryptionKeyId: name };
-  const bad = (id) => ({ name: HOSTILE[id], zone: name, version: name, clientAddress: name, notReady: name, ready: false, diskLow: name, security });
+  const health = { problems: [{ kind: 'HEALTH_PROBLEM_KIND_DAMAGE', message: `${name} is damaged` }] };
+  const bad = (id) => ({ name: HOSTILE[id], zone: name, version: name, clientAddress: name, notReady: name, ready: false, diskLow: name, health, security });
   const of = cluster({
     locks,
     sessions,

@@ -44,6 +44,21 @@ test('a node that is short of memory is named', () => {
   assert.deepEqual(first({ ...healthy, nodes }), ['warning', 'node-2: memory is low.', undefined]);
 });
 
+test('the problems of a node are named, each once', () => {
+  const healthy = status('healthy');
+  const problems = [
+    { kind: 'HEALTH_PROBLEM_KIND_DISK_LOW', message: 'enlarge the volume' },
+    { kind: 'HEALTH_PROBLEM_KIND_DISK_STALLED', message: 'replace the disk' },
+  ];
+  const having = (fields) => ({ ...healthy, nodes: healthy.nodes.map((node) => (node.nodeId === '2' ? { ...node, ...fields } : node)) });
+  const stalled = having({ health: { problems }, diskLow: 'nearly full', ready: false, notReady: 'replace the disk' });
+  assert.deepEqual(
+    health(stalled).map((one) => one.words),
+    ['node-2 is not ready: replace the disk.', 'node-2 is unhealthy: enlarge the volume.'],
+  );
+  assert.deepEqual(differences(healthy, having({ health: { problems } })), ['node-2 is unhealthy']);
+});
+
 test('a name is quoted for the shell', () => {
   const degraded = status('degraded');
   const nodes = degraded.nodes.map((node) => (node.reachable ? node : { ...node, name: "a'; rm -rf $HOME #" }));
