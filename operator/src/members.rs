@@ -6,6 +6,7 @@
 //! none is made by an old picture.
 
 mod address;
+mod health;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -213,10 +214,12 @@ fn members_of(answers: &[Answer], cluster: &str) -> Option<Members> {
         let reached = answer.nodes.iter().filter(|node| node.reachable).count();
         (answer.revision, reached, answer.settled)
     })?;
-    Some(Members {
-        unheard: unheard(&statuses, best),
-        ..convert(best, cluster, agreed_version(&statuses)?)
-    })
+    Some(convert(
+        best,
+        &statuses,
+        cluster,
+        agreed_version(&statuses)?,
+    ))
 }
 
 /// The highest version that anybody reports, because a follower may not have applied the last raise. But one node of the
@@ -239,21 +242,6 @@ fn version(answer: &GetStatusResponse) -> Option<ClusterVersion> {
         None => ClusterVersion::FIRST,
     });
     versions.max()
-}
-
-/// A member that does not reach another one which the best answer has as reachable, and that one.
-fn unheard(answers: &[&GetStatusResponse], best: &GetStatusResponse) -> Option<(String, String)> {
-    let reachable = |answer: &GetStatusResponse, id: u64| {
-        let mut nodes = answer.nodes.iter();
-        nodes.any(|node| node.node_id == id && node.reachable)
-    };
-    answers.iter().find_map(|answer| {
-        let mut reached = best.nodes.iter().filter(|node| node.reachable);
-        let missed = reached.find(|node| !reachable(answer, node.node_id))?;
-        let mut nodes = best.nodes.iter();
-        let deaf = nodes.find(|node| node.node_id == answer.answered_by)?;
-        Some((deaf.name.clone(), missed.name.clone()))
-    })
 }
 
 /// The members that may be asked for changes.
@@ -387,11 +375,17 @@ pub fn ordinal(pod: &str, cluster: &str) -> Option<Ordinal> {
     (ordinal.to_string() == number).then_some(ordinal)
 }
 
-fn convert(answer: &GetStatusResponse, cluster: &str, version: ClusterVersion) -> Members {
+/// The members by the best of `all` answers.
+fn convert(
+    answer: &GetStatusResponse,
+    all: &[&GetStatusResponse],
+    cluster: &str,
+    version: ClusterVersion,
+) -> Members {
     let nodes: BTreeMap<u64, Member> = answer
         .nodes
         .iter()
-        .map(|node| (node.node_id, member(node, cluster)))
+        .map(|node| (node.node_id, member(node, all, cluster)))
         .collect();
     let available = answer.available_cluster_version;
     Members {
@@ -402,11 +396,11 @@ fn convert(answer: &GetStatusResponse, cluster: &str, version: ClusterVersion) -
         shards: answer.shards.iter().map(shard).collect(),
         is_settled: answer.settled,
         obstacles: answer.obstacles.clone(),
-        unheard: None,
+        unheard: health::unheard(all, answer),
     }
 }
 
-fn member(node: &NodeStatus, cluster: &str) -> Member {
+fn member(node: &NodeStatus, answers: &[&GetStatusResponse], cluster: &str) -> Member {
     let lifecycle = match node.lifecycle() {
         NodeLifecycle::Draining => Lifecycle::Draining,
         NodeLifecycle::Lost => Lifecycle::Lost,
@@ -420,6 +414,7 @@ fn member(node: &NodeStatus, cluster: &str) -> Member {
         is_reachable: node.reachable,
         is_ready: node.ready,
         is_disk_low: is_disk_low(node),
+        problems: health::problems(node, answers),
         version: node.version.clone(),
         zone: node.zone.clone(),
         led: node.shards_led,
@@ -454,7 +449,7 @@ fn shard(shard: &ShardStatus) -> Shard {
 mod tests {
     use lockstep_proto::cluster::v1::{GetStatusResponse, NodeSecurity, NodeStatus};
 
-    use super::{agreed_version, is_disk_low, ordinal, unheard};
+    use super::{agreed_version, is_disk_low, ordinal};
 
     #[test]
     fn the_version_is_known_although_old_nodes_report_none() {
@@ -495,31 +490,6 @@ mod tests {
             };
             assert_eq!(is_disk_low(&node), expected, "{free} of {total}");
         }
-    }
-
-    #[test]
-    fn who_does_not_reach_whom_is_named() {
-        let answer = |answered_by, reached: [bool; 3]| GetStatusResponse {
-            answered_by,
-            nodes: (0..)
-                .zip(reached)
-                .map(|(at, reachable)| NodeStatus {
-                    node_id: at + 1,
-                    name: format!("demo-{at}"),
-                    reachable,
-                    ..NodeStatus::default()
-                })
-                .collect(),
-            ..GetStatusResponse::default()
-        };
-        let (one, two) = (answer(1, [true; 3]), answer(2, [true; 3]));
-        assert_eq!(unheard(&[&one, &two], &one), None);
-        // Whom nobody reaches is away, which is said elsewhere.
-        let away = answer(1, [true, true, false]);
-        let deaf = answer(2, [true, true, false]);
-        assert_eq!(unheard(&[&away, &deaf], &away), None);
-        let names = ("demo-1".to_owned(), "demo-2".to_owned());
-        assert_eq!(unheard(&[&one, &deaf], &one), Some(names));
     }
 
     #[test]

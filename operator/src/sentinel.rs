@@ -1,8 +1,9 @@
 //! Watches the nodes of healthy clusters without asking the API server anything.
 //!
 //! Invariant: an idle cluster costs its API server nothing. What its nodes find out (a node that
-//! does not answer, a shard without a leader) causes a reconcile within a few seconds, however many
-//! other clusters are silent. A change is told until a reconcile has looked at the cluster, because on
+//! does not answer or is unhealthy, a shard without a leader) causes a reconcile within a few seconds,
+//! however many other clusters are silent.
+//! A change is told until a reconcile has looked at the cluster, because on
 //! its way it may be dropped among hundreds of others.
 
 use std::{
@@ -218,6 +219,10 @@ fn digest(members: Option<&Members>) -> u64 {
             member.placed,
         )
             .hash(&mut hasher);
+        // Only an isolated node itself knows its problems, and it may not be among those that are asked.
+        for problem in member.problems.iter().filter(|_| member.is_reachable) {
+            problem.kind.hash(&mut hasher);
+        }
     }
     for shard in &members.shards {
         (shard.id, shard.leader.is_some(), members.is_whole(shard)).hash(&mut hasher);

@@ -2159,6 +2159,22 @@ spec:
                     name:
                       description: The name of its pod.
                       type: string
+                    problems:
+                      description: What it reports to be wrong with it; absent if it is healthy.
+                      items:
+                        description: Something that is wrong with a node.
+                        properties:
+                          message:
+                            description: The cause and the remedy. Its numbers are from when the problem began.
+                            type: string
+                          reason:
+                            description: "`DiskSlow`, `DiskStalled`, `DiskLow`, `MemoryLow`, `Damage`, `PeerUnreachable` or `Unknown`."
+                            type: string
+                        required:
+                        - message
+                        - reason
+                        type: object
+                      type: array
                     ready:
                       description: Whether it answers and serves.
                       type: boolean

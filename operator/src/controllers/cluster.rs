@@ -546,6 +546,9 @@ async fn put_status(
         context.metrics.refusal(&reason);
         publish(context, cluster, EventType::Warning, &reason, &message).await;
     }
+    for (reason, note) in status::new_problems(&before.nodes, &status.nodes) {
+        publish(context, cluster, EventType::Warning, &reason, &note).await;
+    }
     Ok(())
 }
 

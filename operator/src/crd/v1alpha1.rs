@@ -47,7 +47,9 @@ pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRe
 pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};
 pub use services::{CacheDefaults, CacheService, Protocols, QueueService, Services};
-pub use status::{Condition, ConditionKind, NodeReport, ShardSummary, SyncClusterStatus};
+pub use status::{
+    Condition, ConditionKind, NodeProblem, NodeReport, ShardSummary, SyncClusterStatus,
+};
 pub use store::{Bootstrap, Bucket, Recovery, Source, Store, StoreVolume};
 pub use tls::{IssuerRef, MAX_HOSTS, Tls, TlsMode};
 pub use topic::{Subscription, SyncTopic, SyncTopicSpec};

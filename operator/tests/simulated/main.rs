@@ -8,6 +8,7 @@ mod backups;
 mod caches;
 mod caution;
 mod foreign;
+mod health;
 mod killed;
 mod member;
 mod objects;

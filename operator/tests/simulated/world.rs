@@ -13,7 +13,8 @@ use std::{
 use k8s_openapi::jiff::Timestamp;
 use lockstep_operator::controllers::cluster::validate::bytes;
 use lockstep_proto::cluster::v1::{
-    GetStatusResponse, NodeLifecycle, NodeSecurity, NodeStatus, ReplicaStatus, ShardStatus,
+    GetStatusResponse, HealthProblem, NodeHealth, NodeLifecycle, NodeSecurity, NodeStatus,
+    ReplicaStatus, ShardStatus,
 };
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
@@ -124,6 +125,8 @@ pub(crate) struct World {
     pub(crate) users: Users,
     /// A node says that its volume is nearly full while that has fewer bytes.
     pub(crate) needed_bytes: u64,
+    /// What the nodes of pods report to be wrong with them.
+    pub(crate) problems: BTreeMap<u32, HealthProblem>,
     /// How many objects were to be applied.
     pub(crate) applications: u32,
     /// How often leads were to be handed over.
@@ -170,6 +173,7 @@ impl World {
             namespaces: Namespaces::new(),
             users: Users::new(),
             needed_bytes: 0,
+            problems: BTreeMap::new(),
             applications: 0,
             transfers: 0,
         };
@@ -818,6 +822,12 @@ impl World {
                 disk_low: if is_low { "low" } else { "" }.to_owned(),
                 disk_total_bytes: size.unwrap_or(0),
                 disk_free_bytes: size.unwrap_or(0).saturating_sub(self.needed_bytes),
+                health: self
+                    .problems
+                    .get(&member.ordinal)
+                    .map(|problem| NodeHealth {
+                        problems: vec![problem.clone()],
+                    }),
                 node_id: *id,
                 name: format!("demo-{}", member.ordinal),
                 version: "1".to_owned(),

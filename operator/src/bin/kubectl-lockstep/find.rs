@@ -113,9 +113,19 @@ pub(crate) async fn pods(pods: &Api<Pod>, cluster: &str) -> Result<Vec<Pod>, Fin
 }
 
 fn best(mut pods: Vec<Pod>) -> Vec<Pod> {
-    let is_any_ready = pods.iter().any(serves);
-    pods.retain(if is_any_ready { serves } else { runs });
+    let choices: [fn(&Pod) -> bool; 2] = [serves, fails_probe];
+    let choice = choices.into_iter().find(|choice| pods.iter().any(choice));
+    pods.retain(choice.unwrap_or(runs));
     pods
+}
+
+/// True if a pod's node runs and its own kubelet calls it unready. The containers on a lost machine go on looking ready.
+fn fails_probe(pod: &Pod) -> bool {
+    let containers = pod
+        .status
+        .iter()
+        .flat_map(|status| &status.container_statuses);
+    runs(pod) && containers.flatten().any(|container| !container.ready)
 }
 
 /// True if a pod's node has started and is to stay.
@@ -174,7 +184,14 @@ mod tests {
         };
         let (ready, alone, down) = (pod("True", true), pod("False", true), pod("False", false));
         assert_eq!(best(vec![alone.clone(), ready.clone()]), [ready]);
-        assert_eq!(best(vec![down, alone.clone()]), [alone]);
+        let mut lost = alone.clone();
+        let status = lost.status.as_mut().unwrap();
+        status.container_statuses.as_mut().unwrap()[0].ready = true;
+        assert_eq!(
+            best(vec![down.clone(), lost.clone(), alone.clone()]),
+            [alone]
+        );
+        assert_eq!(best(vec![down, lost.clone()]), [lost]);
     }
 
     #[test]

@@ -3,10 +3,12 @@
 //! Invariant: nothing here can act, and there is no clock: durations are part of the observation.
 //! What the nodes report is kept apart from what pods look like.
 
+mod health;
 mod release;
 
 use std::{collections::BTreeMap, time::Duration};
 
+pub use health::{Problem, ProblemKind};
 pub use release::{CheckResult, ClusterVersion, ImageCheck, Record, Releases, Support};
 
 use super::identity::{ClusterId, Identity, Stranger};
@@ -117,7 +119,7 @@ pub enum PodPhase {
     Ready,
     /// Its node is ready, and something else in it is not.
     Impaired(String),
-    /// Its node is not ready: it starts, waits for what it needs, or its machine is away.
+    /// Its node is not ready: it starts, waits for what it needs, cannot serve, or its machine is away.
     NotReady,
     /// It has no machine to run on.
     Unschedulable(String),
@@ -176,8 +178,8 @@ pub struct Members {
     pub is_settled: bool,
     /// What keeps the placement from being as it should be, in words.
     pub obstacles: Vec<String>,
-    /// The names of a member and of another that it does not reach, though that answers others.
-    pub unheard: Option<(String, String)>,
+    /// Each member that does not reach another one, though that answers others, and that other one.
+    pub unheard: Vec<(u64, u64)>,
 }
 
 /// A member.
@@ -195,6 +197,8 @@ pub struct Member {
     pub is_ready: bool,
     /// Its volume is running out of space, though it may still take writes.
     pub is_disk_low: bool,
+    /// What it reports to be wrong with it.
+    pub problems: Vec<Problem>,
     /// The version of its program.
     pub version: String,
     /// What it fails together with.
@@ -312,7 +316,7 @@ impl Members {
         replica.is_voter
             && replica.lag <= CAUGHT_UP_LAG
             && answers
-                .is_some_and(|member| member.is_reachable && member.lifecycle != Lifecycle::Lost)
+                .is_some_and(|member| member.can_vote() && member.lifecycle != Lifecycle::Lost)
     }
 
     /// True if a shard has a majority of good voters without this member.
@@ -341,7 +345,7 @@ impl Members {
     /// True if a shard has a leader that can serve: one that has lost its majority may still call itself leader.
     #[must_use]
     pub fn is_led(&self, shard: &Shard) -> bool {
-        shard.leader.is_some() && self.has_majority(shard)
+        shard.leader.is_some() && self.can_commit(shard)
     }
 
     /// True if a shard is led, all its voters are good, and none is on its way in.

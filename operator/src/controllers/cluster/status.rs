@@ -4,12 +4,14 @@
 //! present, describes one generation, and keeps its `lastTransitionTime` while its status stays.
 //! `Available` is about serving, `Progressing` about reaching the spec.
 
+mod health;
 mod ready;
 mod versions;
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use serde_json::{Value, json};
 
+pub use self::health::new_problems;
 use super::{
     apply::ApplyError,
     build::{endpoint, selector},
@@ -103,7 +105,7 @@ pub fn status(cluster: &SyncCluster, outcome: &Outcome<'_>, now: Timestamp) -> S
                 trust.clone_into(&mut status.trust_revision);
             }
             describe(&mut status, valid, observed, plan);
-            let mut verdicts = judge(valid, observed, plan, *failure, missing);
+            let mut verdicts = judge(valid, observed, &status.nodes, plan, *failure, missing);
             if let Some(why) = invalid {
                 verdicts.iter_mut().for_each(|verdict| spoil(verdict, why));
             }
@@ -235,10 +237,11 @@ fn describe(status: &mut SyncClusterStatus, valid: &Valid, observed: &Observed, 
     let Some(members) = &observed.members else {
         for node in &mut status.nodes {
             node.ready = false;
+            node.problems.clear();
         }
         return;
     };
-    status.nodes = report(members);
+    status.nodes = report(members, &status.nodes);
     let count = |shards: usize| u32::try_from(shards).unwrap_or(u32::MAX);
     let factor = valid.desired.replication_factor as usize;
     let shards = members.shards.iter();
@@ -265,7 +268,7 @@ fn describe(status: &mut SyncClusterStatus, valid: &Valid, observed: &Observed, 
     };
 }
 
-fn report(members: &Members) -> Vec<NodeReport> {
+fn report(members: &Members, before: &[NodeReport]) -> Vec<NodeReport> {
     let mut nodes: Vec<NodeReport> = members
         .nodes
         .iter()
@@ -290,6 +293,7 @@ fn report(members: &Members) -> Vec<NodeReport> {
                 shards_held: member.held,
                 lag: coarse(lag.unwrap_or(0)),
                 zone: member.zone.clone(),
+                problems: health::problems(*id, member, before),
             }
         })
         .collect();
@@ -309,6 +313,7 @@ fn coarse(lag: u64) -> u64 {
 fn judge(
     valid: &Valid,
     observed: &Observed,
+    nodes: &[NodeReport],
     plan: &Plan,
     failure: Option<&str>,
     missing: &[ApplyError],
@@ -316,7 +321,7 @@ fn judge(
     vec![
         available(valid, observed),
         progressing(plan, failure),
-        degraded(observed, plan, failure, missing),
+        degraded(observed, nodes, plan, failure, missing),
         quorum(observed),
         balanced(valid, observed),
         storage(valid, observed),
@@ -410,6 +415,7 @@ fn progressing(plan: &Plan, failure: Option<&str>) -> Verdict {
 
 fn degraded(
     observed: &Observed,
+    nodes: &[NodeReport],
     plan: &Plan,
     failure: Option<&str>,
     missing: &[ApplyError],
@@ -438,7 +444,7 @@ fn degraded(
         .iter()
         .flat_map(|members| members.nodes.values());
     let away: Vec<&str> = away
-        .filter(|member| !member.is_reachable)
+        .filter(|member| !member.is_running())
         .map(|member| member.name.as_str())
         .collect();
     if !away.is_empty() {
@@ -449,6 +455,9 @@ fn degraded(
             reason: "NodesAway",
             message,
         };
+    }
+    if let Some(verdict) = health::degraded(nodes) {
+        return verdict;
     }
     if let Some(first) = missing.first() {
         let all: Vec<String> = missing.iter().map(ToString::to_string).collect();
@@ -463,7 +472,7 @@ fn degraded(
         kind,
         status: Truth::False,
         reason: "AllWell",
-        message: "every node answers".to_owned(),
+        message: "every node answers and is healthy".to_owned(),
     }
 }
 
@@ -480,7 +489,7 @@ fn quorum(observed: &Observed) -> Verdict {
     let lost: Vec<String> = members
         .shards
         .iter()
-        .filter(|shard| !members.has_majority(shard))
+        .filter(|shard| !members.can_commit(shard))
         .map(|shard| shard.id.to_string())
         .collect();
     if lost.is_empty() {

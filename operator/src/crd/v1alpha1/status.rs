@@ -155,6 +155,19 @@ pub struct NodeReport {
     /// Its failure domain.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
+    /// What it reports to be wrong with it; absent if it is healthy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<NodeProblem>,
+}
+
+/// Something that is wrong with a node.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct NodeProblem {
+    /// `DiskSlow`, `DiskStalled`, `DiskLow`, `MemoryLow`, `Damage`, `PeerUnreachable` or `Unknown`.
+    pub reason: String,
+    /// The cause and the remedy. Its numbers are from when the problem began.
+    pub message: String,
 }
 
 /// Numbers of shards.

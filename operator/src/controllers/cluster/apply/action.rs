@@ -110,10 +110,13 @@ pub async fn carry_out(
             ordinal,
             uid,
             node,
-            is_ready,
+            asks_budget,
+            is_healthy,
         } => {
-            let budget = is_ready.then_some(served);
-            hands.restart_pod(*ordinal, uid, *node, budget).await
+            let budget = asks_budget.then_some(served);
+            hands
+                .restart_pod(*ordinal, uid, *node, budget, *is_healthy)
+                .await
         }
         Action::GrowVolumes { ordinals, bytes } => {
             let mut grown = Ok(());
@@ -243,6 +246,7 @@ impl Hands<'_> {
         uid: &str,
         node: u64,
         budget: Option<Served>,
+        is_healthy: bool,
     ) -> Result<(), ActionError> {
         if let Some(served) = budget {
             // Leads that were handed over for nothing would be handed over every few seconds.
@@ -250,7 +254,13 @@ impl Hands<'_> {
         }
         // Nobody can take over from a shard's only replica.
         if self.valid.desired.replication_factor > 1 {
-            members::transfer_leaders(self.members("hand leads over")?, node).await?;
+            match members::transfer_leaders(self.members("hand leads over")?, node).await {
+                Ok(()) => {}
+                Err(error) if is_healthy => return Err(error.into()),
+                Err(error) => {
+                    tracing::warn!(%error, node, "an unhealthy node restarts without a handover")
+                }
+            }
         }
         match budget {
             Some(served) => self.evict(ordinal, uid, served, false).await,

@@ -123,9 +123,11 @@ pub enum Action {
         uid: String,
         /// Which member it is.
         node: u64,
-        /// All of the pod is ready: then the budget is asked whether it may go. One that is not is no
-        /// loss to the budget, which would keep it for ever.
-        is_ready: bool,
+        /// The budget is asked whether it may go. It would keep for ever a pod that is not all ready, and one whose
+        /// unhealthy node is the reason why nobody may be evicted.
+        asks_budget: bool,
+        /// Its node reports no problem. An unhealthy one goes even if it cannot hand its leadership over.
+        is_healthy: bool,
     },
     /// Ask for larger volumes.
     GrowVolumes {
@@ -191,6 +193,8 @@ pub enum Waiting {
         /// The one that is not reached.
         to: String,
     },
+    /// This member has a damaged replica.
+    Repairing(String),
     /// The set's controller has not seen the latest template.
     TemplateUnseen,
     /// A restarted pod has not served for long enough.
@@ -272,6 +276,15 @@ pub enum Refusal {
         /// What Kubernetes says.
         why: String,
     },
+    /// A shard would be left with unhealthy nodes alone while this healthy one restarts.
+    LastHealthyNode {
+        /// The healthy member.
+        name: String,
+        /// The first such shard.
+        shard: u32,
+        /// Its other voters.
+        unhealthy: Vec<String>,
+    },
     /// A shard would have no majority without this member.
     WouldLoseMajority {
         /// The member.
@@ -311,6 +324,7 @@ impl Waiting {
             Self::CatchingUp(_) => "CatchingUp",
             Self::Balancing(_) => "Balancing",
             Self::Unheard { .. } => "NodesConnecting",
+            Self::Repairing(_) => "Repairing",
             Self::TemplateUnseen => "TemplateUnseen",
             Self::RolloutDelay => "RolloutDelay",
             Self::Restoring => "Restoring",
@@ -344,6 +358,7 @@ impl Refusal {
             Self::ForeignVolume { .. } | Self::VolumeLeftOut { .. } => "ForeignVolume",
             Self::VolumeTerminating { .. } => "VolumeTerminating",
             Self::GrowthRefused { .. } => "GrowthRefused",
+            Self::LastHealthyNode { .. } => "LastHealthyNode",
             Self::WouldLoseMajority { .. } => "WouldLoseMajority",
         }
     }

@@ -2,6 +2,7 @@
 
 mod scenarios;
 mod stuck;
+mod unhealthy;
 mod upgrades;
 mod volumes;
 mod world;
@@ -27,6 +28,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => Just(Event::CutKubelets),
         1 => (0_usize..8).prop_map(Event::Drain),
         1 => (0_u32..7).prop_map(Event::FillDisk),
+        1 => (0_u32..7).prop_map(Event::SlowDisk),
         1 => (0_u32..=7).prop_map(Event::ScaleByHand),
         1 => Just(Event::RestartOperator),
         1 => Just(Event::DieDiscarding),

@@ -17,7 +17,9 @@ pub use obstacle::Obstacle;
 use verdict::{Verdict, verdict};
 
 use super::{Action, Desired, Plan, Refusal, RunState, Situation, Step, Waiting};
-use crate::controllers::cluster::observed::{ClusterVersion, Observed, Ordinal, Pod, Record};
+use crate::controllers::cluster::observed::{
+    ClusterVersion, Observed, Ordinal, Pod, ProblemKind, Record,
+};
 
 /// What the plan says about images and versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -242,6 +244,11 @@ impl Situation<'_> {
         let to = self.members.available_version.filter(|to| *to > from)?;
         if self.desired.holds_version {
             return None;
+        }
+        // The new release may have caused the damage, so the way back stays open.
+        let mut nodes = self.members.nodes.values();
+        if let Some(damaged) = nodes.find(|member| member.has(ProblemKind::Damage)) {
+            return Some(Step::Wait(Waiting::Repairing(damaged.name.clone())));
         }
         // The last pod of a roll gets as much time to show a fault as the others.
         Some(if self.observed.steady < self.desired.roll_delay {

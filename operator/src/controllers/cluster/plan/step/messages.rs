@@ -56,6 +56,10 @@ impl fmt::Display for Waiting {
                 out,
                 "{from} does not reach {to} yet, although others do: no pod is taken away until it does"
             ),
+            Self::Repairing(name) => write!(
+                out,
+                "the cluster version is raised once {name} has repaired its damage"
+            ),
             Self::RolloutDelay => write!(
                 out,
                 "the next step of the roll waits for spec.rollout.delay"
@@ -138,6 +142,15 @@ impl fmt::Display for Refusal {
             Self::GrowthRefused { why } => write!(
                 out,
                 "the volumes do not grow: {why}. Everything else continues; undo the change of spec.storage.size, or let the storage class allow it (allowVolumeExpansion)"
+            ),
+            Self::LastHealthyNode {
+                name,
+                shard,
+                unhealthy,
+            } => write!(
+                out,
+                "{name} is not restarted, because shard {shard} would be left with unhealthy nodes ({}): cure one of them (status.nodes has causes and remedies), or set spec.rollout.skipChecks",
+                unhealthy.join(", ")
             ),
             Self::WouldLoseMajority { name, shard } => write!(
                 out,

@@ -130,7 +130,9 @@ fn a_roll_waits_for_leads_that_are_spread_and_for_nodes_that_reach_each_other() 
         members.is_settled = false;
         members.obstacles = vec!["too few nodes".to_owned()];
     })));
-    let deaf = step(&|members| members.unheard = Some(("demo-0".to_owned(), "demo-1".to_owned())));
+    let deaf = step(&|members| {
+        members.unheard = vec![(members.of(1).unwrap().0, members.of(2).unwrap().0)];
+    });
     assert!(matches!(deaf, Step::Wait(Waiting::Unheard { .. })));
 }
 

@@ -187,10 +187,10 @@ fn sidecars_that_crash_take_no_majority_with_them() {
     world.happen(Event::NewTemplate(Template::Good));
     world.happen(Event::Ticks(2));
     let step = &world.last.as_ref().unwrap().step;
-    let Step::Act(Action::RestartPod { is_ready, .. }) = step else {
+    let Step::Act(Action::RestartPod { asks_budget, .. }) = step else {
         panic!("{step:?}");
     };
-    assert!(!is_ready);
+    assert!(!asks_budget);
     assert_eq!(world.reasons(20), ["PodRestarted"; 2]);
     world.assert_as_wanted();
 }

@@ -18,8 +18,8 @@ pub(super) use releases::{ABSENT, CURRENT, FIRST, SECOND};
 use crate::controllers::cluster::{
     identity::{ClusterId, Identity, Stranger},
     observed::{
-        Claim, ClusterVersion, Lifecycle, Member, Members, Observed, Pod, PodPhase, Record,
-        RefusedGrowth, Replica, Set, Shard, Uncreated,
+        Claim, ClusterVersion, Lifecycle, Member, Members, Observed, Pod, PodPhase, Problem,
+        ProblemKind, Record, RefusedGrowth, Replica, Set, Shard, Uncreated,
     },
     plan::{Action, Desired, Plan, RunState, Step, plan},
 };
@@ -51,6 +51,8 @@ pub(super) enum Event {
     CutKubelets,
     Drain(usize),
     FillDisk(u32),
+    /// This pod's disk is slow from now on, and no other.
+    SlowDisk(u32),
     ScaleByHand(u32),
     RestartOperator,
     /// The operator dies when it next discards a volume: the claim is deleted by then, and its pod is not.
@@ -150,6 +152,8 @@ pub(super) struct World {
     can_grow: bool,
     refused_growth: Option<RefusedGrowth>,
     dies_discarding: bool,
+    /// The pod whose disk is slow. Nothing cures it.
+    slow: Option<u32>,
     /// Of the data; none before the first pod.
     pub(super) version: Option<ClusterVersion>,
     /// What is noted on the set, and on the claims.
@@ -194,6 +198,7 @@ impl World {
             can_grow: true,
             refused_growth: None,
             dies_discarding: false,
+            slow: None,
             version: None,
             record: None,
             claims_record: None,
@@ -284,6 +289,7 @@ impl World {
                 self.absences.clear();
                 self.refused_growth = None;
             }
+            Event::SlowDisk(ordinal) => self.slow = Some(ordinal),
             Event::DieDiscarding => self.dies_discarding = true,
             Event::DenyPods(is_denied) => self.denied = is_denied.then_some(Duration::ZERO),
             Event::AllowGrowth(can_grow) => self.can_grow = can_grow,

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::{
     Claim, ClusterId, EVICTED_AFTER, Identity, Lifecycle, Member, Members, Observed, Pod, PodPhase,
-    Replica, Set, Shard, Stranger, Template, Uncreated, World, WorldClaim, WorldPod,
+    Problem, ProblemKind, Replica, Set, Shard, Stranger, Template, Uncreated, World, WorldClaim,
+    WorldPod,
 };
 
 fn id(digit: char) -> ClusterId {
@@ -148,6 +149,15 @@ impl World {
         }
     }
 
+    fn problems(&self, ordinal: u32) -> impl Iterator<Item = Problem> {
+        let is_slow = self.slow == Some(ordinal);
+        let problem = is_slow.then(|| Problem {
+            kind: ProblemKind::DiskSlow,
+            message: "its syncs take 1 s".to_owned(),
+        });
+        problem.into_iter()
+    }
+
     fn members(&self) -> Members {
         let nodes = self.members.iter().map(|(id, member)| {
             let serves = self.serves(*id);
@@ -160,6 +170,7 @@ impl World {
                 *id,
                 Member {
                     is_disk_low: false,
+                    problems: self.problems(member.ordinal).filter(|_| serves).collect(),
                     name: format!("demo-{}", member.ordinal),
                     ordinal: Some(member.ordinal),
                     lifecycle: member.lifecycle,
@@ -198,7 +209,7 @@ impl World {
             shards: shards.collect(),
             is_settled,
             obstacles: Vec::new(),
-            unheard: None,
+            unheard: Vec::new(),
         }
     }
 }
