@@ -59,6 +59,13 @@ unhealthy() {
     done
 }
 
+# Waits until every node is healthy. Shows the status even if some are not, because it says why.
+await_nodes() {
+    local code=0
+    await 120 'every node is healthy' unhealthy || code=$?
+    cli status && return "$code"
+}
+
 # await SECONDS WHAT COMMAND...: until the command succeeds and prints nothing; at last fails, with what it
 # printed.
 await() {
