@@ -278,7 +278,7 @@ scenario_full_disk() {
     k delete synccluster full --timeout 60s >/dev/null
     await 60 'its pods are gone' pods_of full
 }
-# own_file_system CLUSTER [SIZE]: moves its only volume to one of 512 MiB, or SIZE; sets `machine` and `volume`.
+# own_file_system CLUSTER [SIZE [NODES]]: moves its first volume to one of 512 MiB, or SIZE; sets `machine` and `volume`.
 own_file_system() {
     machine=$(machine_of "$1-0") volume=$(k get pvc "data-$1-0" --output 'jsonpath={.spec.volumeName}')
     volume=$(kubectl get pv "$volume" --output 'jsonpath={.spec.local.path}')
@@ -287,7 +287,7 @@ own_file_system() {
     on_machine "$machine" "cp -a '$volume' '$volume.was' && mount -t tmpfs -o size=${2:-512m},mode=0777 e2e '$volume' &&
         cp -a '$volume.was/.' '$volume' && rm -r '$volume.was'"
     patch_cluster "$1" '{"state":"Running"}'
-    await "$change_limit" 'it is as wanted on its own file system' unsettled "$1" 1
+    await "$change_limit" 'it is as wanted on its own file system' unsettled "$1" "${3:-1}"
 }
 # on_machine MACHINE COMMAND: in a shell that sees the machine's file systems.
 on_machine() { nsenter --target "$(<"$(dirname "$KUBECONFIG")/run/$1.pid")" --mount sh -c "$2"; }
