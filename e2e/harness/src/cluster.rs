@@ -5,6 +5,7 @@
 //! whatever uses the cluster, however that ends.
 
 mod binary;
+mod bit_rot;
 mod clock;
 mod http;
 mod image;
@@ -38,6 +39,7 @@ use tokio::{
 
 pub use self::{
     http::{HttpAnswer, get, get_within},
+    bit_rot::FlippedBit,
     members::SETTLE_LIMIT,
     metrics::Samples,
     options::{ClusterOptions, Ports, Protection},
