@@ -8,6 +8,8 @@
 //! used twice, even by a machine that was cloned, and GCM's bounds on a key (NIST SP 800-38D) are never reached. A value
 //! opens only in the context that it was sealed in.
 
+mod pages;
+
 use std::{
     fmt, fs, io, iter,
     path::{Path, PathBuf},
@@ -21,6 +23,8 @@ use ring::{
     hkdf::{HKDF_SHA256, Prk},
     rand::{SystemRandom, generate},
 };
+
+pub use self::pages::{PAGES_HEAD_BYTES, Pages};
 
 const ID_BYTES: usize = 8;
 const SALT_BYTES: usize = 24;
@@ -101,12 +105,14 @@ impl Key {
 
     /// The key and nonce of one value.
     fn derive(&self, salt: &[u8; SALT_BYTES]) -> Option<(LessSafeKey, Nonce)> {
-        let info = [b"lockstep envelope 1".as_slice(), salt];
+        let key = self.expand(b"lockstep envelope 1", salt)?;
+        Some((key, Nonce::assume_unique_for_key([0; 12])))
+    }
+
+    fn expand(&self, purpose: &[u8], salt: &[u8; SALT_BYTES]) -> Option<LessSafeKey> {
+        let info = [purpose, salt];
         let key = self.source.expand(&info, &AES_256_GCM).ok()?;
-        Some((
-            LessSafeKey::new(key.into()),
-            Nonce::assume_unique_for_key([0; 12]),
-        ))
+        Some(LessSafeKey::new(key.into()))
     }
 }
 
@@ -186,16 +192,17 @@ impl Keyring {
         let (id, rest) = sealed.split_first_chunk().ok_or(OpenError::Forged)?;
         let (salt, rest) = rest.split_first_chunk().ok_or(OpenError::Forged)?;
         let id = KeyId(*id);
-        let key = self
-            .keys()
-            .find(|key| key.id == id)
-            .ok_or(OpenError::UnknownKey(id))?;
-        let (key, nonce) = key.derive(salt).ok_or(OpenError::Forged)?;
+        let (key, nonce) = self.key(id)?.derive(salt).ok_or(OpenError::Forged)?;
         let mut value = rest.to_vec();
         let opened = key.open_in_place(nonce, Aad::from(context), &mut value);
         let length = opened.map_err(|_| OpenError::Forged)?.len();
         value.truncate(length);
         Ok((value, id))
+    }
+
+    fn key(&self, id: KeyId) -> Result<&Key, OpenError> {
+        let key = self.keys().find(|key| key.id == id);
+        key.ok_or(OpenError::UnknownKey(id))
     }
 
     fn keys(&self) -> impl Iterator<Item = &Key> {
