@@ -11,6 +11,7 @@ pub mod leadership;
 pub mod neighbours;
 pub mod placement;
 pub mod placement_progress;
+pub mod repair;
 pub mod replication;
 #[expect(
     clippy::wildcard_enum_match_arm,

@@ -327,16 +327,10 @@ impl Replica {
         Ok(answer)
     }
 
+    /// If the body is damaged the caller tries again: by then it is repaired, or another replica leads.
     async fn body(&self, body: &BodyRef) -> Result<Option<Bytes>, RequestError> {
-        let malformed = |what: String| RequestError::Malformed { what };
-        let content = self.bodies.content(body).await;
-        let content = content.map_err(|error| malformed(error.to_string()))?;
-        let bytes = content
-            .map(|content| content.body(body.ordinal))
-            .transpose();
-        let bytes = bytes.map_err(|bad| malformed(bad.to_string()))?;
-        // A slice would keep its whole entry in memory, and a page of a backup has a thousand bodies.
-        Ok(bytes.map(|bytes| Bytes::copy_from_slice(&bytes)))
+        let read = self.bodies.body(body).await;
+        read.map_err(|_| RequestError::NotLeader { leader: None })
     }
 
     /// Returns once a quorum has confirmed, after this call began, that this replica leads, and it

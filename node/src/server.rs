@@ -17,7 +17,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cluster::{follow, formation::Lobby, health_monitor, leadership, placement, router::Router},
+    cluster::{follow, formation::Lobby, health_monitor, leadership, placement, repair, router::Router},
     frontend::{
         grpc, http,
         peer::{MembersOnly, PeerServer, disconnect_removed},
@@ -344,6 +344,10 @@ async fn start(
     components.spawn(component("the replica host", host.run()));
     let lasting = outlast(Arc::clone(storage), stop.clone());
     components.spawn(component("the storage", lasting));
+    let repairing = repair::run(Arc::clone(&router), Arc::clone(storage), stop.clone());
+    components.spawn(component("the repair of damage", repairing));
+    let scrubbing = Arc::clone(storage).scrub(config.scrub_bytes_per_second, stop.clone());
+    components.spawn(component("the scrub", scrubbing));
     let watching = watch_space(storage.space(), stop.clone());
     components.spawn(component("the watch over disk space", watching));
     let watching = share_memory(Arc::clone(&node), stop.clone());

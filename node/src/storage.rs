@@ -15,7 +15,7 @@
 //! Only the chunks of snapshots come another way (`snapshot_store`).
 //!
 //! Invariants: what was acknowledged is there after any crash, or an error says what is missing;
-//! a damaged record stops the replica that it belongs to, and no other; nothing is cut off or
+//! a damaged record is never served, and is replaced only by a good copy (`repair`); nothing is cut off or
 //! skipped to make a start possible; one process uses a directory at a time.
 
 mod bodies;
@@ -30,6 +30,8 @@ mod machine;
 pub mod migration;
 mod open;
 pub mod recover;
+mod repair;
+mod scrub;
 mod snapshots;
 mod succession;
 mod verify;
@@ -48,7 +50,7 @@ use lockstep_envelope::{KeyId, Keyring};
 use lockstep_model::ShardId;
 
 pub use self::{
-    bodies::body_store::BodyStore,
+    bodies::body_store::{BodyStore, LastEntry},
     claim::AlreadyOpen,
     commit::{
         beat::Beat,
@@ -64,7 +66,7 @@ pub use self::{
         records::ReadError,
     },
     directory::version_file::VersionFileError,
-    drop_shard::DropShardError,
+    drop_shard::{DropShardError, HeldClosed},
     log::{
         ends::Ends,
         log_reader::{LogReader, LogUse, MAX_READ_BYTES, NotInLog},
@@ -76,6 +78,7 @@ pub use self::{
         UnreadableSnapshot,
     },
     open::OpenError,
+    repair::{LocalReplicas, MissingEntry, TableError},
     snapshots::{snapshot_store::SnapshotUse, stored_snapshot::StoredSnapshot},
     succession::{Replayed, StageError, Staged, Survey, SurveyError},
     verify::{Verified, VerifyError},
@@ -169,6 +172,7 @@ impl Storage {
             .await
             .map_err(io::Error::other)?;
         let (log, committed) = recovered?;
+        self.shared.shards.emptied.lock().remove(&shard);
         let purged = log.tail.lock().state().last_purged_log_id;
         let kept = self.shared.kept(shard);
         kept.opened(purged.map(|purged| purged.index));
@@ -181,14 +185,13 @@ impl Storage {
         ))
     }
 
-    /// The first damaged record that was found in a shard. Raft's own error, after which its group
-    /// has stopped, carries only the words.
+    /// The oldest damage in a shard that is not repaired yet.
     #[must_use]
     pub fn corruption_of(&self, shard: ShardId) -> Option<CorruptRecord> {
         self.shared.records.damage.of(shard)
     }
 
-    /// The first damaged record of each shard that has one.
+    /// All damage that is not repaired yet.
     #[must_use]
     pub fn corruptions(&self) -> Vec<CorruptRecord> {
         self.shared.records.damage.all()
@@ -212,6 +215,13 @@ impl Storage {
     /// version 3 or later.
     pub fn allow_trimming(&self) {
         self.shared.shards.may_trim.store(true, Ordering::Relaxed);
+    }
+
+    /// Lets the storage keep all large log entries so that one body can be read alone: in the journal, and sealed in
+    /// pages. Release 0.2.0 cannot follow that, so call this only at cluster version 4 or later.
+    pub fn allow_paging(&self) {
+        self.shared.shards.may_move.store(true, Ordering::Relaxed);
+        self.shared.records.cipher.allow_pages();
     }
 
     /// The writer's counters.

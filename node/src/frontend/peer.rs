@@ -25,6 +25,7 @@ use crate::{
     cluster::{
         clock_sync, follow,
         formation::{Lobby, joining},
+        repair,
         replication::kept_entries,
         router::Router,
         shard_state, status,
@@ -285,6 +286,24 @@ impl PeerService for PeerServer {
         let storage = Arc::clone(&self.context()?.storage);
         kept_entries::receive(&storage, replica.shard, first, messages).await?;
         Ok(Response::new(pb::KeepEntriesResponse {}))
+    }
+
+    async fn read_entry(
+        &self,
+        request: Request<pb::ReadEntryRequest>,
+    ) -> Result<Response<pb::ReadEntryResponse>, Status> {
+        let pb::ReadEntryRequest { to, index } = request.into_inner();
+        repair::serve_entry(self.replica(to)?, index).await
+    }
+
+    async fn prepare_rebuild(
+        &self,
+        request: Request<pb::PrepareRebuildRequest>,
+    ) -> Result<Response<pb::PrepareRebuildResponse>, Status> {
+        let sender = Sender::of(&request);
+        let pb::PrepareRebuildRequest { to, node_id } = request.into_inner();
+        sender.is(node_id, self.router()?.directory())?;
+        repair::serve_rebuild(self.replica(to)?, node_id).await
     }
 
     async fn consume_partition(

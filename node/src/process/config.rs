@@ -37,6 +37,8 @@ const MIN_REPLACE_LOST_AFTER_SECONDS: u64 = 10;
 const MAX_REPLACE_LOST_AFTER_SECONDS: u64 = 604_800;
 /// Fastest that snapshots may be sent: as good as without a limit.
 const MAX_SNAPSHOT_MIB_PER_SECOND: u64 = 65_536;
+/// More than the one thread of the scrub can read.
+const MAX_SCRUB_MIB_PER_SECOND: u64 = 1_024;
 /// Least room for logs: a few of the largest batches for each of some shards.
 const MIN_LOG_BUDGET_MIB: u64 = 16;
 /// Most room for logs: a tebibyte, which takes hours to apply again.
@@ -99,6 +101,8 @@ pub struct Config {
     pub queue_defaults: QueueDefaults,
     /// Most bytes of snapshots that this node sends in a second, to all peers together.
     pub snapshot_bytes_per_second: u64,
+    /// Bytes that the scrub reads in a second, unless there is too much data for that.
+    pub scrub_bytes_per_second: u64,
     /// A node that has not answered for so long is declared lost; none: only an operator does that.
     pub replace_lost_after: Option<Duration>,
     /// The certificates; none: plain text on every port.
@@ -291,6 +295,7 @@ impl Checker {
             cache_write_policy,
             queue_defaults,
             snapshot_bytes_per_second: raw.snapshot_mib_per_second << 20,
+            scrub_bytes_per_second: raw.scrub_mib_per_second << 20,
             replace_lost_after: Some(raw.replace_lost_after_seconds)
                 .filter(|seconds| *seconds != 0)
                 .map(Duration::from_secs),
@@ -347,6 +352,8 @@ impl Checker {
             1,
             MAX_SNAPSHOT_MIB_PER_SECOND,
         );
+        let scrub = raw.scrub_mib_per_second;
+        self.bound("scrub_mib_per_second", scrub, 1, MAX_SCRUB_MIB_PER_SECOND);
         if raw.replace_lost_after_seconds != 0 {
             self.bound(
                 "replace_lost_after_seconds",

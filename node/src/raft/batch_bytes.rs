@@ -14,10 +14,13 @@
 //! Invariants: whoever applies the batch looks at no body, and whoever reads a body decodes no batch; a body
 //! is given out only if its checksum is right.
 
-use std::{collections::BTreeMap, fmt, ops::Range};
+use std::{cmp::Ordering, collections::BTreeMap, fmt, ops::Range};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use lockstep_model::{Batch, body::Body};
+use lockstep_model::{
+    Batch,
+    body::{Body, BodyRef},
+};
 
 /// Bytes of the count, and of each body's place.
 const COUNT: usize = 4;
@@ -111,6 +114,36 @@ impl BatchBytes {
         }
     }
 
+    /// How many bodies a content has that begins with these bytes.
+    #[must_use]
+    pub fn body_count(begin: &[u8]) -> Option<usize> {
+        Some((u32::from_le_bytes(*begin.first_chunk()?) & !TRIMMED) as usize)
+    }
+
+    /// One body of a content on disk, of which `read` gives any range. None if it is not there, or anything about it
+    /// is wrong: the entry's own checksum then has to tell why.
+    pub fn read_body(
+        mut read: impl FnMut(Range<usize>) -> Option<Vec<u8>>,
+        body: &BodyRef,
+    ) -> Option<Vec<u8>> {
+        let mut number = |at: usize| Some(u32::from_le_bytes(*read(at..at + 4)?.first_chunk()?));
+        let word = number(0)?;
+        let count = (word & !TRIMMED) as usize;
+        let (nth, bodies) = if word & TRIMMED == 0 {
+            (body.ordinal as usize, head(count))
+        } else {
+            let ordinal = |nth: usize| number(head(count) + nth * size_of::<Ordinal>());
+            let nth = find_ordinal(ordinal, count, body.ordinal)?;
+            (nth, head(count) + count * size_of::<Ordinal>())
+        };
+        let place = read(head(nth)..head(nth + 1)).filter(|_| nth < count)?;
+        let (end, checksum) = place.split_first_chunk()?;
+        let end = u32::from_le_bytes(*end) as usize;
+        let begin = end.checked_sub(body.length as usize)?;
+        let bytes = read(bodies + begin..bodies + end)?;
+        (crc32fast::hash(&bytes).to_le_bytes() == checksum).then_some(bytes)
+    }
+
     /// True if it was trimmed without this body.
     #[must_use]
     pub fn has_dropped(&self, ordinal: u32) -> bool {
@@ -190,6 +223,29 @@ impl BatchBytes {
         let end = u32::from_le_bytes([a, b, c, d]) as usize;
         Ok((end, u32::from_le_bytes(rest)))
     }
+}
+
+/// The position of an ordinal among `count` ascending ones. The ordinals have no checksum of their own, so one that is
+/// not between its neighbours is not trusted: damage may have made it equal to another.
+fn find_ordinal(
+    mut ordinal: impl FnMut(usize) -> Option<u32>,
+    count: usize,
+    wanted: u32,
+) -> Option<usize> {
+    let (mut low, mut high) = (0, count);
+    while low < high {
+        let middle = low.midpoint(high);
+        match ordinal(middle)?.cmp(&wanted) {
+            Ordering::Less => low = middle + 1,
+            Ordering::Greater => high = middle,
+            Ordering::Equal => {
+                let follows = middle == 0 || ordinal(middle - 1)? < wanted;
+                let precedes = middle + 1 == count || ordinal(middle + 1)? > wanted;
+                return (follows && precedes).then_some(middle);
+            }
+        }
+    }
+    None
 }
 
 /// Where bodies begin if there are so many.
@@ -275,6 +331,35 @@ mod tests {
         }
         let never = whole.trimmed([4].into_iter());
         assert_eq!(never, Err(BadContent::NoBody { ordinal: 4 }));
+    }
+
+    #[test]
+    fn a_body_that_is_read_alone_is_the_right_one_or_none_whichever_bit_flips() {
+        let bodies = [b"aaaa", b"bbbb", b"cccc", b"dddd", b"eeee"].map(|bytes| body(bytes));
+        let whole = BatchBytes::new(&batch(), &bodies);
+        let trimmed = whole.trimmed([0, 1, 3, 4].into_iter()).unwrap();
+        let read = |content: &[u8], ordinal| {
+            let body = BodyRef {
+                ordinal,
+                length: 4,
+                ..BodyRef::default()
+            };
+            BatchBytes::read_body(|range| content.get(range).map(<[u8]>::to_vec), &body)
+        };
+        assert_eq!((read(&trimmed.0, 2), read(&whole.0, 5)), (None, None));
+        for (content, ordinal) in [&whole, &trimmed]
+            .into_iter()
+            .flat_map(|content| [0, 1, 3, 4].map(|ordinal| (content, ordinal)))
+        {
+            let right = bodies[ordinal as usize].1.to_vec();
+            assert_eq!(read(&content.0, ordinal).as_ref(), Some(&right));
+            for bit in 0..content.0.len() * 8 {
+                let mut damaged = content.0.to_vec();
+                damaged[bit / 8] ^= 1 << (bit % 8);
+                let found = read(&damaged, ordinal);
+                assert!(found.is_none_or(|found| found == right), "bit {bit}");
+            }
+        }
     }
 
     #[test]

@@ -197,6 +197,24 @@ impl LogKeeper {
         self.ask(raft, steps, leads);
     }
 
+    /// Asks for a new snapshot at once, and for the log to be purged up to an index as far as a snapshot covers it: then
+    /// a damaged snapshot or entry is no longer needed.
+    pub fn renew(&self, raft: &Group, purge: Option<u64>) {
+        let (present, leads) = {
+            let metrics = raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let present = metrics.snapshot.as_ref().map(|id| id.index);
+            (present, metrics.state == ServerState::Leader)
+        };
+        self.snapshots.overrule();
+        let steps = Steps {
+            overrule: true,
+            snapshot: true,
+            purge: purge.min(present),
+        };
+        self.ask(raft, steps, leads);
+    }
+
     /// What is beyond the slack; none between turns.
     fn excess(&self, raft: &Group, machine: &RwLock<Machine>, seen: &Seen) -> Option<Excess> {
         let old = {

@@ -6,4 +6,6 @@ pub(super) mod entry_ranges;
 pub(super) mod garbage;
 pub(super) mod kept_entries;
 pub(super) mod recent_entries;
+pub(super) mod rewrite;
+pub(super) mod single_body;
 pub(super) mod trim;

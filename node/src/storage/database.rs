@@ -2,6 +2,7 @@
 
 pub(super) mod cipher;
 pub(super) mod corrupt;
+pub(super) mod damage;
 pub(super) mod engine;
 pub(super) mod family;
 pub(super) mod membership;

@@ -10,7 +10,7 @@ use lockstep_model::ShardId;
 
 use super::{
     Storage,
-    claim::{AlreadyOpen, Part},
+    claim::{AlreadyOpen, Claim, Part},
     commit::writer::{Durability, WriteFailed},
     database::{
         corrupt::RecordId,
@@ -19,9 +19,10 @@ use super::{
         op::Op,
         records::{ReadError, Records, shard_range},
     },
-    log::{log_mark::LogMark, log_reader::ShardLog, reach_record},
+    log::{log_mark::LogMark, log_reader::ShardLog, reach_record, vote_record},
     snapshots::snapshot_store,
 };
+use crate::raft::types::LogId;
 
 /// A shard's records could not be dropped.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +44,42 @@ pub enum DropShardError {
     Io(#[from] io::Error),
 }
 
+/// Keeps a shard's replica from being opened, so that it acknowledges nothing meanwhile.
+#[derive(Debug)]
+pub struct HeldClosed {
+    shard: ShardId,
+    _log: Claim,
+}
+
 impl Storage {
+    /// Keeps a replica closed until the result is dropped.
+    ///
+    /// # Errors
+    /// If it is open.
+    pub fn hold_closed(&self, shard: ShardId) -> Result<HeldClosed, AlreadyOpen> {
+        let _log = self.shared.claims.take(shard, Part::Log)?;
+        Ok(HeldClosed { shard, _log })
+    }
+
+    /// Deletes a damaged replica's log and snapshot, durably, without reading them. Its vote stays. `reach` stands for
+    /// the end of its log: it must be committed, and not before any entry that the replica has helped to commit.
+    ///
+    /// # Errors
+    /// If its vote cannot be read, or writing fails.
+    pub async fn discard(&self, held: HeldClosed, reach: LogId) -> Result<(), DropShardError> {
+        self.shared.writer.barrier().await?;
+        let (records, shard) = (self.shared.records.clone(), held.shard);
+        let vote = tokio::task::spawn_blocking(move || {
+            let (key, record) = (vote_record::key(shard), RecordId::Vote { shard });
+            records.get(Family::Vote, &key, record, vote_record::decode)
+        });
+        vote.await.map_err(io::Error::other)??;
+        self.delete(shard, marks_of_gone(shard, Some(reach)))
+            .await?;
+        self.shared.shards.emptied.lock().insert(shard);
+        Ok(())
+    }
+
     /// Deletes a shard's log and snapshot, durably. To be done only when its replica is no member of its
     /// group any more. Its vote stays, and how far its log reached.
     ///
@@ -92,7 +128,8 @@ impl Storage {
             (Family::Snapshot, RecordId::SnapshotHead { shard }),
         ];
         for (family, record) in parts {
-            let mut found = records.engine.iterate(family, from.clone(), to.clone())?;
+            let db = records.engine.read()?;
+            let mut found = db.iterate(family, from.clone(), to.clone())?;
             found.seek_to_first();
             if found.valid() {
                 return Ok(true);
@@ -127,17 +164,21 @@ fn kept(records: Records, shard: ShardId) -> Result<Vec<Op>, ReadError> {
     let covered = snapshot.and_then(|head| head.meta.last_log_id);
     let (log, _) = ShardLog::recover(records, shard)?;
     let end = log.tail.lock().state().last_log_id;
+    Ok(marks_of_gone(shard, end.max(covered).max(log.reach)))
+}
+
+fn marks_of_gone(shard: ShardId, reach: Option<LogId>) -> Vec<Op> {
     let delete = |key: [u8; 5]| Op::DeleteRange(Family::Vote, key.to_vec(), after(&key));
     let mut ops = vec![
         delete(LogMark::Purged.key(shard)),
         delete(LogMark::Committed.key(shard)),
     ];
-    if let Some(reach) = end.max(covered).max(log.reach) {
+    if let Some(reach) = reach {
         let key = reach_record::key(shard);
         let value = reach_record::encode(&key, &reach);
         ops.push(Op::Put(Family::Vote, key.to_vec(), value));
     }
-    Ok(ops)
+    ops
 }
 
 /// The first key after this one.

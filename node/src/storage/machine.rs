@@ -36,6 +36,7 @@ use super::{
     OpenShardError, Storage,
     bodies::{body_store::has_received_entries, kept_entries::KeptEntries},
     claim::Part,
+    database::damage::Damage,
     snapshots::snapshot_store::{Kept, Origin, SnapshotStore, SnapshotUse},
 };
 use crate::{
@@ -153,6 +154,7 @@ struct Core {
     /// The last checkpoint, if the next may continue it.
     written: Mutex<Option<Written>>,
     kept: Arc<KeptEntries>,
+    damage: Damage,
 }
 
 impl Core {
@@ -298,6 +300,7 @@ impl MachineStore {
             written: Mutex::default(),
             snapshots,
             kept,
+            damage: storage.shared.records.damage.clone(),
         };
         Ok(Self {
             core: Arc::new(core),

@@ -18,13 +18,13 @@ use super::{
     claim::Claims,
     commit::{
         high_water::{self, Group, HighWater},
-        journal::{Database, Journal, JournalError, Segments},
+        journal::{Database, Journal, JournalError, Place, Segments},
         stats::StorageStats,
         writer::Writer,
     },
     database::{
         cipher::{Cipher, KeyMismatch},
-        corrupt::Damage,
+        damage::Damage,
         engine::{Engine, EngineError},
         meta_record,
         op::Op,
@@ -199,7 +199,19 @@ impl Storage {
             segments: Arc::new(Segments::new(layout.journal.clone())),
             damage: Damage::new(&path),
         };
-        let (mut journal, high_water) = replay(&records, dir, &layout.journal, &path)?;
+        let (mut journal, high_water) = match replay(&records, dir, &layout.journal, &path) {
+            // A compaction has met a damaged table, and RocksDB takes no more writes.
+            Err(OpenError::Engine { source, .. }) if source.damaged_table().is_some() => {
+                records.damage.report_table(&source);
+                let reopened = records.engine.reopen(|_, _| Ok(()));
+                reopened.map_err(|source| OpenError::of_engine(&path, source))?;
+                replay(&records, dir, &layout.journal, &path)?
+            }
+            replayed => replayed?,
+        };
+        if let Some(cause) = records.engine.unchecked() {
+            records.damage.report_table(&cause);
+        }
         let of_layout = version_of_layout(&records, &path)?.unwrap_or(ClusterVersion::V2);
         let marked = Marked::open(dir, in_file, of_layout).map_err(refused(dir))?;
         journal.set_segment_bytes(segment);
@@ -274,9 +286,8 @@ impl Replaying<'_> {
 impl Database for Replaying<'_> {
     type Error = OpenError;
 
-    fn apply(&mut self, group: Group, ops: &[Op]) -> Result<(), OpenError> {
-        // Without places: what is replayed may be in the page cache alone.
-        let applied = self.engine.apply(group, ops.iter(), &[]);
+    fn apply(&mut self, group: Group, ops: &[Op], places: &[Place]) -> Result<(), OpenError> {
+        let applied = self.engine.apply(group, ops.iter(), places);
         applied.map_err(|source| self.failed(source))
     }
 
@@ -311,7 +322,7 @@ fn replay(
         let group = noted
             .and_then(|group| journal.sync().map(|()| group))
             .map_err(refused(directory))?;
-        replaying.apply(group, &note)?;
+        replaying.apply(group, &note, &[])?;
         // A version that knows no journal is to find it too.
         replaying.flush()?;
     }

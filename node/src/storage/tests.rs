@@ -10,6 +10,7 @@ mod large_entries;
 mod log;
 mod machine;
 mod reopen;
+mod repair;
 mod snapshots;
 mod space;
 mod suite;
@@ -87,13 +88,8 @@ impl Storage {
         change: impl FnOnce(Option<Vec<u8>>) -> Option<Vec<u8>>,
     ) {
         let engine = &self.shared.records.engine;
-        let value = engine.get(family, key).unwrap().map(|value| value.to_vec());
-        let mut batch = rocksdb::WriteBatch::default();
-        match change(value) {
-            Some(value) => batch.put_cf(engine.handle(family).unwrap(), key, value),
-            None => batch.delete_cf(engine.handle(family).unwrap(), key),
-        }
-        engine.write(batch).unwrap();
+        let value = engine.get(family, key).unwrap();
+        engine.set(family, key, change(value)).unwrap();
     }
 
     /// Flips the bits of one byte of a value.

@@ -53,6 +53,7 @@ pub struct Shard {
 }
 
 mod connections;
+mod damage;
 mod queue_refusals;
 mod redis;
 mod snapshots;
@@ -80,6 +81,8 @@ pub struct Metrics {
     pub certificate_expiry: Gauge<u64, AtomicU64>,
     /// Of the listeners.
     pub connections: Connections,
+    /// Of the scrub and of repairs.
+    pub damage: damage::Damage,
     /// Of the Redis port.
     pub redis: redis::Redis,
     /// Made, sent and received.
@@ -153,6 +156,7 @@ impl Metrics {
         let snapshots = Snapshots::default();
         snapshots.register(&mut registry);
         Self {
+            damage: damage::Damage::registered(&mut registry),
             redis: redis::Redis::registered(&mut registry),
             sqs: Sqs::register(&mut registry, latency_histogram),
             registry,

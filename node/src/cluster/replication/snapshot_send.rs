@@ -27,7 +27,7 @@ use crate::{
         types::{Snapshot, TypeConfig, Vote},
         wire,
     },
-    storage::BodyStore,
+    storage::{BodyStore, CorruptRecord},
     telemetry::metrics,
 };
 
@@ -50,7 +50,11 @@ fn unreachable(words: impl ToString) -> Failed {
     StreamingError::Unreachable(Unreachable::new(&Failure(words.to_string())))
 }
 
+/// A storage error stops the replica. A damaged snapshot need not: a new one is being built, and Raft tries again.
 fn unreadable(error: io::Error) -> Failed {
+    if CorruptRecord::behind(&error).is_some() {
+        return unreachable(error);
+    }
     let source = TypeConfig::err_from_error(&error);
     StreamingError::StorageError(StorageError::read_snapshot(None, source))
 }

@@ -23,7 +23,7 @@ use prometheus_client::{
 use crate::{
     cluster::router::Router,
     service::context::NodeContext,
-    storage::{CorruptRecord, Storage},
+    storage::Storage,
     telemetry::metrics::{self, Shard, ShardGauge},
 };
 
@@ -117,13 +117,6 @@ impl Figures {
         if let Some(router) = router {
             self.shards.look_up(router);
             self.queues.look_up(router);
-        }
-        for shard in storage
-            .corruptions()
-            .iter()
-            .filter_map(CorruptRecord::shard)
-        {
-            metrics::get().replica_stopped(shard);
         }
         self.storage.look_up(storage);
         self.disk.look_up(router, storage);

@@ -115,6 +115,9 @@ keys! {
     // Half of what a network of 1 Gbit/s carries.
     /// Bandwidth for sending snapshots to all other nodes together [default: 64]
     snapshot_mib_per_second["MIB"]: u64 = 64;
+    /// How fast the scrub reads this node's data to find damage; faster if a pass would take more than 12 hours
+    /// [default: 2]
+    scrub_mib_per_second["MIB"]: u64 = 2;
     /// A node that has not answered for so long is declared lost and its replicas are replaced; 0: only
     /// on an operator's word [default: 0]
     replace_lost_after_seconds["SECONDS"]: u64 = 0;

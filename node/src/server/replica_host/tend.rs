@@ -106,6 +106,9 @@ fn keep_log(replica: &Replica, router: &Router, storage: &Storage) {
     if router.directory().version() >= ClusterVersion::V3 {
         storage.allow_trimming();
     }
+    if router.directory().version() >= ClusterVersion::V4 {
+        storage.allow_paging();
+    }
     let replicas = router.replicas().len();
     replica
         .keeper

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use lockstep_model::{
     Machine, QueueCommand, QueueRefusal, QueueReply, Refusal, Reply,
-    body::{Body, BodyRef},
+    body::Body,
     meta::QueueRecord,
     queue::{
         MoveOrder, Published,
@@ -25,6 +25,7 @@ use lockstep_model::{
 use super::{content, definitions};
 use crate::{
     cluster::router::Router, error::fault::Fault, replica::Replica, service::queues::propagate,
+    storage::LastEntry,
 };
 
 /// Messages that are looked at in one round. Those of queues that are not tried are only passed over.
@@ -278,7 +279,7 @@ async fn target(
     }
     orders.retain(|order| order.cause == MoveCause::Redrive);
     for order in orders.iter() {
-        let body = read(replica, &order.body).await.ok().flatten();
+        let body = replica.bodies.body(&order.body).await.ok().flatten();
         if let Some(name) = body.and_then(content::source) {
             return definitions::of_name(router, &name).await;
         }
@@ -317,17 +318,17 @@ async fn load(
         Machine::Meta(_) => MoveNumber(0),
     };
     let (mut messages, mut bodies, mut moves, mut size) = (Vec::new(), Vec::new(), Vec::new(), 0);
-    let mut is_short = false;
+    let (mut is_short, mut entry) = (false, LastEntry::default());
     for order in orders {
-        let body = match read(replica, &order.body).await {
+        let body = match replica.bodies.body_of_many(&order.body, &mut entry).await {
             Ok(Some(body)) => body,
             // It was confirmed meanwhile.
             Ok(None) => {
                 is_short = true;
                 continue;
             }
-            Err(what) => {
-                tracing::error!(partition = %source, sequence = %order.sequence, what, "a message stays where it is, because its body cannot be read");
+            Err(error) => {
+                tracing::error!(partition = %source, sequence = %order.sequence, %error, "a message stays where it is, because its body cannot be read");
                 is_short = true;
                 continue;
             }
@@ -360,14 +361,6 @@ async fn load(
         moves,
         is_short,
     }
-}
-
-/// The body of a message; none if it is gone, or in words why it is damaged.
-async fn read(replica: &Replica, place: &BodyRef) -> Result<Option<Bytes>, String> {
-    let content = replica.bodies.content(place).await;
-    let content = content.map_err(|error| error.to_string())?;
-    let body = content.map(|content| content.body(place.ordinal));
-    body.transpose().map_err(|bad| bad.to_string())
 }
 
 #[cfg(test)]

@@ -4,16 +4,15 @@
 //! sent what it has leased and not received, under the same numbers; the stream ends when the lead is lost, so that
 //! the consumer finds the next leader.
 
-use std::{collections::BTreeMap, pin::pin, sync::Arc};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use lockstep_model::{
     Answer, Machine, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply, Reply,
-    body::BodyRef,
     queue::{
         Delivery, Head, Origin,
-        command::{DeathReason, MoveCause, Received},
+        command::{DeathReason, MAX_VERDICTS, MoveCause, Received, Settlement, Verdict},
         id::{
             ConsumerEpoch, ConsumerId, DeliveryNumber, MessagePriority, PartitionId,
             PartitionNumber, QueueId,
@@ -23,21 +22,24 @@ use lockstep_model::{
 use lockstep_proto::raft::v1::{
     self as pb, consume_partition_request::Request, consume_partition_response::Response,
 };
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::sleep};
 use tonic::Status;
 
 use crate::{
     error::{fault::Fault, reason::Reason},
     net::request::RequestError,
-    raft::batch_bytes::BatchBytes,
     replica::{
         Replica,
         consumers::{ConsumerEvent, Registration},
     },
+    storage::LastEntry,
 };
 
 /// Bytes of bodies in one message, unless one alone is larger: small enough not to hold up others on the connection.
 const MESSAGE_BYTES: usize = 256 << 10;
+
+/// How long a consumer's stream pauses after messages were given back, so that it is not offered them in a loop.
+const GIVE_BACK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Where answers go.
 pub type Answers = mpsc::Sender<Result<pb::ConsumePartitionResponse, Status>>;
@@ -199,23 +201,33 @@ impl Session<'_> {
         }
     }
 
-    /// Sends messages with their bodies. One whose body cannot be had holds up no other: its lease runs out, and another
-    /// leader may have the body.
+    /// Sends messages with their bodies. One whose body cannot be had holds up no other: it is given back, and comes
+    /// again once it is repaired or another replica leads.
     async fn deliver(&self, epoch: ConsumerEpoch, all: Vec<Delivery>) -> Result<(), Status> {
-        let mut entry = None;
+        let (mut entry, mut unreadable) = (LastEntry::default(), Vec::new());
         let (mut ready, mut bytes, mut left_out) = (Vec::new(), 0, 0);
         for delivery in all {
-            let Some(body) = self.body(epoch, &delivery, &mut entry).await else {
+            let body = self
+                .replica
+                .bodies
+                .body_of_many(&delivery.body, &mut entry)
+                .await;
+            let Ok(Some(body)) = body else {
+                if self.is_to_be_given_back(epoch, &delivery) {
+                    unreadable.push(delivery.number);
+                }
                 left_out += 1;
                 continue;
             };
             bytes += body.len();
             ready.push(self.delivery(delivery, body));
             if bytes >= MESSAGE_BYTES {
+                self.give_back(epoch, &mut unreadable).await?;
                 self.send(std::mem::take(&mut ready)).await?;
                 bytes = 0;
             }
         }
+        self.give_back(epoch, &mut unreadable).await?;
         self.send(ready).await?;
         if left_out > 0 {
             self.answer(Response::Returned(left_out)).await?;
@@ -231,49 +243,49 @@ impl Session<'_> {
         self.answer(Response::Deliveries(deliveries)).await
     }
 
-    /// The body of a message, if it can be had. That it cannot is damage only if the message is still leased: else it was
-    /// settled meanwhile, by an earlier connection of the consumer.
-    async fn body(
-        &self,
-        consumer: ConsumerEpoch,
-        delivery: &Delivery,
-        entry: &mut Option<(u64, BatchBytes)>,
-    ) -> Option<Bytes> {
-        let what = match self.read(&delivery.body, entry).await {
-            Ok(Some(body)) => return Some(body),
-            Ok(None) => format!("log entry {} is missing", delivery.body.index),
-            Err(what) => what,
-        };
+    /// True if a message whose body cannot be had is to be given back: it is still leased, and was not settled by an
+    /// earlier connection of the consumer. One that no replica has intact is not, or it would hold up its queue for
+    /// good: its leases run out, and it ends as a dead letter.
+    fn is_to_be_given_back(&self, consumer: ConsumerEpoch, delivery: &Delivery) -> bool {
         let holds = Query::Queue(QueueQuery::Holds {
             partition: self.partition,
             consumer,
             number: delivery.number,
         });
         let answer = self.replica.machine.read().query(&holds);
-        if answer == Answer::Queue(QueueAnswer::Holds(true)) {
-            tracing::error!(shard = %self.replica.shard, partition = %self.partition, sequence = %delivery.sequence, what, "the body of a message cannot be read");
+        if answer != Answer::Queue(QueueAnswer::Holds(true)) {
+            return false;
         }
-        None
+        tracing::error!(shard = %self.replica.shard, partition = %self.partition, sequence = %delivery.sequence, "the body of a message cannot be read");
+        !self.replica.bodies.is_lost(&delivery.body)
     }
 
-    /// Reads a body; `entry` is the log entry that was read last. None if it is gone, or in words why it is damaged.
-    async fn read(
+    /// Makes messages ready again without counting an attempt. It comes before later deliveries are sent: if it fails,
+    /// the consumer attaches again, and is sent what follows the last that it has received.
+    async fn give_back(
         &self,
-        place: &BodyRef,
-        entry: &mut Option<(u64, BatchBytes)>,
-    ) -> Result<Option<Bytes>, String> {
-        if entry
-            .as_ref()
-            .is_none_or(|(index, _)| *index != place.index.0)
-        {
-            let content = self.replica.bodies.content(place).await;
-            let content = content.map_err(|error| error.to_string())?;
-            *entry = content.map(|content| (place.index.0, content));
+        consumer: ConsumerEpoch,
+        numbers: &mut Vec<DeliveryNumber>,
+    ) -> Result<(), Status> {
+        if numbers.is_empty() {
+            return Ok(());
         }
-        let body = entry
-            .as_ref()
-            .map(|(_, content)| content.body(place.ordinal));
-        body.transpose().map_err(|bad| bad.to_string())
+        for numbers in std::mem::take(numbers).chunks(MAX_VERDICTS) {
+            let verdicts = numbers.iter().map(|number| Verdict {
+                from: *number,
+                to: *number,
+                settlement: Settlement::GiveBack,
+            });
+            let command = QueueCommand::Settle {
+                partition: self.partition,
+                consumer,
+                verdicts: verdicts.collect(),
+            };
+            let settled = Box::pin(self.replica.proposer.propose(command.into())).await;
+            settled.map_err(|_| moved())?;
+        }
+        sleep(GIVE_BACK_PAUSE).await;
+        Ok(())
     }
 
     fn delivery(&self, delivery: Delivery, body: Bytes) -> pb::PartitionDelivery {

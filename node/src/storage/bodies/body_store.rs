@@ -3,24 +3,33 @@
 //! Invariant: what is given out is what the publisher sent, or an error; a body that is not there is none. Whoever
 //! needed it asks the machine again: a message that was settled meanwhile has no body.
 
-use std::{fs, io, sync::Arc};
+use std::{
+    fs, io,
+    sync::{Arc, OnceLock, Weak, atomic::Ordering},
+};
 
+use bytes::Bytes;
 use lockstep_model::{LogIndex, ShardId, body::BodyRef};
+use parking_lot::Mutex;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
-use super::{kept_entries::KeptEntries, recent_entries::RecentEntries};
+use super::{
+    kept_entries::KeptEntries, recent_entries::RecentEntries, rewrite::rewrite, single_body,
+};
 use crate::{
     process::crash::{self, Point},
     raft::{
-        batch_bytes::BatchBytes,
-        types::{Entry, Payload},
+        batch_bytes::{BadContent, BatchBytes},
+        types::{Entry, LogId, Payload},
     },
     storage::{
-        Storage,
+        Shared, Storage,
         database::{
+            cipher::MIN_PAGED_BYTES,
             corrupt::RecordId,
             engine::{Engine, EngineError},
             family::Family,
+            op::Op,
             record::Problem,
             records::{ReadError, Records, shard_range},
         },
@@ -31,65 +40,229 @@ use crate::{
 /// How many bytes of entries are in memory while they are copied.
 const PIECE_BYTES: usize = 8 << 20;
 
-/// Entries of a shard that are read from disk at once. Each is read whole for one body, and may have a mebibyte.
+/// Reads of a shard from the disk at once. Each may be of a whole entry, which may have a mebibyte.
 const READS_AT_ONCE: usize = 8;
+
+/// An entry that was read whole for less than this fraction of it is moved to where its bodies can be read alone.
+const MOVE_SHARE: usize = 8;
+/// Moves take space before a compaction frees any, so they need this fraction of the volume free.
+const MOVE_FREE_SHARE: u64 = 3;
+
+/// The entry that a reader of many bodies has read last.
+#[derive(Debug, Default)]
+pub struct LastEntry(Option<(u64, BatchBytes)>);
 
 /// The bodies of one shard. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct BodyStore {
-    log: Arc<ShardLog>,
-    kept: Arc<KeptEntries>,
+    pub(in crate::storage) log: Arc<ShardLog>,
+    pub(in crate::storage) kept: Arc<KeptEntries>,
     recent: Arc<RecentEntries>,
     reads: Arc<Semaphore>,
+    /// By an entry's index, so that readers of one entry read it once.
+    whole_reads: Arc<[Mutex<()>; READS_AT_ONCE]>,
+    /// The last entry that had come with a snapshot at the first read. Later snapshots delete what they replace.
+    received: Arc<OnceLock<u64>>,
+    shared: Weak<Shared>,
 }
 
 impl BodyStore {
-    pub(crate) fn new(log: Arc<ShardLog>, kept: Arc<KeptEntries>) -> Self {
+    pub(crate) fn new(log: Arc<ShardLog>, kept: Arc<KeptEntries>, shared: Weak<Shared>) -> Self {
         Self {
             log,
             kept,
             recent: Arc::default(),
             reads: Arc::new(Semaphore::new(READS_AT_ONCE)),
+            whole_reads: Arc::default(),
+            received: Arc::default(),
+            shared,
         }
     }
 
-    /// The content of the entry that has a body, to be asked for it and its neighbours; none if the body is gone.
+    /// A body; none if it is gone. Reading it costs about its size.
     ///
     /// # Errors
-    /// If it is damaged, or cannot be read.
-    pub async fn content(&self, body: &BodyRef) -> Result<Option<BatchBytes>, io::Error> {
-        let content = self.content_of(body.index).await?;
-        Ok(content.filter(|content| !content.has_dropped(body.ordinal)))
+    /// If it cannot be read, or is damaged and not repaired within a moment.
+    pub async fn body(&self, body: &BodyRef) -> Result<Option<Bytes>, io::Error> {
+        if let Some(content) = self.in_memory(body.index.0) {
+            return copy(Some(&content), body);
+        }
+        let read = || self.on_disk(*body, Self::read_body);
+        self.log.records.damage.retrying(read).await
     }
 
-    async fn content_of(&self, LogIndex(index): LogIndex) -> Result<Option<BatchBytes>, io::Error> {
-        if let Some(content) = self.recent.get(index) {
-            return Ok(Some(content));
+    /// As [`Self::body`], for a reader that will want the bodies after it too: their entry is read once for all.
+    ///
+    /// # Errors
+    /// As [`Self::body`].
+    pub async fn body_of_many(
+        &self,
+        body: &BodyRef,
+        last: &mut LastEntry,
+    ) -> Result<Option<Bytes>, io::Error> {
+        let index = body.index.0;
+        if last.0.as_ref().is_none_or(|(other, _)| *other != index) {
+            let content = match self.in_memory(index) {
+                Some(content) => Ok(Some(content)),
+                None if self.log.records.damage.contains(&self.record(index)) => Err(()),
+                None => {
+                    let read = || self.on_disk(index, Self::read_content);
+                    let damage = &self.log.records.damage;
+                    Box::pin(damage.retrying(read)).await.map_err(drop)
+                }
+            };
+            // The damage may be in another body of the entry.
+            let Ok(content) = content else {
+                return Box::pin(self.body(body)).await;
+            };
+            last.0 = content.map(|content| (index, content));
         }
+        slice(last.0.as_ref().map(|(_, content)| content), body)
+    }
+
+    /// True if a body's entry is damaged here and on every other replica.
+    #[must_use]
+    pub fn is_lost(&self, body: &BodyRef) -> bool {
+        self.log.records.damage.is_lost(&self.record(body.index.0))
+    }
+
+    /// True while damage in the shard is not repaired.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.log.records.damage.of(self.log.shard).is_some()
+    }
+
+    /// The last entry of the log.
+    #[must_use]
+    pub fn log_end(&self) -> Option<LogId> {
+        self.log.tail.lock().state().last_log_id
+    }
+
+    fn record(&self, index: u64) -> RecordId {
+        let shard = self.log.shard;
+        RecordId::LogEntry { shard, index }
+    }
+
+    fn in_memory(&self, index: u64) -> Option<BatchBytes> {
+        self.recent
+            .get(index)
+            .or_else(|| batch(&self.in_tail(index)?))
+    }
+
+    fn in_tail(&self, index: u64) -> Option<Entry> {
+        match self.log.tail.lock().read(index, index.saturating_add(1), 1) {
+            Found::InMemory(mut entries) => entries.pop(),
+            Found::Below { .. } => None,
+        }
+    }
+
+    /// Reads on a thread that may block.
+    async fn on_disk<W: Send + 'static, T: Send + 'static>(
+        &self,
+        what: W,
+        read: fn(&Self, W) -> io::Result<T>,
+    ) -> io::Result<T> {
         let _turn = self.reads.acquire().await.map_err(io::Error::other)?;
-        // Those that have waited often want the same entry.
-        if let Some(content) = self.recent.get(index) {
-            return Ok(Some(content));
+        let store = self.clone();
+        spawn_blocking(move || read(&store, what)).await?
+    }
+
+    fn read_body(&self, body: BodyRef) -> io::Result<Option<Bytes>> {
+        let alone = || self.read_alone(&body);
+        if let Some(bytes) = alone() {
+            return Ok(Some(bytes));
         }
-        let entry = self.entry(index).await?;
-        Ok(entry.and_then(|entry| match entry.payload {
-            Payload::Normal(content) => {
-                self.recent.add(index, content.clone());
-                Some(content)
-            }
-            Payload::Blank | Payload::Membership(_) => None,
-        }))
+        let index = body.index.0;
+        let _turn = self
+            .whole_reads
+            .get(index as usize % READS_AT_ONCE)
+            .map(Mutex::lock);
+        // Another reader may have read it meanwhile, and moved it.
+        if let Some(content) = self.recent.get(index) {
+            return copy(Some(&content), &body);
+        }
+        if let Some(bytes) = alone() {
+            return Ok(Some(bytes));
+        }
+        let Some(entry) = self.read_whole(index)? else {
+            return Ok(None);
+        };
+        let content = batch(&entry);
+        let bytes = copy(content.as_ref(), &body)?;
+        let size = content.map_or(0, |content| content.0.len());
+        if size >= MIN_PAGED_BYTES
+            && bytes
+                .as_ref()
+                .is_some_and(|it| it.len() < size / MOVE_SHARE)
+            && let Err(error) = self.move_to_journal(&entry)
+        {
+            tracing::debug!(%error, index, "a large log entry stays where it is");
+        }
+        Ok(bytes)
+    }
+
+    fn read_alone(&self, body: &BodyRef) -> Option<Bytes> {
+        let (records, shard) = (&self.log.records, self.log.shard);
+        let bytes = single_body::read(records, shard, body)?;
+        // What came with a snapshot goes first, as in `stored_entry`.
+        let received = self
+            .received
+            .get_or_init(|| last_received(records, shard).unwrap_or(u64::MAX));
+        let key = log_entry::key(shard, body.index.0);
+        let is_replaced =
+            body.index.0 <= *received && records.engine.get(Family::Body, &key) != Ok(None);
+        (!is_replaced).then(|| bytes.into())
+    }
+
+    /// For an entry that came with a snapshot, or that release 0.2.0 has put into a table or sealed whole.
+    fn move_to_journal(&self, entry: &Entry) -> io::Result<()> {
+        let Some(shared) = self.shared.upgrade() else {
+            return Ok(());
+        };
+        let has_room = shared.space.free() > shared.space.total() / MOVE_FREE_SHARE;
+        if !has_room || !shared.shards.may_move.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let (shard, index) = (self.log.shard, entry.log_id.index);
+        let (from, to) = (
+            log_entry::key(shard, index),
+            log_entry::key_after(shard, index),
+        );
+        let received = Op::DeleteRange(Family::Body, from.to_vec(), to);
+        rewrite(&shared, shard, &self.kept, entry, vec![received]).map(drop)
+    }
+
+    fn read_content(&self, index: u64) -> io::Result<Option<BatchBytes>> {
+        // Those that have waited often want the same entry.
+        match self.recent.get(index) {
+            Some(content) => Ok(Some(content)),
+            None => Ok(self.read_whole(index)?.as_ref().and_then(batch)),
+        }
+    }
+
+    /// Reads an entry for a body that is alive, or was a moment ago.
+    fn read_whole(&self, index: u64) -> Result<Option<Entry>, ReadError> {
+        let records = &self.log.records;
+        let entry = stored_entry(records, self.log.shard, index)?;
+        if let Some(content) = entry.as_ref().and_then(batch) {
+            self.recent.add(index, content);
+        } else if self.kept.is_alive(index) {
+            return Err(records.corrupt(self.record(index), Problem::Missing));
+        }
+        Ok(entry)
     }
 
     /// An entry, purged or not, if it is still here.
     ///
     /// # Errors
-    /// If it is damaged, or cannot be read.
+    /// As [`Self::body`].
     pub async fn entry(&self, index: u64) -> Result<Option<Entry>, io::Error> {
-        let recent = self.log.tail.lock().read(index, index.saturating_add(1), 1);
-        if let Found::InMemory(mut entries) = recent
-            && let Some(entry) = entries.pop()
-        {
+        let damage = &self.log.records.damage;
+        damage.retrying(|| self.read_entry(index)).await
+    }
+
+    async fn read_entry(&self, index: u64) -> Result<Option<Entry>, io::Error> {
+        if let Some(entry) = self.in_tail(index) {
             return Ok(Some(entry));
         }
         let (records, shard) = (self.log.records.clone(), self.log.shard);
@@ -197,16 +370,50 @@ pub(crate) fn stored_entry(
     shard: ShardId,
     index: u64,
 ) -> Result<Option<Entry>, ReadError> {
+    match entry_in(records, Family::Body, shard, index) {
+        Ok(None) => entry_in(records, Family::Log, shard, index),
+        // A repair puts the good copy into the log.
+        Err(error) => entry_in(records, Family::Log, shard, index)?
+            .ok_or(error)
+            .map(Some),
+        found @ Ok(Some(_)) => found,
+    }
+}
+
+/// Reads an entry from one column family.
+pub(crate) fn entry_in(
+    records: &Records,
+    family: Family,
+    shard: ShardId,
+    index: u64,
+) -> Result<Option<Entry>, ReadError> {
     let key = log_entry::key(shard, index);
     let record = || RecordId::LogEntry { shard, index };
     let pinned = records.segments.pin();
-    for family in [Family::Body, Family::Log] {
-        let found = records.engine.get(family, &key);
-        if let Some(value) = found.map_err(|error| records.failed(record(), error))? {
-            return records.entry(&pinned, record(), &key, &value).map(Some);
-        }
+    let found = records.engine.get(family, &key);
+    let value = found.map_err(|error| records.failed(record(), error))?;
+    let entry = value.map(|value| records.entry(&pinned, record(), &key, &value));
+    entry.transpose()
+}
+
+fn batch(entry: &Entry) -> Option<BatchBytes> {
+    match &entry.payload {
+        Payload::Normal(content) => Some(content.clone()),
+        Payload::Blank | Payload::Membership(_) => None,
     }
-    Ok(None)
+}
+
+/// A slice would keep its whole entry in memory, and a page of a backup has a thousand bodies.
+fn copy(content: Option<&BatchBytes>, body: &BodyRef) -> Result<Option<Bytes>, io::Error> {
+    Ok(slice(content, body)?.map(|bytes| Bytes::copy_from_slice(&bytes)))
+}
+
+/// A body that shares its entry's memory; none if the entry is gone, or was trimmed without it.
+fn slice(content: Option<&BatchBytes>, body: &BodyRef) -> Result<Option<Bytes>, io::Error> {
+    match content.map(|content| content.body(body.ordinal)) {
+        None | Some(Err(BadContent::Dropped { .. })) => Ok(None),
+        Some(found) => found.map(Some).map_err(io::Error::other),
+    }
 }
 
 /// True if entries came with a snapshot, whether it was installed or not.
@@ -218,7 +425,8 @@ pub(crate) fn has_received_entries(records: &Records, shard: ShardId) -> Result<
 /// the snapshot referred to are here, or have died since.
 pub(crate) fn last_received(records: &Records, shard: ShardId) -> Result<u64, ReadError> {
     let (from, to) = shard_range(shard);
-    let mut entries = records.engine.iterate(Family::Body, from, to)?;
+    let db = records.engine.read()?;
+    let mut entries = db.iterate(Family::Body, from, to)?;
     entries.seek_to_last();
     let record = || RecordId::Log { shard };
     match entries.key() {

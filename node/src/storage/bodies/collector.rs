@@ -77,6 +77,10 @@ const TRIM_RESERVE_SEGMENTS: u64 = 3;
 pub(crate) struct Shards {
     /// Of each shard that was opened here.
     pub(crate) kept: Mutex<BTreeMap<ShardId, Arc<KeptEntries>>>,
+    /// True from cluster version 4 on, when a large entry may be moved to where its bodies can be read alone.
+    pub(crate) may_move: AtomicBool,
+    /// The shards whose damaged replicas were deleted, and have not been opened since.
+    pub(crate) emptied: Mutex<BTreeSet<ShardId>>,
     /// True once every node of the cluster can read trimmed entries.
     pub(crate) may_trim: AtomicBool,
 }
@@ -326,7 +330,8 @@ impl Collecting {
     /// Shows every place of one moment, or fails.
     fn scan(&self, mut see: impl FnMut(&[u8], Place)) -> io::Result<()> {
         let ((from, _), (_, to)) = (shard_range(ShardId(0)), shard_range(ShardId(u32::MAX)));
-        let mut places = self.records.engine.iterate(Family::Place, from, to)?;
+        let db = self.records.engine.read()?;
+        let mut places = db.iterate(Family::Place, from, to)?;
         places.seek_to_first();
         while let Some((key, value)) = places.item() {
             see(

@@ -44,6 +44,8 @@ struct State {
     referenced: Option<Referenced>,
     /// True if some came from another replica, and so are in a family of their own.
     received: bool,
+    /// True if an entry was written anew since the last snapshot, so that the trimmer has to examine it again.
+    is_rewritten: bool,
     /// True once the replica is being deleted: the same keys may soon be those of another.
     closed: bool,
 }
@@ -98,6 +100,7 @@ impl KeptEntries {
             .map_or_else(Vec::new, |purged| state.alive.without(&alive, purged));
         state.alive = alive;
         let is_restored = state.referenced.as_ref().is_some_and(|it| it.is_restored);
+        let is_restored = std::mem::take(&mut state.is_rewritten) || is_restored;
         state.referenced = Some(Referenced {
             covers,
             bodies,
@@ -154,6 +157,23 @@ impl KeptEntries {
             Op::DeleteRange(..) => true,
         });
         submit(ops)
+    }
+
+    /// Has `submit` hand a copy of an entry to the writer, unless the replica is being deleted.
+    pub(in crate::storage) fn rewrite<T>(&self, submit: impl FnOnce() -> T) -> Option<T> {
+        let mut state = self.state.lock();
+        state.is_rewritten = true;
+        (!state.closed).then(submit)
+    }
+
+    /// True if the current snapshot refers to an entry.
+    pub(crate) fn is_alive(&self, index: u64) -> bool {
+        self.state.lock().alive.contains(index)
+    }
+
+    /// The entries that the current snapshot refers to.
+    pub(crate) fn alive(&self) -> EntryRanges {
+        self.state.lock().alive.clone()
     }
 
     /// The entries after one that a snapshot up to `last` needs. None while only an older snapshot's are known.

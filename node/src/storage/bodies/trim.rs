@@ -183,7 +183,13 @@ impl Walk {
             && let Some(index) = self.due.pop()
         {
             let key = log_entry::key(source.shard, index);
-            let value = source.records.engine.get(self.family, &key)?;
+            let value = source.records.engine.get(self.family, &key);
+            let shard = source.shard;
+            let value = value.map_err(|error| {
+                source
+                    .records
+                    .failed(RecordId::LogEntry { shard, index }, error)
+            })?;
             if let (Some(value), Some(live)) = (value, source.bodies.of(LogIndex(index))) {
                 self.examine(source, index, &value, live, step);
             }
@@ -203,7 +209,8 @@ impl Walk {
         let (records, shard) = (source.records, source.shard);
         let from = log_entry::key(shard, self.next).to_vec();
         let to = log_entry::key_after(shard, last);
-        let mut entries = records.engine.iterate(self.family, from, to)?;
+        let db = records.engine.read()?;
+        let mut entries = db.iterate(self.family, from, to)?;
         entries.seek_to_first();
         while !step.is_full() {
             let Some((key, value)) = entries.item() else {

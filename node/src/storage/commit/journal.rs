@@ -17,6 +17,7 @@
 
 mod frame;
 mod replay;
+mod scrub;
 mod segment;
 mod segments;
 
@@ -27,6 +28,7 @@ use std::{
 
 use self::segment::Segment;
 pub(crate) use self::{
+    scrub::evict,
     segment::Generation,
     segments::{Pinned, Place, Segments},
 };
@@ -95,11 +97,11 @@ pub(crate) trait Database {
     /// Why it could not be brought up to date.
     type Error: From<JournalError>;
 
-    /// Takes the changes of the next group.
+    /// Takes the changes of the next group. `places` says where their values are, if the group is known to be durable.
     ///
     /// # Errors
     /// If it refuses.
-    fn apply(&mut self, group: Group, ops: &[Op]) -> Result<(), Self::Error>;
+    fn apply(&mut self, group: Group, ops: &[Op], places: &[Place]) -> Result<(), Self::Error>;
 
     /// Makes everything that was applied durable, without the journal.
     ///
@@ -136,6 +138,8 @@ pub(crate) struct Journal {
     written: Group,
     durable: Group,
     buffer: Vec<u8>,
+    /// The active segment is to end before it has reached its size.
+    is_closing: bool,
 }
 
 impl Journal {
@@ -165,7 +169,10 @@ impl Journal {
             path: dir.to_owned(),
             source,
         };
-        let found = replay::replay(dir, flushed, |group, ops| database.apply(group, ops))?;
+        let found = replay::replay(dir, flushed, |group, ops, places| {
+            // A later group may be in the page cache alone.
+            database.apply(group, ops, if group <= acknowledged { places } else { &[] })
+        })?;
         let last = found.last.max(flushed);
         if acknowledged > last {
             return Err(JournalError::Lost {
@@ -196,6 +203,7 @@ impl Journal {
             written: last,
             durable: last,
             buffer: Vec::new(),
+            is_closing: false,
         };
         journal.release().map_err(failed)?;
         Ok(journal)
@@ -203,13 +211,7 @@ impl Journal {
 
     /// Where the value of each change will be if these are the next group.
     pub(crate) fn places<'o>(&self, ops: impl Iterator<Item = &'o Op>) -> Vec<Place> {
-        let places = frame::values(ops).map(|(offset, length)| Place {
-            segment: self.active.generation(),
-            offset: self.active.length() + offset as u64,
-            // A longer one cannot be appended.
-            length: u32::try_from(length).unwrap_or(u32::MAX),
-        });
-        places.collect()
+        frame::places(self.active.generation(), self.active.length(), ops)
     }
 
     /// Writes the next group. It survives the death of the process, and, once synced, that of the
@@ -249,7 +251,24 @@ impl Journal {
 
     /// True if it is time for another segment.
     pub(crate) const fn is_full(&self) -> bool {
-        self.active.length() >= self.limits.segment_bytes
+        self.is_closing || self.active.length() >= self.limits.segment_bytes
+    }
+
+    /// Makes the active segment count as full.
+    pub(crate) const fn close_segment(&mut self) {
+        self.is_closing = true;
+    }
+
+    /// Reads the groups after `flushed` once more, for a database that has lost what it had in memory.
+    ///
+    /// # Errors
+    /// If they cannot be read, or `apply` refuses.
+    pub(crate) fn replay<E: From<JournalError>>(
+        &self,
+        flushed: Group,
+        apply: impl FnMut(Group, &[Op], &[Place]) -> Result<(), E>,
+    ) -> Result<Group, E> {
+        Ok(replay::replay(&self.dir, flushed, apply)?.last.max(flushed))
     }
 
     /// Switches to another segment.
@@ -267,6 +286,7 @@ impl Journal {
         })?;
         self.old.push(self.active.generation());
         self.active = next;
+        self.is_closing = false;
         Ok(())
     }
 

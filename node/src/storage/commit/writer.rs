@@ -12,6 +12,8 @@
 //! from fsync Failures?", USENIX ATC 2020). What found no room before it was synced has not failed: it is
 //! written when there is room, and all else waits behind it.
 
+mod recovery;
+
 use std::{
     io,
     sync::Arc,
@@ -36,6 +38,7 @@ use crate::{
         bodies::garbage::Garbage,
         database::{
             cipher::Cipher,
+            damage::Damage,
             engine::{Engine, EngineError},
             family::Family,
             meta_record,
@@ -157,6 +160,8 @@ enum Message {
     Relocate(Vec<Relocated>, Done),
     /// Changes of the collector, which do not count as log entries.
     Rewrite(Vec<Op>, Done),
+    /// Begins a new segment of the journal.
+    Rotate(Done),
     Stop,
 }
 
@@ -185,6 +190,7 @@ impl Writer {
         let writing = Writing {
             flusher: Flusher::new(Arc::clone(&engine), Arc::clone(&space)),
             engine,
+            damage: records.damage.clone(),
             space,
             stats,
             high_water,
@@ -293,6 +299,7 @@ impl Drop for Writer {
 /// The thread's state.
 struct Writing {
     engine: Arc<Engine>,
+    damage: Damage,
     space: Arc<Space>,
     stats: Arc<StorageStats>,
     high_water: HighWater,
@@ -333,6 +340,7 @@ impl Writing {
                         self.commit(std::mem::take(&mut group), std::mem::take(&mut size));
                         self.rewrite(ops, done);
                     }
+                    Message::Rotate(done) => self.rotate(done),
                     Message::Stop => waiting.close(),
                 }
             }
@@ -353,7 +361,7 @@ impl Writing {
         let mut ops = Vec::with_capacity(entries.len());
         for Relocated { key, from, value } in entries {
             match self.engine.get(Family::Log, &key) {
-                Ok(Some(present)) if *present == place_record::encode(&key, from) => {
+                Ok(Some(present)) if present == place_record::encode(&key, from) => {
                     ops.push(Op::Put(Family::Log, key, value));
                 }
                 Ok(_) => {}
@@ -425,8 +433,10 @@ impl Writing {
         }
         self.apply_backlog()?;
         let ops = || group.iter().flat_map(|request| &request.ops);
-        let apply = || self.engine.apply(number, ops(), &places);
-        self.space.with_room(Writes::Group, apply)?;
+        self.recovering(|writing| {
+            let apply = || writing.engine.apply(number, ops(), &places);
+            writing.space.with_room(Writes::Group, apply)
+        })?;
         self.garbage.applied(ops());
         let appends = group
             .iter_mut()
@@ -470,8 +480,10 @@ impl Writing {
     }
 
     fn apply_backlog(&mut self) -> Result<(), EngineError> {
-        let apply = || self.backlog.apply(&self.engine);
-        self.space.with_room(Writes::Group, apply)
+        self.recovering(|writing| {
+            let apply = || writing.backlog.apply(&writing.engine);
+            writing.space.with_room(Writes::Group, apply)
+        })
     }
 
     /// Keeps the backlog and the journal from growing without bound.
@@ -480,7 +492,7 @@ impl Writing {
             self.apply_backlog()?;
         }
         if let Some(flushed) = self.flusher.ended(self.journal.is_full()) {
-            flushed?;
+            flushed.or_else(|error| self.flush_after(error))?;
             self.journal.release().map_err(journal_failed)?;
             self.garbage.look_again();
         }

@@ -7,19 +7,32 @@ use std::{
     borrow::Cow,
     fs::{self, File},
     io::{self, Write as _},
+    num::NonZeroU32,
     path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
 };
 
-use lockstep_envelope::{KeyId, Keyring, SealError};
+use lockstep_envelope::{KeyId, Keyring, PAGES_HEAD_BYTES, Pages, SealError};
 use parking_lot::RwLock;
 
 use super::record::Problem;
-use crate::storage::{directory::layout::refused, open::OpenError};
+use crate::storage::{directory::layout::refused, log::log_entry, open::OpenError};
 
 const KEYS_FILE: &str = "keys";
 const KEYS_CONTEXT: &[u8] = b"data keys";
 /// Where other records have their version and kind, so that none is taken for a place in the journal.
 const MARK: [u8; 2] = [0xe1, 0];
+/// The mark of a log entry that is sealed in pages, from cluster version 4 on.
+const PAGED_MARK: [u8; 2] = [0xe2, 0];
+/// Where the pages of such an entry are counted from, and what has to be read to open any.
+pub(in crate::storage) const PAGED_MARK_BYTES: usize = PAGED_MARK.len();
+pub(in crate::storage) const PAGED_HEAD_BYTES: usize = PAGED_MARK_BYTES + PAGES_HEAD_BYTES;
+/// Smaller entries are sealed whole: reading one costs no more than a few pages of the disk.
+pub(in crate::storage) const MIN_PAGED_BYTES: usize = 16 << 10;
+/// An entry has about so many pages for each body. Reading a body takes three pages beyond its own size, and each page
+/// adds a tag of 16 bytes.
+const PAGES_PER_BODY: usize = 6;
+const MIN_PAGE_BYTES: usize = 128;
 
 /// The key file does not fit the directory.
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +57,7 @@ pub(crate) enum Cipher {
     On {
         dir: PathBuf,
         keys: Box<RwLock<Keys>>,
+        may_page: AtomicBool,
     },
 }
 
@@ -92,6 +106,7 @@ impl Cipher {
         Ok(Self::On {
             dir: dir.to_owned(),
             keys: Box::new(RwLock::new(keys.map_err(refused(dir))?)),
+            may_page: AtomicBool::new(false),
         })
     }
 
@@ -104,7 +119,7 @@ impl Cipher {
 
     /// If the user's key is another now: begins a new data key, and seals all of them with it.
     pub(in crate::storage) fn rotate(&self, outer: &Keyring) -> io::Result<()> {
-        let Self::On { dir, keys } = self else {
+        let Self::On { dir, keys, .. } = self else {
             return Ok(());
         };
         let mut keys = keys.upgradable_read();
@@ -119,14 +134,36 @@ impl Cipher {
         Ok(())
     }
 
+    /// From now on large log entries are sealed in pages, which releases before cluster version 4 cannot open.
+    pub(in crate::storage) fn allow_pages(&self) {
+        if let Self::On { may_page, .. } = self {
+            may_page.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// What opens parts of a record, from its first [`PAGED_HEAD_BYTES`]; none unless it is sealed in pages.
+    pub(in crate::storage) fn pages(&self, key: &[u8], head: &[u8]) -> Option<Pages> {
+        let Self::On { keys, .. } = self else {
+            return None;
+        };
+        let head = head.strip_prefix(&PAGED_MARK)?;
+        keys.read().data.pages(key, head).ok()
+    }
+
     pub(in crate::storage) fn seal(
         &self,
         key: &[u8],
         value: Vec<u8>,
     ) -> Result<Vec<u8>, SealError> {
-        let Self::On { keys, .. } = self else {
+        let Self::On { keys, may_page, .. } = self else {
             return Ok(value);
         };
+        if let Some(page) = page_size(&value).filter(|_| may_page.load(Ordering::Relaxed)) {
+            let mut sealed = PAGED_MARK.to_vec();
+            let keys = keys.read();
+            keys.data.seal_pages(key, &value, page, &mut sealed)?;
+            return Ok(sealed);
+        }
         let mut sealed = MARK.to_vec();
         keys.read().data.seal(key, &value, &mut sealed)?;
         Ok(sealed)
@@ -140,6 +177,10 @@ impl Cipher {
         let Self::On { keys, .. } = self else {
             return Ok(value.into());
         };
+        if let Some(sealed) = value.strip_prefix(&PAGED_MARK) {
+            let opened = keys.read().data.open_pages(key, sealed);
+            return opened.map(Cow::Owned).map_err(|_| Problem::Forged);
+        }
         let sealed = value.strip_prefix(&MARK).ok_or(Problem::Forged)?;
         let (value, _) = keys
             .read()
@@ -148,6 +189,16 @@ impl Cipher {
             .map_err(|_| Problem::Forged)?;
         Ok(value.into())
     }
+}
+
+/// None for a record that is sealed whole: all but large log entries with bodies.
+fn page_size(record: &[u8]) -> Option<NonZeroU32> {
+    let bodies = log_entry::body_count(record)?;
+    if record.len() < MIN_PAGED_BYTES || bodies == 0 {
+        return None;
+    }
+    let page = (record.len() / bodies / PAGES_PER_BODY).max(MIN_PAGE_BYTES);
+    NonZeroU32::new(u32::try_from(page).ok()?)
 }
 
 /// Replaces the file, durably: after a crash it is the old or the new one.

@@ -1,24 +1,18 @@
-//! Reports of damaged records.
+//! Names a damaged record, and says what follows from it.
 //!
-//! Invariant: a damaged record is never skipped, truncated or rewritten: whoever finds it reports
-//! it here, and the replica that it belongs to stops. The node's other replicas continue.
+//! Invariant: a damaged record is never skipped or served: whoever finds it gets this error, and
+//! [reports](super::damage) it for repair.
 
-use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{io, path::PathBuf};
 
 use lockstep_model::ShardId;
-use parking_lot::Mutex;
 
-use super::{family::Family, record::Problem};
+use super::record::Problem;
 use crate::storage::snapshots::snapshot_record::Generation;
 
 /// A record that cannot be trusted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{record} in {path} (column family {family:?}) cannot be trusted: {problem}. {}", .record.remedy())]
+#[error("{record} in {path} cannot be trusted: {problem}. {}", .record.remedy())]
 pub struct CorruptRecord {
     /// The record.
     pub record: RecordId,
@@ -26,12 +20,10 @@ pub struct CorruptRecord {
     pub problem: Problem,
     /// The directory of the database.
     pub path: PathBuf,
-    /// The column family that it is in.
-    pub family: &'static str,
 }
 
 impl CorruptRecord {
-    /// The shard whose replica stops; none if the record is the node's own.
+    /// The shard that it belongs to; none if it is the node's own, or shared by all.
     #[must_use]
     pub const fn shard(&self) -> Option<ShardId> {
         self.record.shard()
@@ -51,7 +43,7 @@ impl From<CorruptRecord> for io::Error {
 }
 
 /// The name of a record.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum RecordId {
     /// A log entry.
     #[error("log entry {index} of shard {shard}")]
@@ -121,6 +113,18 @@ pub enum RecordId {
         /// Its name.
         name: String,
     },
+    /// One of RocksDB's table files.
+    #[error("table {name}")]
+    Table {
+        /// The file's name.
+        name: String,
+    },
+    /// A segment of the journal that a restart would replay.
+    #[error("the end of the journal")]
+    Journal,
+    /// RocksDB's list of its tables.
+    #[error("the manifest")]
+    Manifest,
 }
 
 impl RecordId {
@@ -137,7 +141,7 @@ impl RecordId {
             | Self::SnapshotHead { shard }
             | Self::SnapshotChunk { shard, .. }
             | Self::Snapshot { shard, .. } => Some(*shard),
-            Self::Meta { .. } => None,
+            Self::Meta { .. } | Self::Table { .. } | Self::Journal | Self::Manifest => None,
         }
     }
 
@@ -149,86 +153,27 @@ impl RecordId {
         }
     }
 
-    const fn family(&self) -> Family {
+    const fn remedy(&self) -> &'static str {
         match self {
-            Self::LogEntry { .. } | Self::Log { .. } => Family::Log,
-            Self::Vote { .. }
+            Self::LogEntry { .. }
+            | Self::Log { .. }
             | Self::Purged { .. }
             | Self::Committed { .. }
-            | Self::Reach { .. } => Family::Vote,
-            Self::SnapshotHead { .. } | Self::SnapshotChunk { .. } | Self::Snapshot { .. } => {
-                Family::Snapshot
+            | Self::Reach { .. }
+            | Self::SnapshotHead { .. }
+            | Self::SnapshotChunk { .. }
+            | Self::Snapshot { .. } => {
+                "The node repairs this from its peers, while its other replicas go on. If no peer has a good copy, \
+                 restore a backup"
             }
-            Self::Meta { .. } => Family::Meta,
-        }
-    }
-
-    const fn remedy(&self) -> &'static str {
-        match self.shard() {
-            Some(_) => {
-                "This replica has stopped and neither votes nor serves; the other replicas of this \
-                 node go on. Have the replica removed from its group, its records deleted, and \
-                 added again: it then fetches everything from its peers"
+            Self::Table { .. } | Self::Journal => {
+                "The node replaces the file by itself. If it does not, have it removed from the cluster, empty its \
+                 data directory, and start it again"
             }
-            None => {
-                "The node cannot start. Have it removed from the cluster, empty its data \
-                 directory, and start it again: it then joins as a new node and fetches \
-                 everything from its peers"
+            Self::Vote { .. } | Self::Meta { .. } | Self::Manifest => {
+                "No peer has a copy of this. Have the node removed from the cluster, empty its data directory, and \
+                 start it again: it then joins as a new node and fetches everything from its peers"
             }
         }
-    }
-}
-
-/// The first damaged record found in each shard: at most one a shard, so it is bounded.
-#[derive(Clone, Debug)]
-pub(crate) struct Damage {
-    path: Arc<Path>,
-    found: Arc<Mutex<BTreeMap<ShardId, CorruptRecord>>>,
-}
-
-impl Damage {
-    pub(crate) fn new(path: &Path) -> Self {
-        Self {
-            path: path.into(),
-            found: Arc::default(),
-        }
-    }
-
-    /// Records the damage, and returns the error for it.
-    pub(crate) fn report(&self, record: RecordId, problem: Problem) -> CorruptRecord {
-        let corrupt = self.describe(record, problem);
-        tracing::error!(shard = corrupt.shard().map(|shard| shard.0), error = %corrupt, "corrupt record");
-        if let Some(shard) = corrupt.shard()
-            && let Entry::Vacant(vacant) = self.found.lock().entry(shard)
-        {
-            vacant.insert(corrupt.clone());
-        }
-        corrupt
-    }
-
-    /// The error for a damaged record.
-    fn describe(&self, record: RecordId, problem: Problem) -> CorruptRecord {
-        let family = record.family().name();
-        CorruptRecord {
-            record,
-            problem,
-            path: self.path.to_path_buf(),
-            family,
-        }
-    }
-
-    /// The first damage found in a shard.
-    pub(crate) fn of(&self, shard: ShardId) -> Option<CorruptRecord> {
-        self.found.lock().get(&shard).cloned()
-    }
-
-    /// The first damage found in each shard.
-    pub(crate) fn all(&self) -> Vec<CorruptRecord> {
-        self.found.lock().values().cloned().collect()
-    }
-
-    /// Forgets a shard whose records are gone.
-    pub(crate) fn forget(&self, shard: ShardId) {
-        self.found.lock().remove(&shard);
     }
 }

@@ -6,22 +6,31 @@
 //!
 //! Invariant: the files contain all groups up to [`super::meta_record::GROUP`], and none after it.
 
+mod connection;
+mod mirror;
+mod rewrite;
+mod scrub;
+
 use std::{
     collections::BTreeSet,
     fs::File,
     path::Path,
+    sync::atomic::{AtomicU64, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
-    DBPinnableSlice, DBRawIterator, DEFAULT_COLUMN_FAMILY_NAME, FlushOptions,
-    IngestExternalFileOptions, LogLevel, Options, Range, ReadOptions, SstFileWriter, WriteBatch,
-    WriteOptions,
+    BlockBasedOptions, Cache, ColumnFamily, DB, DBCompressionType, FlushOptions,
+    IngestExternalFileOptions, LogLevel, Options, Range, SstFileWriter, WriteBatch, WriteOptions,
 };
 
+pub(crate) use self::rewrite::{PutRaw, Table};
+use self::{
+    connection::{Care, Settings},
+    mirror::Mirror,
+};
 use super::{cipher::Cipher, family::Family, meta_record, op::Op};
 use crate::storage::{
     commit::{high_water::Group, journal::Place},
@@ -75,6 +84,12 @@ pub enum EngineError {
     /// A column family is not there, though opening creates all of them.
     #[error("column family {0} is missing from the database")]
     NoFamily(&'static str),
+    /// It was closed to repair a table, and could not be opened again.
+    #[error("the database is closed after a failed repair")]
+    Closed,
+    /// The copy of a damaged table's records could not be made or taken in.
+    #[error("a damaged table cannot be replaced: {0}")]
+    Rewrite(String),
     /// A record could not be encrypted.
     #[error(transparent)]
     Seal(#[from] lockstep_envelope::SealError),
@@ -93,11 +108,17 @@ pub enum EngineError {
 }
 
 impl EngineError {
-    /// True where RocksDB found its own files damaged.
+    /// True where RocksDB found its own files damaged, or the device cannot read them.
     pub(crate) fn is_corruption(&self) -> bool {
         match self {
-            Self::RocksDb(error) => error.kind() == rocksdb::ErrorKind::Corruption,
+            Self::RocksDb(error) => {
+                let text: &str = error.as_ref();
+                error.kind() == rocksdb::ErrorKind::Corruption
+                    || UNREADABLE.iter().all(|part| text.contains(part))
+            }
             Self::Full(_)
+            | Self::Closed
+            | Self::Rewrite(_)
             | Self::NoFamily(_)
             | Self::Seal(_)
             | Self::Journal(_)
@@ -107,11 +128,23 @@ impl EngineError {
         }
     }
 
+    /// The name of the table file that is damaged, if that is the cause. RocksDB tells it only in its message.
+    pub(crate) fn damaged_table(&self) -> Option<String> {
+        let text = self.is_corruption().then(|| self.to_string())?;
+        let (path, _) = text.rsplit_once(".sst")?;
+        let number = path
+            .rsplit(|letter: char| !letter.is_ascii_digit())
+            .next()?;
+        (!number.is_empty()).then(|| format!("{number}.sst"))
+    }
+
     /// True if there was no room for a write, and it may be tried again.
     pub(crate) fn is_full(&self) -> bool {
         match self {
             Self::Full(_) => true,
             Self::RocksDb(_)
+            | Self::Closed
+            | Self::Rewrite(_)
             | Self::NoFamily(_)
             | Self::Seal(_)
             | Self::Journal(_)
@@ -124,6 +157,9 @@ impl EngineError {
 
 /// How RocksDB tells, in words alone, that there is no room: by the operating system's.
 const NO_ROOM: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
+
+/// How it tells of a bad sector.
+const UNREADABLE: [&str; 2] = ["While pread", "Input/output error"];
 
 impl From<rocksdb::Error> for EngineError {
     fn from(error: rocksdb::Error) -> Self {
@@ -144,7 +180,15 @@ impl From<EngineError> for std::io::Error {
 
 /// An open database.
 pub(crate) struct Engine {
-    db: DB,
+    /// Locked for writing only to open the database again, or to replace a column family. None if that has failed.
+    db: RwLock<Option<DB>>,
+    /// Shared by all that change records, and held alone while a table is rewritten. Locked before `db`.
+    changes: RwLock<()>,
+    settings: Settings,
+    care: Mutex<Care>,
+    mirror: Mutex<Mirror>,
+    /// The last group that was applied since it was opened.
+    applied: AtomicU64,
     unlogged: WriteOptions,
     /// When a flush last found no room, and what it said.
     no_room: Mutex<Option<(Instant, EngineError)>>,
@@ -155,7 +199,7 @@ pub(crate) struct Engine {
 impl std::fmt::Debug for Engine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Engine")
-            .field("path", &self.db.path())
+            .field("path", &self.settings.dir)
             .finish_non_exhaustive()
     }
 }
@@ -173,29 +217,23 @@ impl Engine {
             let bytes = memory.map_or(bytes, |memory| bytes.min(memory / MEMORY_SHARE));
             usize::try_from(bytes).unwrap_or(usize::MAX)
         };
-        let cache = Cache::new_lru_cache(fitted(CACHE_BYTES));
-        let log_buffer = fitted((segment / 2).min(LOG_BUFFER_BYTES));
-        let mut families: Vec<_> = Family::ALL
-            .into_iter()
-            .map(|family| {
-                let options = family_options(family, log_buffer, &cache);
-                ColumnFamilyDescriptor::new(family.name(), options)
-            })
-            .collect();
-        // RocksDB has it in any case. Nothing is in it, but the largest buffer that there is decides how much
-        // has to be free for RocksDB to recover from a full disk.
-        let mut unused = Options::default();
-        unused.set_write_buffer_size(SMALL_BUFFER_BYTES.min(log_buffer));
-        families.push(ColumnFamilyDescriptor::new(
-            DEFAULT_COLUMN_FAMILY_NAME,
-            unused,
-        ));
-        let db = DB::open_cf_descriptors(&database_options(), dir, families)?;
+        let settings = Settings {
+            dir: dir.to_owned(),
+            cache: Cache::new_lru_cache(fitted(CACHE_BYTES)),
+            log_buffer: fitted((segment / 2).min(LOG_BUFFER_BYTES)),
+        };
+        let mut care = Care::default();
+        let db = settings.open(&mut care)?;
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
         unlogged.set_no_slowdown(true);
         Ok(Self {
-            db,
+            mirror: Mutex::new(Mirror::of(&db)?),
+            db: RwLock::new(Some(db)),
+            changes: RwLock::default(),
+            settings,
+            care: Mutex::new(care),
+            applied: AtomicU64::new(0),
             unlogged,
             no_room: Mutex::default(),
             _lock: lock,
@@ -203,32 +241,18 @@ impl Engine {
     }
 
     /// The value of a key.
-    pub(crate) fn get(
-        &self,
-        family: Family,
-        key: &[u8],
-    ) -> Result<Option<DBPinnableSlice<'_>>, EngineError> {
-        Ok(self.db.get_pinned_cf(self.handle(family)?, key)?)
+    pub(crate) fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
+        let db = self.read()?;
+        let found = db.0.get_cf(handle(&db.0, family)?, key);
+        match found.map_err(EngineError::from) {
+            Err(error) if error.is_corruption() => self.mirror.lock().get(family, key).ok_or(error),
+            found => found,
+        }
     }
 
-    /// An iterator over `lower..upper`, not yet positioned. It sees the database as it is now.
-    pub(crate) fn iterate(
-        &self,
-        family: Family,
-        lower: Vec<u8>,
-        upper: Vec<u8>,
-    ) -> Result<DBRawIterator<'_>, EngineError> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(lower);
-        options.set_iterate_upper_bound(upper);
-        Ok(self.db.raw_iterator_cf_opt(self.handle(family)?, options))
-    }
-
-    /// The column family's handle, for building a batch.
-    pub(crate) fn handle(&self, family: Family) -> Result<&ColumnFamily, EngineError> {
-        self.db
-            .cf_handle(family.name())
-            .ok_or(EngineError::NoFamily(family.name()))
+    /// The last group that was applied since the database was opened.
+    pub(crate) fn applied(&self) -> Group {
+        Group(self.applied.load(Ordering::Acquire))
     }
 
     /// Makes the changes of a group, which the journal has. While the memtables are full it waits here and not
@@ -242,57 +266,27 @@ impl Engine {
         ops: impl Iterator<Item = &'o Op> + Clone,
         places: &[Place],
     ) -> Result<(), EngineError> {
+        let _changing = self.changes.read();
+        let db = self.read()?;
+        self.write(&db.0, || batch(&db.0, group, ops.clone(), places))?;
+        self.mirror.lock().apply(group, ops);
+        self.applied.store(group.0, Ordering::Release);
+        Ok(())
+    }
+
+    fn write(
+        &self,
+        db: &DB,
+        batch: impl Fn() -> Result<WriteBatch, EngineError>,
+    ) -> Result<(), EngineError> {
         loop {
-            let batch = self.batch(group, ops.clone(), places)?;
-            match self.db.write_opt(batch, &self.unlogged) {
+            match db.write_opt(batch()?, &self.unlogged) {
                 Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => {
                     thread::sleep(STALL_PAUSE);
                 }
                 written => return Ok(written?),
             }
         }
-    }
-
-    fn batch<'o>(
-        &self,
-        group: Group,
-        ops: impl Iterator<Item = &'o Op>,
-        places: &[Place],
-    ) -> Result<WriteBatch, EngineError> {
-        let mut batch = WriteBatch::default();
-        let (log, placed) = (self.handle(Family::Log)?, self.handle(Family::Place)?);
-        for (nth, op) in ops.enumerate() {
-            match op {
-                Op::Put(Family::Log, key, value) if value.len() >= LARGE_BYTES => {
-                    if let Some(place) = places.get(nth) {
-                        let place = place_record::encode(key, *place);
-                        batch.put_cf(log, key, &place);
-                        batch.put_cf(placed, key, &place);
-                    } else {
-                        batch.put_cf(log, key, value);
-                        batch.delete_cf(placed, key);
-                    }
-                }
-                Op::DeleteRange(Family::Log, from, to) => {
-                    batch.delete_range_cf(log, from, to);
-                    batch.delete_range_cf(placed, from, to);
-                }
-                // Trimming deletes places one by one, and every range that is deleted slows all later reads.
-                Op::DeleteRange(Family::Place, from, to)
-                    if to.strip_suffix(&[0]) == Some(from.as_slice()) =>
-                {
-                    batch.delete_cf(placed, from);
-                }
-                Op::Put(family, key, value) => batch.put_cf(self.handle(*family)?, key, value),
-                Op::DeleteRange(family, from, to) => {
-                    batch.delete_range_cf(self.handle(*family)?, from, to);
-                }
-            }
-        }
-        let key = meta_record::GROUP.as_bytes();
-        let value = meta_record::encode(key, &group.0.to_be_bytes());
-        batch.put_cf(self.handle(Family::Meta)?, key, value);
-        Ok(batch)
     }
 
     /// About how many bytes table files have in a range, deleted or not.
@@ -302,64 +296,136 @@ impl Engine {
         from: &[u8],
         to: &[u8],
     ) -> Result<u64, EngineError> {
-        let sizes = self
-            .db
-            .get_approximate_sizes_cf(&self.handle(family)?, &[Range::new(from, to)]);
+        let db = self.read()?;
+        let range = [Range::new(from, to)];
+        let sizes =
+            db.0.get_approximate_sizes_cf(&handle(&db.0, family)?, &range);
         Ok(sizes.into_iter().sum())
     }
 
     /// The last key of each of a column family's table files, ascending.
     pub(crate) fn table_ends(&self, family: Family) -> Result<BTreeSet<Vec<u8>>, EngineError> {
-        let tables = self.db.live_files()?.into_iter();
+        let tables = self.read()?.0.live_files()?.into_iter();
         let tables = tables.filter(|table| table.column_family_name == family.name());
         Ok(tables.filter_map(|table| table.end_key).collect())
     }
 
     /// Compacts the tables that have keys from one up to and with another. Blocks. RocksDB reports a failure to the
-    /// next write.
+    /// next write. Does nothing while the family has a damaged table.
     pub(crate) fn compact_range(
         &self,
         family: Family,
         from: &[u8],
         to: &[u8],
     ) -> Result<(), EngineError> {
-        self.db
-            .compact_range_cf(self.handle(family)?, Some(from), Some(to));
+        let _changing = self.changes.read();
+        if !self.care.lock().paused.contains(&family) {
+            let db = self.read()?;
+            db.0.compact_range_cf(handle(&db.0, family)?, Some(from), Some(to));
+        }
         Ok(())
     }
 
-    /// Writes a batch behind the journal's back.
+    /// Sets or deletes a key behind the journal's back.
     #[cfg(test)]
-    pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
-        Ok(self.db.write_opt(batch, &self.unlogged)?)
+    pub(crate) fn set(
+        &self,
+        family: Family,
+        key: &[u8],
+        value: Option<Vec<u8>>,
+    ) -> Result<(), EngineError> {
+        let db = self.read()?;
+        let family = handle(&db.0, family)?;
+        Ok(match value {
+            Some(value) => db.0.put_cf_opt(family, key, value, &self.unlogged),
+            None => db.0.delete_cf_opt(family, key, &self.unlogged),
+        }?)
+    }
+
+    /// Empties the block cache.
+    #[cfg(test)]
+    pub(crate) fn forget_cached_blocks(&self) {
+        let mut cache = self.settings.cache.clone();
+        cache.set_capacity(0);
+        cache.set_capacity(CACHE_BYTES as usize);
     }
 
     /// Compacts the log's tables now.
     #[cfg(test)]
     pub(crate) fn compact(&self) -> Result<(), EngineError> {
-        self.db
-            .compact_range_cf(self.handle(Family::Log)?, None::<&[u8]>, None::<&[u8]>);
+        let db = self.read()?;
+        db.0.compact_range_cf(handle(&db.0, Family::Log)?, None::<&[u8]>, None::<&[u8]>);
         Ok(())
     }
 
     /// Puts all that was applied into files, durably. Others may go on meanwhile.
     pub(crate) fn flush(&self) -> Result<(), EngineError> {
+        let db = self.read()?;
         let mut no_room = self.no_room.lock();
         if let Some((at, error)) = &*no_room
             && at.elapsed() < FLUSH_PAUSE
         {
             return Err(error.clone());
         }
-        let families = Family::ALL
-            .into_iter()
-            .map(|family| self.handle(family))
-            .collect::<Result<Vec<_>, _>>()?;
-        let families: Vec<_> = families.iter().collect();
-        let flushed = self.db.flush_cfs_opt(&families, &FlushOptions::default());
-        flushed.map_err(EngineError::from).inspect_err(|error| {
+        flush(&db.0).inspect_err(|error| {
             *no_room = error.is_full().then(|| (Instant::now(), error.clone()));
         })
     }
+}
+
+fn handle(db: &DB, family: Family) -> Result<&ColumnFamily, EngineError> {
+    db.cf_handle(family.name())
+        .ok_or(EngineError::NoFamily(family.name()))
+}
+
+fn flush(db: &DB) -> Result<(), EngineError> {
+    let families = Family::ALL
+        .into_iter()
+        .map(|family| handle(db, family))
+        .collect::<Result<Vec<_>, _>>()?;
+    let families: Vec<_> = families.iter().collect();
+    Ok(db.flush_cfs_opt(&families, &FlushOptions::default())?)
+}
+
+fn batch<'o>(
+    db: &DB,
+    group: Group,
+    ops: impl Iterator<Item = &'o Op>,
+    places: &[Place],
+) -> Result<WriteBatch, EngineError> {
+    let mut batch = WriteBatch::default();
+    let (log, placed) = (handle(db, Family::Log)?, handle(db, Family::Place)?);
+    for (nth, op) in ops.enumerate() {
+        match op {
+            Op::Put(Family::Log, key, value) if value.len() >= LARGE_BYTES => {
+                if let Some(place) = places.get(nth) {
+                    let place = place_record::encode(key, *place);
+                    batch.put_cf(log, key, &place);
+                    batch.put_cf(placed, key, &place);
+                } else {
+                    batch.put_cf(log, key, value);
+                    batch.delete_cf(placed, key);
+                }
+            }
+            Op::DeleteRange(Family::Log, from, to) => {
+                batch.delete_range_cf(log, from, to);
+                batch.delete_range_cf(placed, from, to);
+            }
+            // Trimming deletes places one by one, and every range that is deleted slows all later reads.
+            Op::DeleteRange(Family::Place, from, to)
+                if to.strip_suffix(&[0]) == Some(from.as_slice()) =>
+            {
+                batch.delete_cf(placed, from);
+            }
+            Op::Put(family, key, value) => batch.put_cf(handle(db, *family)?, key, value),
+            Op::DeleteRange(family, from, to) => {
+                batch.delete_range_cf(handle(db, *family)?, from, to);
+            }
+        }
+    }
+    let (key, value) = meta_record::of_group(group);
+    batch.put_cf(handle(db, Family::Meta)?, key, value);
+    Ok(batch)
 }
 
 /// Adds a key and its value to a table file.
@@ -391,9 +457,11 @@ impl Engine {
     pub(crate) fn adopt_table(&self, family: Family, path: &Path) -> Result<(), EngineError> {
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
-        Ok(self
-            .db
-            .ingest_external_file_cf_opts(self.handle(family)?, &options, vec![path])?)
+        let _changing = self.changes.read();
+        let db = self.read()?;
+        Ok(db
+            .0
+            .ingest_external_file_cf_opts(handle(&db.0, family)?, &options, vec![path])?)
     }
 
     /// Drops table files that lie wholly in a range. What is left of the range is for
@@ -404,9 +472,11 @@ impl Engine {
         from: &[u8],
         to: &[u8],
     ) -> Result<(), EngineError> {
-        Ok(self
-            .db
-            .delete_file_in_range_cf(self.handle(family)?, from, to)?)
+        let _changing = self.changes.read();
+        let db = self.read()?;
+        Ok(db
+            .0
+            .delete_file_in_range_cf(handle(&db.0, family)?, from, to)?)
     }
 }
 
@@ -432,7 +502,6 @@ fn database_options() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    options.set_paranoid_checks(true);
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(ALL_BUFFERS_BYTES);
     options.set_max_open_files(MAX_OPEN_FILES);

@@ -121,13 +121,22 @@ pub(crate) fn read_group(records: &Records) -> Result<Group, ReadError> {
     let record = RecordId::Meta {
         name: GROUP.to_owned(),
     };
-    let group = records.get(Family::Meta, GROUP.as_bytes(), record, |key, value| {
-        let mut fields = record::open_as(Kind::Meta, key, value)?;
-        let group = Group(fields.u64()?);
-        fields.end()?;
-        Ok(group)
-    })?;
+    let group = records.get(Family::Meta, GROUP.as_bytes(), record, decode_group)?;
     Ok(group.unwrap_or_default())
+}
+
+/// The key and the value that say which group the database has come to.
+pub(crate) fn of_group(Group(group): Group) -> (&'static [u8], Vec<u8>) {
+    let key = GROUP.as_bytes();
+    (key, encode(key, &group.to_be_bytes()))
+}
+
+/// The group in that record.
+pub(crate) fn decode_group(key: &[u8], value: &[u8]) -> Result<Group, Problem> {
+    let mut fields = record::open_as(Kind::Meta, key, value)?;
+    let group = Group(fields.u64()?);
+    fields.end()?;
+    Ok(group)
 }
 
 #[cfg(test)]

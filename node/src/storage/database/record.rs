@@ -106,6 +106,9 @@ pub enum Problem {
     /// The records are right and the state machine cannot read what they hold.
     #[error("its content cannot be read: {0}")]
     Content(String),
+    /// The device cannot read it.
+    #[error("the disk cannot read it: {0}")]
+    Unreadable(String),
     /// The storage engine found its own files damaged.
     #[error("the storage engine cannot read it: {0}")]
     Engine(String),

@@ -9,7 +9,8 @@ use lockstep_model::ShardId;
 
 use super::{
     cipher::Cipher,
-    corrupt::{CorruptRecord, Damage, RecordId},
+    corrupt::{CorruptRecord, RecordId},
+    damage::Damage,
     engine::{Engine, EngineError},
     family::Family,
     meta_record,
@@ -100,6 +101,7 @@ impl Records {
                 {
                     Err(Problem::Missing)
                 }
+                Err(error) if is_bad_sector(&error) => Err(Problem::Unreadable(error.to_string())),
                 Err(error) => return Err(EngineError::Segment(error.to_string()).into()),
             },
             Err(problem) => Err(problem),
@@ -115,6 +117,7 @@ impl Records {
     /// Reports a failed read: as damage to the record, where the engine found its files damaged.
     pub(crate) fn failed(&self, record: RecordId, error: EngineError) -> ReadError {
         if error.is_corruption() {
+            self.damage.report_table(&error);
             self.corrupt(record, Problem::Engine(error.to_string()))
         } else {
             error.into()
@@ -129,6 +132,11 @@ impl Records {
     ) -> Result<(), ReadError> {
         status.map_err(|error| self.failed(record, error.into()))
     }
+}
+
+/// True if the device cannot read what it was asked for.
+pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
 }
 
 /// All keys of a shard, in any family of shards: from its number up to and without the next.

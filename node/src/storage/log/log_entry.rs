@@ -21,6 +21,15 @@ use crate::{
 /// A log entry's key.
 pub(crate) type Key = [u8; 12];
 
+/// Where the batch begins in the record of an entry that has one: after version, kind, term and node.
+pub(crate) const CONTENT_AT: usize = 18;
+
+/// How many bodies a record says it has; none unless it is an entry with a batch. Nothing is checked.
+pub(crate) fn body_count(value: &[u8]) -> Option<usize> {
+    let content = value.get(CONTENT_AT..)?;
+    BatchBytes::body_count(content).filter(|_| record::claims(Kind::BatchEntry, value))
+}
+
 /// The key of an entry.
 pub(crate) const fn key(shard: ShardId, index: u64) -> Key {
     let [a, b, c, d] = shard.0.to_be_bytes();

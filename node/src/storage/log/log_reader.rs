@@ -9,6 +9,7 @@ use std::{
     io,
     ops::{Bound, Range, RangeBounds},
     sync::Arc,
+    time::Duration,
 };
 
 use futures::{Stream, TryStreamExt, stream};
@@ -27,7 +28,7 @@ use super::{
 use crate::{
     raft::types::{Entry, LogId, TypeConfig, Vote},
     storage::database::{
-        corrupt::RecordId,
+        corrupt::{CorruptRecord, RecordId},
         family::Family,
         op::Op,
         record::Problem,
@@ -38,6 +39,9 @@ use crate::{
 /// Most bytes of one read for replication (or one entry, if that is larger): about one message to a
 /// follower.
 pub const MAX_READ_BYTES: usize = 1 << 20;
+
+/// How long replication to a follower pauses at a damaged entry. Most repairs take less.
+const DAMAGE_BACKOFF: Duration = Duration::from_millis(100);
 
 /// An entry that has to be read is not in the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -179,6 +183,7 @@ impl ShardLog {
         limit: usize,
     ) -> Result<Vec<Entry>, ReadError> {
         let pinned = self.records.segments.pin();
+        let db = self.records.engine.read()?;
         let tail = self.tail.lock();
         let (from, to, then) = match tail.read(from, to, limit) {
             Found::InMemory(entries) => return Ok(entries),
@@ -188,7 +193,7 @@ impl ShardLog {
             log_entry::key(self.shard, from).to_vec(),
             log_entry::key(self.shard, to).to_vec(),
         );
-        let mut records = self.records.engine.iterate(Family::Log, lower, upper)?;
+        let mut records = db.iterate(Family::Log, lower, upper)?;
         drop(tail);
 
         let id = |index| RecordId::LogEntry {
@@ -239,7 +244,8 @@ pub(in crate::storage) fn find_ends(
     let (_, upper) = shard_range(shard);
     let lower = log_entry::key(shard, start).to_vec();
     let pinned = records.segments.pin();
-    let mut entries = records.engine.iterate(Family::Log, lower, upper)?;
+    let db = records.engine.read()?;
+    let mut entries = db.iterate(Family::Log, lower, upper)?;
 
     entries.seek_to_first();
     let Some(key) = entries.key() else {
@@ -269,7 +275,8 @@ fn measure(records: &Records, shard: ShardId, first: u64) -> Result<LogSizes, Re
     let in_log = || RecordId::Log { shard };
     let (_, upper) = shard_range(shard);
     let lower = log_entry::key(shard, first).to_vec();
-    let mut entries = records.engine.iterate(Family::Log, lower, upper)?;
+    let db = records.engine.read()?;
+    let mut entries = db.iterate(Family::Log, lower, upper)?;
     let mut sizes = LogSizes::default();
     entries.seek_to_first();
     while let Some((key, value)) = entries.item() {
@@ -337,12 +344,20 @@ impl RaftLogReader<TypeConfig> for LogReader {
 
     /// Nothing if `start` is purged, which can happen under a stream that Raft has already given up. openraft would send
     /// later entries as if they followed the one before `start`; for none it sends a heartbeat.
+    ///
+    /// Nothing, too, while an entry is damaged: an error would stop the replica, which can go on until it is repaired.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        let entries = self.log.read(start, end, MAX_READ_BYTES).await?;
+        let entries = match self.log.read(start, end, MAX_READ_BYTES).await {
+            Err(error) if CorruptRecord::behind(&error).is_some() => {
+                tokio::time::sleep(DAMAGE_BACKOFF).await;
+                Vec::new()
+            }
+            read => read?,
+        };
         let follows = entries
             .first()
             .is_some_and(|first| first.log_id.index == start);

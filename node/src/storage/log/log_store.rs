@@ -74,7 +74,11 @@ impl LogStore {
     /// The bodies of its messages.
     #[must_use]
     pub fn bodies(&self) -> BodyStore {
-        BodyStore::new(Arc::clone(&self.log), Arc::clone(&self.kept))
+        BodyStore::new(
+            Arc::clone(&self.log),
+            Arc::clone(&self.kept),
+            Arc::downgrade(&self.shared),
+        )
     }
 
     fn commit_mark(&mut self, next_index: u64) -> Option<Op> {

@@ -86,6 +86,11 @@ impl Tail {
         self.first..end.max(self.first)
     }
 
+    /// True if the engine is known to have an entry of the log.
+    pub(crate) const fn is_written(&self, index: u64) -> bool {
+        index < self.written
+    }
+
     /// Adds entries at the end.
     ///
     /// # Errors

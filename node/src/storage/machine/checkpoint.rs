@@ -71,6 +71,8 @@ impl Core {
     fn plan(&self) -> Planned {
         let mut machine = self.machine.write();
         let (meta, before) = (self.applied.lock().meta(), self.written.lock().take());
+        // A link would leave a damaged chunk in the chain.
+        let before = before.filter(|_| !self.damage.is_in_snapshot(self.shard));
         self.grown.store(0, Ordering::Relaxed);
         let (live_bytes, checkpoint) = (machine.live_bytes(), machine.checkpoint(MIN_ROWS));
         drop(machine);

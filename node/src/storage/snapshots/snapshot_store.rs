@@ -306,7 +306,8 @@ impl SnapshotStore {
         let range = (from.clone(), to.clone());
         let drop_tables = move || -> Result<bool, ReadError> {
             records.engine.drop_tables(Family::Snapshot, &from, &to)?;
-            let mut rest = records.engine.iterate(Family::Snapshot, from, to)?;
+            let db = records.engine.read()?;
+            let mut rest = db.iterate(Family::Snapshot, from, to)?;
             rest.seek_to_first();
             Ok(rest.valid())
         };
@@ -430,7 +431,8 @@ fn latest_generation(records: &Records, shard: ShardId) -> Result<Generation, Re
     let record = || RecordId::SnapshotHead { shard };
     let from = generation_key(shard, Generation::default());
     let (_, to) = shard_range(shard);
-    let mut chunks = records.engine.iterate(Family::Snapshot, from, to)?;
+    let db = records.engine.read()?;
+    let mut chunks = db.iterate(Family::Snapshot, from, to)?;
     chunks.seek_to_last();
     let Some(key) = chunks.key() else {
         records.check_end(record(), chunks.status())?;
@@ -448,7 +450,8 @@ pub(crate) fn load(
 ) -> Result<Option<(SnapshotHead, Bytes)>, ReadError> {
     let head_record = || RecordId::SnapshotHead { shard };
     let (from, to) = shard_range(shard);
-    let mut found = records.engine.iterate(Family::Snapshot, from, to)?;
+    let db = records.engine.read()?;
+    let mut found = db.iterate(Family::Snapshot, from, to)?;
     let key = head_key(shard);
     found.seek(key);
     let Some((_, value)) = found.item().filter(|(found, _)| *found == key) else {

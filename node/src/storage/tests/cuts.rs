@@ -264,8 +264,8 @@ impl Replica {
             panic!("it is a data shard");
         };
         for body in shard.bodies_after(LogIndex(0)) {
-            let content = self.log.bodies().content(&body).await.unwrap();
-            let found = content.expect("it is alive").body(body.ordinal).unwrap();
+            let found = self.log.bodies().body(&body).await.unwrap();
+            let found = found.expect("it is alive");
             assert_eq!(found, whole.bodies[&(body.index.0, body.ordinal)]);
         }
     }

@@ -49,8 +49,7 @@ async fn a_flipped_a_transplanted_and_a_plain_entry_are_found() {
         .engine
         .get(Family::Log, &key(0))
         .unwrap()
-        .unwrap()
-        .to_vec();
+        .unwrap();
     storage.tamper(Family::Log, &key(2), |_| Some(other));
     storage.tamper(Family::Log, &key(3), |_| {
         Some(log_entry::encode(&key(3), &batch(1, 3, b"planted")))

@@ -51,12 +51,8 @@ fn content(seed: u8, chunks: usize) -> Bytes {
 fn chunks_on_disk(storage: &Storage) -> usize {
     let from = generation_key(SHARD, Generation::default());
     let (_, to) = shard_range(SHARD);
-    let mut chunks = storage
-        .shared
-        .records
-        .engine
-        .iterate(Family::Snapshot, from, to)
-        .unwrap();
+    let db = storage.shared.records.engine.read().unwrap();
+    let mut chunks = db.iterate(Family::Snapshot, from, to).unwrap();
     chunks.seek_to_first();
     let mut count = 0;
     while chunks.valid() {

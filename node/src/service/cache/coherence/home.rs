@@ -472,11 +472,9 @@ impl ShardHome {
 
     /// A value, from the log.
     async fn value(&self, body: &BodyRef) -> Result<CacheValue, String> {
-        let content = self.replica.bodies.content(body).await;
-        let content = content.map_err(|error| error.to_string())?;
-        let content = content.ok_or("its log entry is missing")?;
-        let bytes = content.body(body.ordinal);
+        let bytes = self.replica.bodies.body(body).await;
         let bytes = bytes.map_err(|error| error.to_string())?;
+        let bytes = bytes.ok_or("its log entry is missing")?;
         CacheValue::new(&bytes).map_err(|error| error.to_string())
     }
 

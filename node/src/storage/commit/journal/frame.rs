@@ -12,7 +12,7 @@
 
 use std::{io, num::TryFromIntError};
 
-use super::segment::Generation;
+use super::{Place, segment::Generation};
 use crate::storage::{
     commit::high_water::Group,
     database::{family::Family, op::Op},
@@ -88,15 +88,29 @@ pub(super) fn write<'o>(
     Ok(())
 }
 
-/// Where the last part of each change is in their frame: its offset and its length.
-pub(super) fn values<'o>(
+/// Where the last part of each change is, if their frame begins at this offset of a segment.
+pub(super) fn places<'o>(
+    segment: Generation,
+    at: u64,
     ops: impl Iterator<Item = &'o Op>,
-) -> impl Iterator<Item = (usize, usize)> {
-    ops.scan(HEAD_BYTES, |end, op| {
+) -> Vec<Place> {
+    let places = ops.scan(HEAD_BYTES, |end, op| {
         let (Op::Put(_, _, last) | Op::DeleteRange(_, _, last)) = op;
         *end += CHANGE_HEAD_BYTES + op.bytes();
-        Some((*end - last.len(), last.len()))
-    })
+        Some(Place {
+            segment,
+            offset: at + (*end - last.len()) as u64,
+            // A longer one cannot be appended.
+            length: u32::try_from(last.len()).unwrap_or(u32::MAX),
+        })
+    });
+    places.collect()
+}
+
+/// The length of the frame that begins with this head, by its own unchecked account.
+pub(super) fn claimed_length(head: &[u8]) -> Option<usize> {
+    let payload = head.get(CHECKSUM_BYTES..)?.first_chunk()?;
+    Some(HEAD_BYTES + u32::from_be_bytes(*payload) as usize)
 }
 
 fn length(length: usize) -> io::Result<u32> {

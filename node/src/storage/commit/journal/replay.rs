@@ -19,7 +19,7 @@ use std::{
 };
 
 use super::{
-    JournalError,
+    JournalError, Place,
     frame::{self, Frame},
     segment::{self, Generation},
 };
@@ -114,7 +114,7 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> JournalError {
 pub(super) fn replay<E: From<JournalError>>(
     dir: &Path,
     flushed: Group,
-    mut apply: impl FnMut(Group, &[Op]) -> Result<(), E>,
+    mut apply: impl FnMut(Group, &[Op], &[Place]) -> Result<(), E>,
 ) -> Result<Found, E> {
     let files = segment::list(dir).map_err(failed(dir))?;
     let mut found = Found {
@@ -169,7 +169,7 @@ fn read<E: From<JournalError>>(
     begins: Group,
     ends: Option<Group>,
     flushed: Group,
-    apply: &mut impl FnMut(Group, &[Op]) -> Result<(), E>,
+    apply: &mut impl FnMut(Group, &[Op], &[Place]) -> Result<(), E>,
 ) -> Result<Group, E> {
     let mut at = segment.frame(0).map_or(0, |first| first.length());
     let mut last = begins;
@@ -177,15 +177,22 @@ fn read<E: From<JournalError>>(
         let group = last.next();
         let Some(frame) = segment.frame(at).filter(|frame| frame.head.group == group) else {
             let durable = segment.later(at).any(|later| later.head.durable >= group);
+            // After an orderly stop the database has every group, and damage here concerns only whoever reads an entry.
+            let is_needed =
+                || group > flushed || segment.later(at).any(|later| later.head.group > flushed);
             // The database may have more than what was synced here.
-            if ends.is_some_and(|ends| ends > flushed) || durable {
+            if ends.is_some_and(|ends| ends > flushed) || (durable && is_needed()) {
                 return Err(segment.damaged(at, group).into());
             }
             break;
         };
         if group > flushed {
             let ops = frame.ops().ok_or_else(|| segment.damaged(at, group))?;
-            apply(group, &ops)?;
+            apply(
+                group,
+                &ops,
+                &frame::places(segment.generation, at as u64, ops.iter()),
+            )?;
         }
         at += frame.length();
         last = group;

@@ -27,7 +27,7 @@ pub(crate) struct Place {
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Segments {
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     readers: RwLock<()>,
 }
 
@@ -79,15 +79,19 @@ impl Segments {
 impl Pinned<'_> {
     /// The bytes at a place.
     pub(crate) fn read(&self, place: Place) -> io::Result<Vec<u8>> {
-        // In the order in which the file has these names, so that a rename cannot hide it.
-        let file = match File::open(segment::path(self.dir, place.segment)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                File::open(segment::kept_path(self.dir, place.segment))?
-            }
-            opened => opened?,
-        };
         let mut bytes = vec![0; place.length as usize];
-        file.read_exact_at(&mut bytes, place.offset)?;
+        self.open(place)?.read_exact_at(&mut bytes, place.offset)?;
         Ok(bytes)
+    }
+
+    /// The file of a place.
+    pub(crate) fn open(&self, place: Place) -> io::Result<File> {
+        // In the order in which the file has these names, so that a rename cannot hide it.
+        match File::open(segment::path(self.dir, place.segment)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                File::open(segment::kept_path(self.dir, place.segment))
+            }
+            opened => opened,
+        }
     }
 }

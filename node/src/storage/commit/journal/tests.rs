@@ -36,7 +36,7 @@ struct Noted {
 impl Database for Noted {
     type Error = JournalError;
 
-    fn apply(&mut self, group: Group, ops: &[Op]) -> Result<(), JournalError> {
+    fn apply(&mut self, group: Group, ops: &[Op], _: &[Place]) -> Result<(), JournalError> {
         self.applied.push((group.0, ops.to_vec()));
         Ok(())
     }
