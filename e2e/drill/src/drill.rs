@@ -3,6 +3,7 @@
 //! Invariant: a drill says that it proved something only if the fault happened and the load went
 //! on; and what it says is what the checker found.
 
+mod bit_rot;
 mod cache;
 mod clock;
 mod deadlock;
@@ -44,6 +45,7 @@ use lockstep_harness::{
 };
 
 pub use self::{
+    bit_rot::bit_rot,
     cache::{CacheFault, CachePolicy, cache},
     clock::clock,
     deadlock::deadlock,

@@ -9,9 +9,9 @@ use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
     CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, ModelOptions, MostlyDead,
-    Outcome, QueueFault, Service, cache, clock, deadlock, descriptors, disk_full, driver_kill,
-    evict, flood, kill, load, lose_disk, model, overload, partition, pause, queue, reclaim,
-    recover, removed_voter, restore, roll, rotate, scale, topic, topic_rate, upgrade,
+    Outcome, QueueFault, Service, bit_rot, cache, clock, deadlock, descriptors, disk_full,
+    driver_kill, evict, flood, kill, load, lose_disk, model, overload, partition, pause, queue,
+    reclaim, recover, removed_voter, restore, roll, rotate, scale, topic, topic_rate, upgrade,
 };
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},
@@ -40,6 +40,9 @@ enum Drill {
     Clock(Asked),
     /// Fills the disks of all nodes, and relieves them. Skipped where no file system can be mounted.
     DiskFull(Asked),
+    /// Flips bits in the files of running nodes, until so many were found and repaired.
+    #[command(mut_arg("shards", |shards| shards.default_value("3")))]
+    BitRot(Asked),
     /// Cuts links between nodes, in one direction or both.
     Partition(Asked),
     /// Grows the cluster from three nodes to five, and shrinks it again.
@@ -334,6 +337,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         Drill::Pause(asked) => pause(asked.options(), cluster("pause")).await,
         Drill::Clock(asked) => clock(asked.options(), cluster("clock")).await,
         Drill::DiskFull(asked) => disk_full(asked.options(), cluster("disk-full")).await,
+        Drill::BitRot(asked) => bit_rot(asked.options(), cluster("bit-rot")).await,
         Drill::Partition(asked) => partition(asked.options(), cluster("partition")).await,
         Drill::Scale(asked) => scale(asked.options(), cluster("scale")).await,
         Drill::Roll(asked) => roll(asked.options(), cluster("roll")).await,
@@ -396,6 +400,7 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::Pause(_)
         | Drill::Clock(_)
         | Drill::DiskFull(_)
+        | Drill::BitRot(_)
         | Drill::Partition(_)
         | Drill::Scale(_)
         | Drill::Roll(_)

@@ -10,6 +10,7 @@ mod cache_sdk;
 mod clients;
 mod console;
 mod consumers;
+mod damage;
 mod dead_letters;
 mod disk_use;
 mod documents;
