@@ -38,8 +38,8 @@ use tokio::{
 };
 
 pub use self::{
-    http::{HttpAnswer, get, get_within},
     bit_rot::FlippedBit,
+    http::{HttpAnswer, get, get_within},
     members::SETTLE_LIMIT,
     metrics::Samples,
     options::{ClusterOptions, Ports, Protection},
