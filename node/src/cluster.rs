@@ -2,6 +2,7 @@
 
 mod backoff;
 pub mod clock_sync;
+pub mod comparison;
 pub mod fan_out;
 pub mod follow;
 pub mod formation;
@@ -9,6 +10,7 @@ pub mod health;
 pub mod health_monitor;
 pub mod leadership;
 pub mod neighbours;
+pub mod older_copy;
 pub mod placement;
 pub mod placement_progress;
 pub mod repair;

@@ -11,8 +11,6 @@ pub mod responder;
 pub mod runtime;
 pub mod snapshot_content;
 pub mod snapshot_pace;
-pub mod snapshot_partial;
-pub mod snapshot_receive;
 pub mod together;
 pub mod types;
 pub mod wire;

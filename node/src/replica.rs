@@ -38,6 +38,7 @@ use crate::{
 pub mod clock;
 pub mod closed;
 pub mod consumers;
+pub mod copy_check;
 pub mod eligibility;
 pub mod expiry_clock;
 pub mod handover;

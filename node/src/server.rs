@@ -17,7 +17,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cluster::{follow, formation::Lobby, health_monitor, leadership, placement, repair, router::Router},
+    cluster::{comparison, follow, formation::Lobby, health_monitor, leadership, placement, repair, router::Router},
     frontend::{
         grpc, http,
         peer::{MembersOnly, PeerServer, disconnect_removed},
@@ -361,6 +361,8 @@ async fn start(
     components.spawn(component("the health monitor", monitor.run(stop.clone())));
     let following = follow::follow(Arc::clone(&router), stop.clone());
     components.spawn(component("the follower of the tables", following));
+    let comparing = comparison::run(Arc::clone(&router), Arc::clone(storage), stop.clone());
+    components.spawn(component("the comparison of replicas", comparing));
     let chasing = chase::chase(Arc::clone(&router), stop.clone());
     components.spawn(component("the search for deadlocks", chasing));
     let telling = keep_telling::<Untold>(Arc::clone(&router), stop.clone());

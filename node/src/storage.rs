@@ -74,12 +74,15 @@ pub use self::{
         tail::Hole,
     },
     machine::{
-        EffectSink, MachineStore, OutOfOrder, OutdatedSnapshot, SnapshotBuilder, UnreadableBatch,
-        UnreadableSnapshot,
+        Digest, EffectSink, MachineHandle, MachineStore, OutOfOrder, OutdatedSnapshot,
+        SnapshotBuilder, UnreadableBatch, UnreadableSnapshot,
     },
     open::OpenError,
     repair::{LocalReplicas, MissingEntry, TableError},
-    snapshots::{snapshot_store::SnapshotUse, stored_snapshot::StoredSnapshot},
+    snapshots::{
+        snapshot_store::{Incoming, SnapshotId, SnapshotUse},
+        stored_snapshot::StoredSnapshot,
+    },
     succession::{Replayed, StageError, Staged, Survey, SurveyError},
     verify::{Verified, VerifyError},
     volume::{
@@ -97,6 +100,7 @@ use self::{
     database::records::Records,
     directory::format::Marked,
     log::log_reader::ShardLog,
+    machine::Machines,
 };
 
 /// What a node says whose storage has stopped.
@@ -129,6 +133,7 @@ pub(crate) struct Shared {
     space: Arc<Space>,
     stats: Arc<StorageStats>,
     claims: Claims,
+    machines: Machines,
     shards: Arc<Shards>,
     /// Where table files are written before the database adopts them.
     scratch: PathBuf,

@@ -357,6 +357,8 @@ pub(crate) enum EncryptionAction {
 pub(crate) enum ShardAction {
     /// List the shards: leaders, replicas, lag
     Ls,
+    /// Compare the states of each shard's replicas now; exits with 1 unless all agree
+    Compare,
 }
 
 /// What to do with leads.

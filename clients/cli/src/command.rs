@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod barrier;
 pub(crate) mod cache;
 pub(crate) mod certs;
+pub(crate) mod compare;
 pub(crate) mod completions;
 pub(crate) mod deadlocks;
 pub(crate) mod elect;

@@ -231,9 +231,7 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         Action::Whoami => command::accounts::who_am_i(&client, output).await?,
         Action::Encryption { .. } => command::encryption::status(&client, output).await?,
         Action::Node { action } => command::node::act(&client, action, output).await?,
-        Action::Shard {
-            action: ShardAction::Ls,
-        } => command::status::shards(&client, output).await?,
+        Action::Shard { action } => shard(&client, action, output).await?,
         Action::Leader {
             action: LeaderAction::Transfer { node, shard, to },
         } => command::leader::transfer(&client, &node, shard, to.as_deref(), output).await?,
@@ -247,6 +245,13 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::Recover { .. } => {}
     }
     Ok(exit::OK)
+}
+
+async fn shard(client: &Client, action: ShardAction, output: &Output) -> Result<(), Failure> {
+    match action {
+        ShardAction::Ls => command::status::shards(client, output).await,
+        ShardAction::Compare => command::compare::compare(client, output).await,
+    }
 }
 
 async fn session(client: &Client, action: SessionAction, output: &Output) -> Result<(), Failure> {

@@ -5,6 +5,7 @@
 
 mod cache;
 mod certificate;
+mod compare;
 mod deadlock;
 mod election;
 mod lock;
@@ -30,6 +31,7 @@ pub(crate) use self::{
         CacheWritten, Namespace, NamespaceList, NamespaceRemoved, line_state, write_policy,
     },
     certificate::{Certificate, CertificateList},
+    compare::{ComparedReplica, ComparedReplicas},
     deadlock::DeadlockList,
     election::{Election, Leads},
     lock::{Lock, LockList, Passed, Validated, mode},

@@ -4,6 +4,7 @@
 
 mod backup;
 mod call;
+pub(crate) mod compare;
 mod look;
 mod nodes;
 mod upgrade;

@@ -100,6 +100,7 @@ pub use self::{
         NearCacheStats, OperationResult, Put, Redis, RedisStatus, Transacted, Transaction,
         TypedCache, TypedEntry, TypedReadError, WritePolicy, Written,
     },
+    client::compare::{ReplicaVerdict, ShardComparison},
     client::usage::{NodeUsage, Usage},
     client::{Client, Release},
     config::ClientConfig,

@@ -122,9 +122,14 @@ impl Outcome {
         }
     }
 
-    /// As [`Self::new`], with the panics of the drill's own cluster. Ends that, and keeps its directory if something
-    /// was found.
-    fn of_cluster(mut cluster: Cluster, figures: Figures, mut verdict: Verdict) -> Self {
+    /// As [`Self::new`], for a drill with a cluster of its own, which it has healed. Compares its replicas, ends it, adds
+    /// its panics, and keeps its directory if something was found.
+    async fn of_cluster(mut cluster: Cluster, figures: Figures, mut verdict: Verdict) -> Self {
+        compare_replicas(&mut cluster, &mut verdict).await;
+        Self::of_compared(cluster, figures, verdict)
+    }
+
+    fn of_compared(mut cluster: Cluster, figures: Figures, mut verdict: Verdict) -> Self {
         for panic in cluster.end() {
             verdict.report(Violation::Panic(panic));
         }
@@ -147,6 +152,12 @@ impl Outcome {
             verdict: Verdict::default(),
             kept: None,
         })
+    }
+}
+
+async fn compare_replicas(cluster: &mut Cluster, verdict: &mut Verdict) {
+    if let Err(difference) = Box::pin(cluster.compare_replicas()).await {
+        verdict.report(Violation::Divergence(difference));
     }
 }
 

@@ -7,6 +7,7 @@
 mod binary;
 mod bit_rot;
 mod clock;
+mod comparison;
 mod http;
 mod image;
 mod members;

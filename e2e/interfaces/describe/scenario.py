@@ -184,6 +184,8 @@ def _administration(shell: "_Shell") -> None:
         shell.run(command)
     if "usage" in commands.subcommands("lockstepctl", "node"):
         shell.run("node usage")
+    if "compare" in commands.subcommands("lockstepctl", "shard"):
+        shell.run("shard compare")
     if "upgrade" in commands.subcommands("lockstepctl"):
         shell.run("upgrade status")
         shell.run("upgrade finalize")

@@ -15,12 +15,14 @@ mod primitives;
 mod reader;
 pub mod sections;
 mod sink;
+mod source;
 
 pub(crate) use layout::{Bounded, count_within, field, fields, tagged, within};
 use name_error::NameError;
 pub use reader::Reader;
 pub use sink::Sink;
 pub(crate) use sink::{Discard, Summed};
+pub use source::Source;
 
 /// The version of every top-level encoding, and its first byte. Raise it when a layout changes, and
 /// keep the decoders of all older versions.

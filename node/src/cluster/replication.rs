@@ -4,4 +4,5 @@
 
 pub mod kept_entries;
 pub mod network;
+pub mod snapshot_receive;
 pub mod snapshot_send;

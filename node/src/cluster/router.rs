@@ -32,7 +32,7 @@ use crate::{
         peer::Peers,
         request::{Request, RequestError, Response},
     },
-    replica::{Replica, Replicas, closed::Closed, state_turns::Turns},
+    replica::{Replica, Replicas, closed::Closed, copy_check::CopyCheck, state_turns::Turns},
 };
 use tries::{Next, Tries};
 
@@ -66,6 +66,8 @@ pub struct Router {
     pub states: Turns,
     /// Replicas that should be open here and are not.
     pub closed: Closed,
+    /// The peers with which this node may take part in Raft.
+    pub copy_check: CopyCheck,
     /// Why the cluster's tables were not reached since the start, in words, if they were not.
     pub unheard: Mutex<Option<String>>,
 }
@@ -83,6 +85,7 @@ impl Router {
             health: Health::default(),
             states: Turns::default(),
             closed: Closed::default(),
+            copy_check: CopyCheck::default(),
             unheard: Mutex::default(),
         }
     }

@@ -23,22 +23,17 @@ use self::{append::append, replicate::Replicating};
 use crate::{
     auth::Authorizer,
     cluster::{
-        clock_sync, follow,
+        clock_sync, comparison, follow,
         formation::{Lobby, joining},
-        repair,
-        replication::kept_entries,
+        older_copy, repair,
+        replication::{kept_entries, snapshot_receive},
         router::Router,
         shard_state, status,
     },
     error::fault::Fault,
     net::{peer::sender::Sender, request::RequestError, served::Served, transport::origin::Remote},
     process::boot_time::BootTime,
-    raft::{
-        snapshot_partial::{LIFE, Partials},
-        snapshot_receive,
-        together::together,
-        wire,
-    },
+    raft::{together::together, wire},
     replica::{Replica, eligibility::Withheld, members},
     service::{
         accounts::following,
@@ -64,7 +59,6 @@ type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 pub struct PeerServer {
     lobby: Arc<Lobby>,
     entry: EntryPoint,
-    partials: Arc<Partials>,
     authorizer: Authorizer,
 }
 
@@ -76,7 +70,6 @@ impl PeerServer {
             authorizer,
             lobby,
             entry,
-            partials: Arc::new(Partials::new(LIFE)),
         }
     }
 
@@ -100,6 +93,14 @@ impl PeerServer {
             )));
         }
         Ok(ShardId(to.shard))
+    }
+
+    /// Refuses a leader or candidate that speaks for another node, or is not [admitted](older_copy) yet.
+    fn admit(&self, sender: &Sender, vote: Option<&pb::RaftVote>) -> Result<(), Status> {
+        let router = self.router()?;
+        sender.votes(vote, router.directory())?;
+        let admitted = vote.map_or(Ok(()), |vote| router.copy_check.admits(vote.node_id));
+        admitted.map_err(Status::unavailable)
     }
 
     fn replica(&self, to: Option<pb::Addressee>) -> Result<Arc<Replica>, Status> {
@@ -168,7 +169,7 @@ impl PeerService for PeerServer {
         let sender = Sender::of(&request);
         let mut request = request.into_inner();
         let replica = self.replica(request.to.take())?;
-        sender.votes(request.vote.as_ref(), self.router()?.directory())?;
+        self.admit(&sender, request.vote.as_ref())?;
         let pre_vote = request.pre_vote;
         let request = wire::to_vote_request(request).map_err(malformed)?;
         if let Some(withheld) = replica.eligibility.refuses(&request, BootTime::now()) {
@@ -200,7 +201,7 @@ impl PeerService for PeerServer {
         let sender = Sender::of(&request);
         let mut request = request.into_inner();
         let replica = self.replica(request.to.take())?;
-        sender.votes(request.from.as_ref(), self.router()?.directory())?;
+        self.admit(&sender, request.from.as_ref())?;
         let request = wire::to_transfer(request).map_err(malformed)?;
         if !replica.eligibility.may_take_over() {
             return Ok(Response::new(pb::TransferLeaderResponse {
@@ -224,7 +225,7 @@ impl PeerService for PeerServer {
         let head = request.into_inner().head;
         let head = head.ok_or_else(|| malformed(wire::Missing("head")))?;
         let replica = self.replica(head.to.clone())?;
-        let offset = self.partials.offset(replica.shard, &head);
+        let offset = snapshot_receive::offset(&self.context()?.storage, &replica, &head).await?;
         Ok(Response::new(pb::GetSnapshotOffsetResponse { offset }))
     }
 
@@ -236,31 +237,14 @@ impl PeerService for PeerServer {
         let mut parts = request.into_inner();
         let head = snapshot_receive::head(&mut parts).await?;
         let replica = self.replica(head.to.clone())?;
-        sender.votes(head.vote.as_ref(), self.router()?.directory())?;
-        let vote = wire::to_vote(head.vote).map_err(malformed)?;
-        let known = replica.raft.metrics().borrow_watched().vote;
-        if known > vote {
-            // From a leader that was deposed: it must not displace what its successor sends.
-            return Ok(Response::new(pb::InstallSnapshotResponse {
-                vote: Some(wire::vote(&known)),
-            }));
-        }
-        snapshot_receive::fits(&head, self.context()?.memory.limit())?;
+        self.admit(&sender, head.vote.as_ref())?;
+        let node = self.context()?;
+        snapshot_receive::fits(&head, node.memory.limit())?;
         let refusal = replica.refuses_snapshot(head.total_bytes);
         refusal.map_or(Ok(()), |why| Err(Status::resource_exhausted(why)))?;
-        let (from, bytes) = (head.offset, head.total_bytes);
-        let receiving = self.partials.begin(replica.shard, &head)?;
-        let data = snapshot_receive::chunks(&mut parts, receiving).await?;
-        let snapshot = snapshot_receive::assemble(head, data).map_err(malformed)?;
-        tracing::info!(shard = %replica.shard, bytes, from, "snapshot received");
-        let response = replica
-            .raft
-            .install_full_snapshot(vote, snapshot)
-            .await
-            .map_err(|fatal| Status::unavailable(fatal.to_string()))?;
-        Ok(Response::new(pb::InstallSnapshotResponse {
-            vote: Some(wire::vote(&response.vote)),
-        }))
+        let vote = snapshot_receive::install(&node.storage, replica, head, parts).await?;
+        let vote = Some(wire::vote(&vote));
+        Ok(Response::new(pb::InstallSnapshotResponse { vote }))
     }
 
     async fn get_kept_entry(
@@ -268,10 +252,8 @@ impl PeerService for PeerServer {
         request: Request<pb::GetKeptEntryRequest>,
     ) -> Result<Response<pb::GetKeptEntryResponse>, Status> {
         let replica = self.replica(request.into_inner().to)?;
-        let storage = Arc::clone(&self.context()?.storage);
-        let last = storage.last_kept_entry(replica.shard).await;
-        let index = last.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(Response::new(pb::GetKeptEntryResponse { index }))
+        let held = kept_entries::held(&self.context()?.storage, replica.shard).await?;
+        Ok(Response::new(held))
     }
 
     async fn keep_entries(
@@ -304,6 +286,51 @@ impl PeerService for PeerServer {
         let pb::PrepareRebuildRequest { to, node_id } = request.into_inner();
         sender.is(node_id, self.router()?.directory())?;
         repair::serve_rebuild(self.replica(to)?, node_id).await
+    }
+
+    async fn exchange_acknowledged(
+        &self,
+        request: Request<pb::ExchangeAcknowledgedRequest>,
+    ) -> Result<Response<pb::ExchangeAcknowledgedResponse>, Status> {
+        let (sender, mut request) = (Sender::of(&request), request.into_inner());
+        self.addressed(request.to.take())?;
+        let router = self.router()?;
+        sender.is(request.node_id, router.directory())?;
+        Ok(Response::new(older_copy::answer(&router, &request)))
+    }
+
+    async fn compare_shard(
+        &self,
+        request: Request<pb::CompareShardRequest>,
+    ) -> Result<Response<pb::CompareShardResponse>, Status> {
+        let (replica, node) = (self.replica(request.into_inner().to)?, self.context()?);
+        let comparison = Some(comparison::now(&node, &node.storage, &replica).await?);
+        Ok(Response::new(pb::CompareShardResponse { comparison }))
+    }
+
+    async fn get_digest(
+        &self,
+        request: Request<pb::GetDigestRequest>,
+    ) -> Result<Response<pb::GetDigestResponse>, Status> {
+        let pb::GetDigestRequest { to, index } = request.into_inner();
+        let (replica, node) = (self.replica(to)?, self.context()?);
+        let digest = comparison::digest(&node.storage, &replica, index).await?;
+        Ok(Response::new(pb::GetDigestResponse { digest }))
+    }
+
+    async fn report_verdict(
+        &self,
+        request: Request<pb::ReportVerdictRequest>,
+    ) -> Result<Response<pb::ReportVerdictResponse>, Status> {
+        let pb::ReportVerdictRequest { to, comparison } = request.into_inner();
+        let (replica, node) = (self.replica(to)?, self.context()?);
+        comparison::accept(
+            &node,
+            &node.storage,
+            &replica,
+            &comparison.unwrap_or_default(),
+        );
+        Ok(Response::new(pb::ReportVerdictResponse {}))
     }
 
     async fn consume_partition(

@@ -1,13 +1,18 @@
-//! Named points at which a test makes the process die as if by kill -9, and parts of a node that it makes
-//! panic.
+//! Named points at which a test makes the process die as if by kill -9, parts of a node that it makes
+//! panic, and replicas that it makes diverge.
 //!
-//! Invariant: without `LOCKSTEP_CRASH_AT=<point>[:n]` or `LOCKSTEP_BREAK=<part>[:n]` in the environment,
-//! reaching one costs one relaxed load and does nothing.
+//! Invariant: without `LOCKSTEP_CRASH_AT=<point>[:n]`, `LOCKSTEP_BREAK=<part>[:n]` or `LOCKSTEP_DIVERGE=<shard>[:n]` in
+//! the environment, reaching one costs one relaxed load and does nothing.
 
-use std::sync::{
-    OnceLock,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
+
+use lockstep_model::ShardId;
 
 /// A point in the life of data on its way to the disk, or of a replica on its way to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,4 +136,22 @@ pub fn part(name: &str) {
     if trigger.as_ref().is_some_and(|it| it.is_due(name)) {
         panic!("a test breaks {name}");
     }
+}
+
+/// True once, at the nth entry that a data shard's replica applies, if a test asked for it.
+#[must_use]
+pub fn diverges(shard: ShardId) -> bool {
+    static TRIGGER: OnceLock<Option<Trigger>> = OnceLock::new();
+    let trigger = TRIGGER.get_or_init(|| Trigger::of("LOCKSTEP_DIVERGE"));
+    trigger.as_ref().is_some_and(|it| {
+        it.name.parse() == Ok(shard.0) && it.passed.fetch_add(1, Ordering::Relaxed) + 1 == it.nth
+    })
+}
+
+/// The pause between two comparisons of replicas, if a test that cannot wait for minutes has set
+/// `LOCKSTEP_COMPARE_EVERY_MS`.
+#[must_use]
+pub fn comparison_pause() -> Option<Duration> {
+    let millis = std::env::var("LOCKSTEP_COMPARE_EVERY_MS").ok()?;
+    millis.parse().ok().map(Duration::from_millis)
 }

@@ -2,11 +2,14 @@
 //!
 //! Invariant: every read returns the same bytes.
 
-use std::{fmt, io};
+use std::{any::Any, fmt, io};
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use lockstep_model::snapshot::CHECKSUM_BYTES;
+
+/// The largest state that is read into memory as a whole, and the size that timeouts for snapshots are measured in.
+pub const MAX_SNAPSHOT_BYTES: u64 = 4 << 30;
 
 /// A snapshot that is read piece by piece from where it is stored.
 pub trait Stored: fmt::Debug + Send + Sync {
@@ -23,8 +26,10 @@ pub trait Stored: fmt::Debug + Send + Sync {
 /// An encoded [`lockstep_model::Machine`].
 #[derive(Debug)]
 pub enum SnapshotContent {
-    /// In memory: it has just come.
+    /// In memory.
     Held(Bytes),
+    /// It has just come, and is on disk already. Only the storage knows what this holds, and nobody else reads it.
+    Received(Box<dyn Any + Send + Sync>),
     /// On disk: to be sent.
     Stored(Box<dyn Stored>),
 }
@@ -35,6 +40,7 @@ impl SnapshotContent {
     pub fn size(&self) -> u64 {
         match self {
             Self::Held(bytes) => bytes.len() as u64,
+            Self::Received(_) => 0,
             Self::Stored(stored) => stored.size(),
         }
     }
@@ -49,6 +55,7 @@ impl SnapshotContent {
                 let offset = usize::try_from(offset).map_err(io::Error::other)?;
                 Ok(bytes.slice(offset.min(bytes.len())..))
             }
+            Self::Received(_) => Ok(Bytes::new()),
             Self::Stored(stored) => stored.read(offset).await,
         }
     }
@@ -86,7 +93,7 @@ impl SnapshotContent {
     /// Call this while it is being sent, so that it stays on disk.
     pub fn progressed(&self) {
         match self {
-            Self::Held(_) => {}
+            Self::Held(_) | Self::Received(_) => {}
             Self::Stored(stored) => stored.progressed(),
         }
     }

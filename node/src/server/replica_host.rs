@@ -3,9 +3,8 @@
 //! Invariants: the tables that cause a replica to be opened or deleted are stored first. So a
 //! restart cannot bring the replica back empty under an old vote, and remains of a replica that the
 //! tables do not place here can be deleted. A Raft group is started only by its founders, once. From an
-//! older copy of the directory nothing is opened.
+//! older copy of the directory nothing is opened, and all is closed once it is known to be one.
 
-mod older_copy;
 mod opener;
 pub mod reaper;
 pub mod tend;
@@ -25,12 +24,15 @@ use futures::{StreamExt as _, stream};
 use lockstep_model::{NodeId, ShardId};
 use openraft::errors::{InitializeError, RaftError};
 use parking_lot::Mutex;
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::{
+    task::{JoinSet, spawn_blocking},
+    time::sleep,
+};
 use tokio_util::sync::CancellationToken;
 
 use self::opener::Opener;
 use crate::{
-    cluster::{clock_sync, router::Router},
+    cluster::{clock_sync, older_copy, router::Router},
     process::config::Config,
     raft::types::PeerAddress,
     replica::Replica,
@@ -105,12 +107,8 @@ impl ReplicaHost {
 
     /// Opens what is placed here, unless the directory is an older copy.
     pub async fn open_all(&self) {
-        if let Some(why) = older_copy::find(&self.router, &self.storage).await {
-            tracing::error!("{why}");
-            self.is_older.store(true, Ordering::Relaxed);
-            for shard in self.placed() {
-                self.router.closed.add(shard, why.clone());
-            }
+        if let Some(why) = older_copy::start(&self.router, &self.storage).await {
+            self.withdraw(&why).await;
             self.router.set_opened();
             return;
         }
@@ -120,6 +118,20 @@ impl ReplicaHost {
             async move { opener.open(shard).await }
         })
         .await;
+    }
+
+    /// Closes all replicas for good, because the directory is an older copy.
+    async fn withdraw(&self, why: &str) {
+        tracing::error!("{why}");
+        self.is_older.store(true, Ordering::Relaxed);
+        for shard in self.placed() {
+            self.router.closed.add(shard, why.to_owned());
+        }
+        for replica in self.router.replicas() {
+            self.stop_tending(replica.shard);
+            self.router.remove(replica.shard);
+            replica.shut_down().await;
+        }
     }
 
     /// Opens a few at a time, and admits requests to each as soon as it is open.
@@ -181,6 +193,12 @@ impl ReplicaHost {
     /// Follows the placement until cancelled.
     pub async fn run(mut self) {
         let mut changes = self.router.directory().watch_changes();
+        let (router, storage) = (Arc::clone(&self.router), Arc::clone(&self.storage));
+        // A task of its own, because opening a large replica must not hold the exchanges up.
+        let mut checking = JoinSet::new();
+        if !self.is_older.load(Ordering::Relaxed) {
+            checking.spawn(async move { older_copy::watch(&router, &storage).await });
+        }
         loop {
             changes.mark_unchanged();
             if self.store_tables().await {
@@ -189,6 +207,10 @@ impl ReplicaHost {
             tokio::select! {
                 () = self.stop.cancelled() => return,
                 changed = changes.changed() => if changed.is_err() { return },
+                Some(found) = checking.join_next() => match found {
+                    Ok(why) => self.withdraw(&why).await,
+                    Err(_) => return,
+                },
                 () = sleep(PERIOD) => {}
             }
         }
@@ -280,6 +302,7 @@ impl ReplicaHost {
         let shard = replica.shard;
         tracing::info!(%shard, "the replica has moved away: deleting it here");
         self.stop_tending(shard);
+        metrics::get().digests.forget(shard);
         self.router.closed.remove(shard);
         self.router.remove(shard);
         replica.shut_down().await;

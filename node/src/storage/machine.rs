@@ -6,13 +6,17 @@
 //! Invariant: the machine, the place up to which it has applied, and the membership change together,
 //! under the machine's write lock; who holds its read lock sees all three of one moment.
 
+mod catch_up;
 mod checkpoint;
+mod digest;
+mod install;
 mod recent_acks;
 
 use std::{
+    collections::BTreeMap,
     io,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -27,17 +31,17 @@ use parking_lot::{Mutex, RwLock};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-pub use self::checkpoint::SnapshotBuilder;
+pub use self::{checkpoint::SnapshotBuilder, digest::Digest};
 use self::{
     checkpoint::Written,
+    digest::Digests,
     recent_acks::{RecentAcks, acks_in},
 };
 use super::{
-    OpenShardError, Storage,
+    OpenShardError, Shared, Storage,
     bodies::{body_store::has_received_entries, kept_entries::KeptEntries},
     claim::Part,
-    database::damage::Damage,
-    snapshots::snapshot_store::{Kept, Origin, SnapshotStore, SnapshotUse},
+    snapshots::snapshot_store::{SnapshotStore, SnapshotUse},
 };
 use crate::{
     process::crash,
@@ -108,7 +112,7 @@ pub struct OutOfOrder {
     pub found: u64,
 }
 
-/// A snapshot from a peer that does not decode. The machine is as it was.
+/// A snapshot from a peer that does not decode. The replica's records are as they were.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the snapshot that was received for shard {shard} cannot be read: {error}")]
 pub struct UnreadableSnapshot {
@@ -150,11 +154,39 @@ struct Core {
     applied: Mutex<Applied>,
     /// Bytes of the entries applied since the machine's state was last set aside for a snapshot, or replaced by one.
     grown: AtomicU64,
-    snapshots: SnapshotStore,
+    snapshots: Arc<SnapshotStore>,
     /// The last checkpoint, if the next may continue it.
     written: Mutex<Option<Written>>,
     kept: Arc<KeptEntries>,
-    damage: Damage,
+    digests: Digests,
+    shared: Arc<Shared>,
+    /// Cancelled once nothing is applied any more.
+    ended: CancellationToken,
+}
+
+/// The machines that were opened, at most one for each shard.
+#[derive(Default)]
+pub(super) struct Machines(Mutex<BTreeMap<ShardId, Weak<Core>>>);
+
+/// An open machine, for those who work on it beside Raft. Its replica cannot be reopened or deleted while this exists,
+/// so drop it once the machine has [ended](Self::ended).
+pub struct MachineHandle(Arc<Core>);
+
+impl MachineHandle {
+    /// Cancelled once nothing is applied any more.
+    #[must_use]
+    pub fn ended(&self) -> CancellationToken {
+        self.0.ended.clone()
+    }
+}
+
+impl Storage {
+    /// A shard's machine, if it is open.
+    #[must_use]
+    pub fn machine(&self, shard: ShardId) -> Option<MachineHandle> {
+        let core = self.shared.machines.0.lock().get(&shard)?.upgrade()?;
+        (!core.ended.is_cancelled()).then_some(MachineHandle(core))
+    }
 }
 
 impl Core {
@@ -184,6 +216,7 @@ impl Core {
             *machine = migrated;
         }
         let index = LogIndex(log_id.index);
+        let is_marker = batch.as_ref().is_some_and(digest::is_marker);
         let applied = batch.map(|batch| {
             let acks = acks_in(&batch.commands);
             let mut applied = machine.apply(index, batch);
@@ -191,6 +224,8 @@ impl Core {
             applied
         });
         let applied = applied.unwrap_or_default();
+        self.digests
+            .applied(self.shard, &mut machine, index, is_marker);
         {
             let mut progress = self.applied.lock();
             progress.last = Some(log_id);
@@ -226,18 +261,6 @@ impl Core {
         let batch = content.batch().map_err(|bad| unreadable(bad.to_string()))?;
         Batch::decode(batch).map_err(|error| unreadable(error.to_string()))
     }
-
-    fn replace(&self, restored: Machine, meta: &SnapshotMeta) {
-        self.snapshots.refers_to(restored.live_bytes());
-        let mut machine = self.machine.write();
-        *machine = restored;
-        *self.written.lock() = None;
-        self.grown.store(0, Ordering::Relaxed);
-        *self.applied.lock() = Applied {
-            last: meta.last_log_id,
-            membership: meta.last_membership.clone(),
-        };
-    }
 }
 
 /// The state machine of one shard's replica.
@@ -262,14 +285,18 @@ impl MachineStore {
     ) -> Result<Self, OpenShardError> {
         let claim = storage.shared.claims.take(shard, Part::Machine)?;
         storage.shared.writer.barrier().await?;
-        let snapshots = SnapshotStore::new(shard, Arc::clone(&storage.shared), claim);
-        let (machine, applied) = match snapshots.load().await? {
-            Some((head, bytes)) => {
-                metrics::get().snapshots.kept(shard, bytes.len());
-                let restored = spawn_blocking(move || Machine::restore(&bytes)).await;
-                let machine = restored
-                    .map_err(io::Error::other)?
-                    .map_err(|error| snapshots.unreadable(head.generation, &error))?;
+        let snapshots = Arc::new(SnapshotStore::new(
+            shard,
+            Arc::clone(&storage.shared),
+            claim,
+        ));
+        let (machine, applied) = match snapshots.open().await? {
+            Some(head) => {
+                let size = usize::try_from(head.bytes).unwrap_or(usize::MAX);
+                metrics::get().snapshots.kept(shard, size);
+                let restored = snapshots.decode(&head, Machine::restore_from).await?;
+                let machine =
+                    restored.map_err(|error| snapshots.unreadable(head.generation, &error))?;
                 let membership = head.meta.last_membership;
                 (
                     machine,
@@ -292,7 +319,7 @@ impl MachineStore {
         let received = spawn_blocking(move || has_received_entries(&records, shard)).await;
         let covers = applied.last.map(|last| last.index);
         kept.restored(covers, alive, received.map_err(io::Error::other)??);
-        let core = Core {
+        let core = Arc::new(Core {
             shard,
             machine: Arc::new(RwLock::new(machine)),
             applied: Mutex::new(applied),
@@ -300,13 +327,17 @@ impl MachineStore {
             written: Mutex::default(),
             snapshots,
             kept,
-            damage: storage.shared.records.damage.clone(),
-        };
+            digests: Digests::default(),
+            shared: Arc::clone(&storage.shared),
+            ended: CancellationToken::new(),
+        });
+        let machines = &storage.shared.machines.0;
+        machines.lock().insert(shard, Arc::downgrade(&core));
         Ok(Self {
-            core: Arc::new(core),
+            ended: core.ended.clone().drop_guard(),
+            core,
             sink,
             recent_acks: RecentAcks::default(),
-            ended: CancellationToken::new().drop_guard(),
         })
     }
 
@@ -412,39 +443,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         meta: &SnapshotMeta,
         content: SnapshotContent,
     ) -> Result<(), io::Error> {
-        let shard = self.core.shard;
-        let bytes = content.read_to_end(0).await?;
-        let (encoded, size) = (bytes.clone(), bytes.len());
-        let machine = spawn_blocking(move || Machine::restore(&encoded))
-            .await
-            .map_err(io::Error::other)?
-            .map_err(|error| {
-                io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    UnreadableSnapshot { shard, error },
-                )
-            })?;
-        match self
-            .core
-            .snapshots
-            .save(meta.clone(), bytes, Origin::Received)
-            .await?
-        {
-            Kept::Yes => {
-                metrics::get().snapshots.kept(shard, size);
-                let covers = meta.last_log_id.map(|last| last.index);
-                self.core.kept.restored(covers, machine.live_bodies(), true);
-                let (revision, now) = (revision(&machine), times(&machine));
-                self.core.replace(machine, meta);
-                self.sink.time(now);
-                self.sink.restored(revision);
-                Ok(())
-            }
-            Kept::LaterOneExists => Err(io::Error::new(
-                io::ErrorKind::InvalidInput,
-                OutdatedSnapshot { shard },
-            )),
-        }
+        Box::pin(self.install(meta, content)).await
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {

@@ -243,6 +243,7 @@ impl Storage {
             space,
             stats,
             claims,
+            machines: super::Machines::default(),
             shards,
             scratch: layout.scratch,
             marked,

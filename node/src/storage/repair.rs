@@ -171,9 +171,11 @@ fn is_gone(records: &Records, record: &RecordId, open: Option<&BodyStore>) -> bo
             let mut all = records.damage.all().into_iter();
             open.is_some() && !all.any(|it| matches!(it.record, RecordId::Table { .. }))
         }
-        RecordId::Meta { .. } | RecordId::Table { .. } | RecordId::Journal | RecordId::Manifest => {
-            false
-        }
+        RecordId::State { .. }
+        | RecordId::Meta { .. }
+        | RecordId::Table { .. }
+        | RecordId::Journal
+        | RecordId::Manifest => false,
     }
 }
 

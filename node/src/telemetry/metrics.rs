@@ -54,6 +54,7 @@ pub struct Shard {
 
 mod connections;
 mod damage;
+mod digests;
 mod queue_refusals;
 mod redis;
 mod snapshots;
@@ -83,6 +84,8 @@ pub struct Metrics {
     pub connections: Connections,
     /// Of the scrub and of repairs.
     pub damage: damage::Damage,
+    /// Of the comparisons between replicas.
+    pub digests: digests::Digests,
     /// Of the Redis port.
     pub redis: redis::Redis,
     /// Made, sent and received.
@@ -157,6 +160,7 @@ impl Metrics {
         snapshots.register(&mut registry);
         Self {
             damage: damage::Damage::registered(&mut registry),
+            digests: digests::Digests::registered(&mut registry),
             redis: redis::Redis::registered(&mut registry),
             sqs: Sqs::register(&mut registry, latency_histogram),
             registry,

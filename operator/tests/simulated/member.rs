@@ -5,12 +5,13 @@ use std::{net::Ipv4Addr, sync::Arc};
 use futures::stream::Empty;
 use lockstep_operator::controllers::cluster::ports::CLIENT_PORT;
 use lockstep_proto::cluster::v1::{
-    ActivateNodeRequest, ActivateNodeResponse, BackupRequest, BackupResponse, DrainNodeRequest,
-    DrainNodeResponse, FinishRestoreRequest, FinishRestoreResponse, GetStatusRequest,
-    GetStatusResponse, NodeLifecycle, RaiseClusterVersionRequest, RaiseClusterVersionResponse,
-    RemoveNodeRequest, RemoveNodeResponse, ReplaceNodeRequest, ReplaceNodeResponse, RestoreRequest,
-    RestoreResponse, TransferLeadersRequest, TransferLeadersResponse, WatchPlacementRequest,
-    WatchPlacementResponse, WatchStatusRequest, WatchStatusResponse,
+    ActivateNodeRequest, ActivateNodeResponse, BackupRequest, BackupResponse,
+    CompareReplicasRequest, CompareReplicasResponse, DrainNodeRequest, DrainNodeResponse,
+    FinishRestoreRequest, FinishRestoreResponse, GetStatusRequest, GetStatusResponse,
+    NodeLifecycle, RaiseClusterVersionRequest, RaiseClusterVersionResponse, RemoveNodeRequest,
+    RemoveNodeResponse, ReplaceNodeRequest, ReplaceNodeResponse, RestoreRequest, RestoreResponse,
+    TransferLeadersRequest, TransferLeadersResponse, WatchPlacementRequest, WatchPlacementResponse,
+    WatchStatusRequest, WatchStatusResponse,
     cluster_service_server::{ClusterService, ClusterServiceServer},
 };
 use tokio::task::JoinHandle;
@@ -224,6 +225,13 @@ impl ClusterService for Door {
             })
             .await?;
         Ok(Response::new(RemoveNodeResponse { revision }))
+    }
+
+    async fn compare_replicas(
+        &self,
+        _: Request<CompareReplicasRequest>,
+    ) -> Result<Response<CompareReplicasResponse>, Status> {
+        Err(Status::unimplemented("the operator compares no replicas"))
     }
 
     async fn raise_cluster_version(

@@ -158,6 +158,9 @@ pub enum Violation {
     /// A node panicked, whether or not a client noticed.
     #[error("{0}")]
     Panic(String),
+    /// Replicas of a shard have different states, or could not be compared.
+    #[error("{0}")]
+    Divergence(String),
     /// A figure is beyond its hard limit.
     #[error("{0}")]
     BeyondLimit(String),
@@ -187,6 +190,7 @@ impl Violation {
             Self::SessionLost { .. }
             | Self::LeftOver { .. }
             | Self::Panic(_)
+            | Self::Divergence(_)
             | Self::BeyondLimit(_)
             | Self::Unmet { .. } => None,
         }

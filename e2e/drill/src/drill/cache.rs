@@ -172,7 +172,7 @@ pub async fn cache(
     }
     let verdict = judge(&mut figures, summary);
     figure_silences(&mut figures, &silences);
-    Ok(Outcome::of_cluster(cluster, figures, verdict))
+    Ok(Outcome::of_cluster(cluster, figures, verdict).await)
 }
 
 /// Lets the load run undisturbed on new keys.

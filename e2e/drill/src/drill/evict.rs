@@ -134,11 +134,7 @@ pub async fn evict(options: EvictOptions, cluster: ClusterOptions) -> anyhow::Re
         Some(peer) => figures.note("redis_values", peer.keys().await? as f64, "count"),
         None => say("no redis-server: LOCKSTEP_REDIS names one to compare with"),
     }
-    Ok(Outcome::of_cluster(
-        cluster,
-        figures,
-        run.verdict.into_inner(),
-    ))
+    Ok(Outcome::of_cluster(cluster, figures, run.verdict.into_inner()).await)
 }
 
 fn key(rank: u64) -> String {

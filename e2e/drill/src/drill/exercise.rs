@@ -295,6 +295,7 @@ impl Exercise {
                 what: timed_out.to_string(),
             });
         }
+        super::compare_replicas(&mut self.cluster, &mut self.verdict).await;
         if let Err(error) = self.cluster.terminate_all().await {
             self.report(Violation::Unmet {
                 what: format!("every node stops in an orderly way: {error:#}"),
@@ -311,6 +312,6 @@ impl Exercise {
             None => figures.judge("refused", refused, "count", Goal::exactly(0.0)),
         }
         figures.note("lost_sessions", counts.lost_sessions as f64, "count");
-        Ok(Outcome::of_cluster(self.cluster, figures, self.verdict))
+        Ok(Outcome::of_compared(self.cluster, figures, self.verdict))
     }
 }

@@ -78,7 +78,7 @@ pub async fn flood(options: DrillOptions, cluster: ClusterOptions) -> anyhow::Re
             Goal::at_most(5.0).with_limit(50.0),
         );
     }
-    Ok(steady.finish(cluster, figures))
+    Ok(steady.finish(cluster, figures).await)
 }
 
 impl Attack {

@@ -64,6 +64,9 @@ pub async fn model(options: ModelOptions, cluster: ClusterOptions) -> anyhow::Re
             stop,
             mut cluster,
         } = ending?;
+        if stop.is_none() {
+            super::compare_replicas(&mut cluster, &mut verdict).await;
+        }
         for panic in cluster.end() {
             verdict.report(Violation::Panic(format!("seed {seed}: {panic}")));
         }

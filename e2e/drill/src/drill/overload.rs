@@ -55,7 +55,7 @@ pub async fn overload(options: DrillOptions, cluster: ClusterOptions) -> anyhow:
         "MiB",
         Goal::at_most(1_024.0).with_limit(2_048.0),
     );
-    Ok(steady.finish(cluster, figures))
+    Ok(steady.finish(cluster, figures).await)
 }
 
 /// The most memory that any node has had resident.

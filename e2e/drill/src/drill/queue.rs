@@ -113,7 +113,7 @@ pub async fn queue(
     figures.set("seed", options.seed);
     figures.set("fault", format!("{fault:?}"));
     let verdict = judge(&mut figures, load.finish().await?, gap_limit(fault));
-    Ok(Outcome::of_cluster(cluster, figures, verdict))
+    Ok(Outcome::of_cluster(cluster, figures, verdict).await)
 }
 
 /// The cluster that a fault needs.

@@ -222,5 +222,5 @@ pub async fn reclaim(load: MostlyDead, cluster: ClusterOptions) -> anyhow::Resul
     let took = within.map_or(f64::NAN, |took| took.as_secs_f64());
     let soon = Goal::at_most(LIMIT.as_secs_f64());
     figures.judge("until_within_bound", took, "s", soon);
-    Ok(Outcome::of_cluster(cluster, figures, verdict))
+    Ok(Outcome::of_cluster(cluster, figures, verdict).await)
 }

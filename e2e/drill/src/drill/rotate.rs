@@ -49,7 +49,7 @@ pub async fn rotate(options: DrillOptions, cluster: ClusterOptions) -> anyhow::R
     let mut figures = Figures::new("rotate");
     figures.note("rotations", options.cycles.into(), "count");
     figures.note("longest_round", quantile(&times, 1.0), "ms");
-    Ok(steady.finish(cluster, figures))
+    Ok(steady.finish(cluster, figures).await)
 }
 
 /// Takes a step, and waits until every node has followed.

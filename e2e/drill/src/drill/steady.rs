@@ -109,7 +109,7 @@ impl Steady {
         Ok(())
     }
 
-    pub(super) fn finish(self, cluster: Cluster, mut figures: Figures) -> Outcome {
+    pub(super) async fn finish(self, cluster: Cluster, mut figures: Figures) -> Outcome {
         let is_lost = matches!(self.session.state(), SessionState::Lost(_));
         figures.note("rounds", self.rounds as f64, "count");
         figures.judge(
@@ -119,6 +119,6 @@ impl Steady {
             Goal::exactly(0.0),
         );
         figures.judge("lost_sessions", is_lost.into(), "count", Goal::exactly(0.0));
-        Outcome::of_cluster(cluster, figures, self.verdict)
+        Outcome::of_cluster(cluster, figures, self.verdict).await
     }
 }

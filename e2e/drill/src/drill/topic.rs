@@ -55,5 +55,5 @@ pub async fn topic(
     figures.set("fault", format!("{fault:?}"));
     figures.set("subscriptions", queues.len());
     let verdict = judge(&mut figures, load.finish().await?, gap_limit(fault));
-    Ok(Outcome::of_cluster(cluster, figures, verdict))
+    Ok(Outcome::of_cluster(cluster, figures, verdict).await)
 }

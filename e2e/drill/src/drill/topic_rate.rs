@@ -72,7 +72,7 @@ pub async fn topic_rate(options: DrillOptions, cluster: ClusterOptions) -> anyho
             "{queue} got {stored} of {confirmed} events"
         );
     }
-    Ok(Outcome::of_cluster(cluster, figures, Verdict::default()))
+    Ok(Outcome::of_cluster(cluster, figures, Verdict::default()).await)
 }
 
 /// Each client sends every event through all its producers. Returns the events a second.

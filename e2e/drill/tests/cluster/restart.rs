@@ -12,6 +12,7 @@ use lockstep_drill::{
 };
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, with_cluster},
+    link::LinkMode,
     poll::until,
 };
 use tokio::process::Command;
@@ -131,6 +132,48 @@ async fn an_older_copy_of_a_directory_is_not_used() -> anyhow::Result<()> {
         cluster.kill_all().await?;
         cluster.spawn(NODE)?;
         says(cluster, NODE, "is an older copy").await
+    })
+    .await
+}
+
+/// Silence at its start must not pass for consent, and neither must a network that carries only the others' calls.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_copy_is_noticed_however_late_its_network_comes() -> anyhow::Result<()> {
+    const NODE: usize = 1;
+    let options = ClusterOptions::new("test-older-late")
+        .with_shards(2)
+        .with_links();
+    with_cluster(options, LIMIT, async |cluster| {
+        let (data, older) = (cluster.data_dir(NODE)?, cluster.dir().join("older"));
+        cluster.terminate(NODE).await?;
+        copy(&data, &older).await?;
+        cluster.restart(NODE).await?;
+        let work = Work::start(cluster).await?;
+        advance(cluster, 0, 10).await?;
+        work.judge(cluster).await?;
+        for dials in [true, false] {
+            cluster.kill(NODE).await?;
+            cluster.wipe(NODE)?;
+            copy(&older, &data).await?;
+            cluster.links()?.isolate(NODE);
+            cluster.spawn(NODE)?;
+            until("it has opened its replicas", STEP, || async {
+                let samples = cluster.metrics(NODE).await;
+                let samples = samples.map_err(|error| format!("{error:#}"))?;
+                let applied = samples.of_shard("lockstep_raft_applied_index", 2);
+                applied.ok_or_else(|| "not yet".to_owned())
+            })
+            .await?;
+            for other in [0, 2] {
+                let (from, to) = if dials { (NODE, other) } else { (other, NODE) };
+                cluster.links()?.set(from, to, LinkMode::Open);
+            }
+            says(cluster, NODE, "is an older copy").await?;
+            cluster
+                .wait_leaders("the others lead", |at| at != NODE)
+                .await?;
+        }
+        Ok(())
     })
     .await
 }

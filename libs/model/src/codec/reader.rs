@@ -3,38 +3,93 @@
 //! Invariant: no read goes past the end of the input, and no length is believed that the input
 //! could not hold.
 
-use super::DecodeError;
+use std::sync::Arc;
+
+use super::{
+    DecodeError,
+    source::{Source, WINDOW_BYTES, Window},
+};
 
 /// What is left of an input. No read reaches past its end.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
+    /// Empty if there is a window, so that reading from memory pays nothing for windows.
     rest: &'a [u8],
+    window: Option<Box<Window>>,
 }
 
 impl<'a> Reader<'a> {
     /// Reads from the head of `bytes`.
     #[must_use]
     pub const fn new(bytes: &'a [u8]) -> Self {
-        Self { rest: bytes }
+        Self {
+            rest: bytes,
+            window: None,
+        }
+    }
+
+    /// Reads the first `length` bytes of a source, a few at a time.
+    #[must_use]
+    pub fn of_source(source: Arc<dyn Source>, length: usize) -> Self {
+        Self::of_window(Window::new(source, 0, length))
+    }
+
+    fn of_window(window: Window) -> Self {
+        Self {
+            rest: &[],
+            window: Some(Box::new(window)),
+        }
     }
 
     /// How many bytes are left.
     #[must_use]
-    pub const fn remaining(&self) -> usize {
-        self.rest.len()
+    pub fn remaining(&self) -> usize {
+        match &self.window {
+            Some(window) => window.remaining(),
+            None => self.rest.len(),
+        }
     }
 
     /// The next `count` bytes.
     ///
     /// # Errors
     /// If fewer are left.
-    pub fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
+    #[inline]
+    pub fn take(&mut self, count: usize) -> Result<&[u8], DecodeError> {
         let Some((head, rest)) = self.rest.split_at_checked(count) else {
-            let missing = count.saturating_sub(self.rest.len());
-            return Err(DecodeError::Truncated { missing });
+            return self.take_from_window(count);
         };
         self.rest = rest;
         Ok(head)
+    }
+
+    #[cold]
+    fn take_from_window(&mut self, count: usize) -> Result<&[u8], DecodeError> {
+        let missing = count.saturating_sub(self.rest.len());
+        let window = self.window.as_mut();
+        window
+            .ok_or(DecodeError::Truncated { missing })?
+            .take(count)
+    }
+
+    /// The next `count` bytes as an input of their own.
+    pub(crate) fn split(&mut self, count: usize) -> Result<Self, DecodeError> {
+        if let Some(window) = &mut self.window {
+            return window.split(count).map(Self::of_window);
+        }
+        let missing = count.saturating_sub(self.rest.len());
+        let split = self.rest.split_at_checked(count);
+        let (head, rest) = split.ok_or(DecodeError::Truncated { missing })?;
+        self.rest = rest;
+        Ok(Self::new(head))
+    }
+
+    /// Shows all that is left, piece by piece.
+    pub(crate) fn for_each_piece(mut self, mut see: impl FnMut(&[u8])) -> Result<(), DecodeError> {
+        while self.remaining() > 0 {
+            see(self.take(self.remaining().min(WINDOW_BYTES))?);
+        }
+        Ok(())
     }
 
     /// The next `N` bytes, as an array.
@@ -42,21 +97,18 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// If fewer are left.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
-        let Some((head, rest)) = self.rest.split_first_chunk::<N>() else {
-            let missing = N.saturating_sub(self.rest.len());
-            return Err(DecodeError::Truncated { missing });
-        };
-        self.rest = rest;
-        Ok(*head)
+        let head = self.take(N)?.first_chunk().copied();
+        head.ok_or(DecodeError::Truncated { missing: N })
     }
 
     /// The next byte.
     ///
     /// # Errors
     /// If none is left.
+    #[inline]
     pub fn byte(&mut self) -> Result<u8, DecodeError> {
         let Some((head, rest)) = self.rest.split_first() else {
-            return Err(DecodeError::Truncated { missing: 1 });
+            return self.array().map(|[byte]| byte);
         };
         self.rest = rest;
         Ok(*head)
@@ -88,7 +140,7 @@ impl<'a> Reader<'a> {
     /// If the input ends first, or could not hold so many.
     pub fn count(&mut self) -> Result<usize, DecodeError> {
         let count = usize::try_from(self.varint()?).map_err(|_| DecodeError::BadInteger)?;
-        match count.checked_sub(self.rest.len()) {
+        match count.checked_sub(self.remaining()) {
             None | Some(0) => Ok(count),
             Some(missing) => Err(DecodeError::Truncated { missing }),
         }
@@ -98,7 +150,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// If the input ends first, or the bytes are not UTF-8.
-    pub fn text(&mut self) -> Result<&'a str, DecodeError> {
+    pub fn text(&mut self) -> Result<&str, DecodeError> {
         let length = self.count()?;
         std::str::from_utf8(self.take(length)?).map_err(|_| DecodeError::NotUtf8)
     }
@@ -107,8 +159,8 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// If it is not reached.
-    pub const fn finish(self) -> Result<(), DecodeError> {
-        match self.rest.len() {
+    pub fn finish(self) -> Result<(), DecodeError> {
+        match self.remaining() {
             0 => Ok(()),
             count => Err(DecodeError::TrailingBytes { count }),
         }

@@ -2,7 +2,10 @@
 //!
 //! Invariant: the runs are ascending by entry and ordinal.
 
-use crate::types::{body::BodyRef, id::LogIndex};
+use crate::{
+    codec::{Decode, DecodeError, Encode, Reader, Sink, fields},
+    types::{body::BodyRef, id::LogIndex},
+};
 
 /// See the module. A batch of messages takes one run, so a backlog is listed in far less memory than its messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +46,29 @@ impl FromIterator<BodyRef> for LiveBodies {
     }
 }
 
+fields!(Run {
+    index,
+    first,
+    count,
+    bytes
+});
+
+impl Encode for LiveBodies {
+    fn encode_into(&self, out: &mut dyn Sink) {
+        self.0.encode_into(out);
+    }
+}
+
+impl Decode for LiveBodies {
+    fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let runs = Vec::<Run>::decode_from(input)?;
+        if !runs.is_sorted() {
+            return Err(DecodeError::NotAscending);
+        }
+        Ok(Self(runs))
+    }
+}
+
 impl Run {
     const fn end(&self) -> u32 {
         self.first.saturating_add(self.count)
@@ -74,6 +100,11 @@ impl LiveBodies {
     pub fn forget_up_to(&mut self, index: LogIndex) {
         self.0.drain(..self.up_to(index));
         self.0.shrink_to_fit();
+    }
+
+    /// Leaves out the entries after this one.
+    pub fn forget_after(&mut self, index: LogIndex) {
+        self.0.truncate(self.up_to(index));
     }
 
     fn up_to(&self, index: LogIndex) -> usize {

@@ -47,25 +47,29 @@ impl Point {
     }
 }
 
-/// Checks that bytes are a whole snapshot, of whatever machine, as far as its checksum tells.
+/// What [`Point::snapshot`] gives, without holding it.
+impl Encode for Point {
+    fn encode_into(&self, out: &mut dyn Sink) {
+        self.0.write_snapshot(out);
+    }
+}
+
+/// Checks that an input is a whole snapshot, of whatever machine, as far as its checksum tells.
 ///
 /// # Errors
-/// If they are too few or damaged.
-pub fn check(bytes: &[u8]) -> Result<(), DecodeError> {
-    if bytes.first() == Some(&chain::MARK) {
-        return chain::links(bytes).map(drop);
+/// If it is too short or damaged.
+pub fn check(input: Reader<'_>) -> Result<(), DecodeError> {
+    if input.clone().byte() == Ok(chain::MARK) {
+        return chain::links(input).map(drop);
     }
-    whole(bytes).map(|_| ())
+    whole(input).map(drop)
 }
 
 /// What comes before the checksum, if that is right.
-fn whole(bytes: &[u8]) -> Result<&[u8], DecodeError> {
-    let Some((state, checksum)) = bytes.split_last_chunk::<CHECKSUM_BYTES>() else {
-        return Err(DecodeError::Truncated {
-            missing: CHECKSUM_BYTES.saturating_sub(bytes.len()),
-        });
-    };
-    let (expected, found) = (crc32fast::hash(state), u32::from_le_bytes(*checksum));
+fn whole(mut input: Reader<'_>) -> Result<Reader<'_>, DecodeError> {
+    let state = input.split(input.remaining().saturating_sub(CHECKSUM_BYTES))?;
+    let found = u32::from_le_bytes(input.array()?);
+    let expected = chain::checksum_after(0, state.clone())?;
     if expected == found {
         Ok(state)
     } else {
@@ -124,14 +128,21 @@ impl Machine {
     /// # Errors
     /// If the version is unknown, the bytes are damaged, or they are not exactly one state.
     pub fn restore(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::restore_from(Reader::new(bytes))
+    }
+
+    /// As [`Machine::restore`], from an input that need not be in memory.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn restore_from(input: Reader<'_>) -> Result<Self, DecodeError> {
         // The version comes first: another one may place its checksum elsewhere.
-        match bytes.first() {
-            None => return Err(DecodeError::Truncated { missing: 1 }),
-            Some(&FORMAT_VERSION) => {}
-            Some(&chain::MARK) => return chain::restore(bytes),
-            Some(&version) => return Err(DecodeError::UnknownVersion { version }),
+        match input.clone().byte()? {
+            FORMAT_VERSION => {}
+            chain::MARK => return chain::restore(input),
+            version => return Err(DecodeError::UnknownVersion { version }),
         }
-        let mut input = Reader::new(whole(bytes)?);
+        let mut input = whole(input)?;
         input.byte()?;
         let machine = match input.byte()? {
             META => Self::Meta(Decode::decode_from(&mut input)?),

@@ -211,7 +211,8 @@ impl Encode for Rule {
 
 impl Decode for Rule {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let rule = Self::new(input.text()?, input.text()?, input.text()?);
+        let (first, second) = <(String, String)>::decode_from(input)?;
+        let rule = Self::new(&first, &second, input.text()?);
         rule.map_err(|_| DecodeError::Inconsistent {
             what: "a rule cannot be read",
         })

@@ -4,13 +4,16 @@
 //! Each history runs on three machines: one has its state set aside again and again, one is replaced by its restored
 //! snapshot every few batches, and the naive one.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use lockstep_model::{
     Applied, Batch, Command, Effect, FencingToken, LockAnswer, LockCommand, LockName, LockQuery,
     LockRefusal, LockReply, LogIndex, Machine, Millis, Outcome, Owner, Refusal, Reply, Revision,
     Serial, SessionCommand, SessionId, ShardId, ShardTime, TouchNumber, Value,
-    codec::Encode as _,
+    codec::{Encode as _, Reader, Source},
     locks::{
         change::{Change, ChangeKind},
         command::{GiveBack, LockSpec},
@@ -30,6 +33,17 @@ use crate::{
     seed,
     world::wall,
 };
+
+/// Checkpoints as a node reads them: a part at a time.
+#[derive(Debug)]
+struct Disk(Vec<u8>);
+
+impl Source for Disk {
+    fn read(&self, offset: usize, into: &mut [u8]) -> bool {
+        into.copy_from_slice(&self.0[offset..][..into.len()]);
+        true
+    }
+}
 
 const SESSIONS: u64 = 4;
 const LOCKS: usize = 4;
@@ -500,6 +514,8 @@ impl Run {
             }
         }
         prop_assert_eq!(Machine::restore(&self.disk).unwrap().snapshot(), snapshot);
+        let stored = Reader::of_source(Arc::new(Disk(self.disk.clone())), self.disk.len());
+        prop_assert_eq!(Machine::restore_from(stored).unwrap().snapshot(), snapshot);
         Ok(())
     }
 

@@ -102,6 +102,10 @@ impl Link {
         pre_vote: bool,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.router
+            .copy_check
+            .admits(self.node.0)
+            .map_err(unreachable)?;
         let mut client = self.peer()?.client();
         let asked = async {
             old_peers::check_voter(&mut client, request.last_log_id).await?;
@@ -180,14 +184,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let replica = self.router.replica(ShardId(self.to.shard));
         let route = snapshot_send::Route {
             peer: self.peer()?,
             to: self.to.clone(),
             pace: self.router.peers().snapshot_pace(),
-            bodies: self
-                .router
-                .replica(ShardId(self.to.shard))
-                .map(|replica| replica.bodies.clone()),
+            replica: replica.ok_or_else(|| unreachable("the leader's replica is not open"))?,
         };
         snapshot_send::send(route, vote, snapshot, cancel).await
     }

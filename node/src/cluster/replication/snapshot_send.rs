@@ -21,13 +21,13 @@ use super::kept_entries;
 use crate::{
     net::peer::{Peer, PeerClient},
     raft::{
-        snapshot_content::SnapshotContent,
+        snapshot_content::{MAX_SNAPSHOT_BYTES, SnapshotContent},
         snapshot_pace::Pace,
-        snapshot_partial::MAX_SNAPSHOT_BYTES,
         types::{Snapshot, TypeConfig, Vote},
         wire,
     },
-    storage::{BodyStore, CorruptRecord},
+    replica::Replica,
+    storage::CorruptRecord,
     telemetry::metrics,
 };
 
@@ -67,8 +67,8 @@ pub struct Route {
     pub to: pb::Addressee,
     /// For all that this node sends.
     pub pace: Arc<Pace>,
-    /// The bodies that the snapshot refers to.
-    pub bodies: Option<BodyStore>,
+    /// The leader's replica, which has the bodies that the snapshot refers to.
+    pub replica: Arc<Replica>,
 }
 
 /// Sends it; gives up when `cancel` is ready.
@@ -96,8 +96,9 @@ async fn transfer(
     let content = &snapshot.snapshot;
     let mut head = head(route.to, &vote, &snapshot).await.map_err(unreadable)?;
     let mut client = route.peer.client();
-    if let (Some(bodies), Some(to), Some(last)) = (&route.bodies, &head.to, &head.last_log_id) {
-        let sent = kept_entries::send(&mut client, to.clone(), bodies, last.index, &route.pace);
+    if let (Some(to), Some(last)) = (&head.to, &head.last_log_id) {
+        let (replica, pace) = (&route.replica, &route.pace);
+        let sent = kept_entries::send(&mut client, to.clone(), replica, last.index, pace);
         sent.await.map_err(|status| unreachable(status.message()))?;
     }
     head.offset = offset(&mut client, &head).await?;

@@ -4,6 +4,7 @@
 
 use lockstep_proto::raft::v1 as pb;
 use openraft::raft::AppendEntriesResponse;
+use tonic::Status;
 
 use super::PeerServer;
 use crate::raft::wire;
@@ -13,7 +14,11 @@ pub(super) fn append(
     server: &PeerServer,
     mut request: pb::AppendRequest,
 ) -> impl Future<Output = pb::AppendResponse> + use<> {
-    let replica = server.replica(request.to.take());
+    let replica = server.replica(request.to.take()).and_then(|replica| {
+        let leader = request.vote.unwrap_or_default().node_id;
+        let admitted = server.router()?.copy_check.admits(leader);
+        admitted.map(|()| replica).map_err(Status::unavailable)
+    });
     async move {
         let replica = match replica {
             Ok(replica) => replica,

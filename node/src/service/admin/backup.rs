@@ -45,7 +45,7 @@ use crate::{
     cluster::{router::Router, shard_state},
     error::{fault::Fault, reason::Reason},
     process::clock,
-    raft::snapshot_partial::MAX_SNAPSHOT_BYTES,
+    raft::snapshot_content::MAX_SNAPSHOT_BYTES,
     service::{
         accounts::following,
         context::{EntryPoint, NodeContext},

@@ -15,7 +15,7 @@ use tonic::{Status, Streaming};
 use super::{backup, cluster_version, nodes};
 use crate::{
     auth::{Authorizer, Call},
-    cluster::{router::Router, status},
+    cluster::{comparison, router::Router, status},
     error::fault::Fault,
     net::directory::Directory,
     service::{accounts::following, context::EntryPoint},
@@ -142,6 +142,21 @@ impl ClusterServer {
         let router = self.entry.router()?;
         let done = nodes::transfer(&router, request).await?;
         Ok(done)
+    }
+
+    pub(super) async fn compare_replicas(
+        &self,
+        _: &Call,
+        _request: pb::CompareReplicasRequest,
+    ) -> Result<pb::CompareReplicasResponse, Fault> {
+        let node = self.entry.context()?;
+        let all: Vec<_> = node.directory().shards().collect();
+        let mut shards = Vec::with_capacity(all.len());
+        // One at a time: a frozen state that waits for its hash costs memory.
+        for shard in all {
+            shards.push(Box::pin(comparison::at_leader(&node, &node.storage, shard)).await);
+        }
+        Ok(pb::CompareReplicasResponse { shards })
     }
 
     pub(super) async fn raise_cluster_version(

@@ -29,6 +29,8 @@ operations! {
         Admin, |_, need| need.all();
     unary TransferLeaders transfer_leaders(pb::TransferLeadersRequest) -> pb::TransferLeadersResponse:
         Admin, |_, need| need.all();
+    unary CompareReplicas compare_replicas(pb::CompareReplicasRequest) -> pb::CompareReplicasResponse:
+        Admin, |_, need| need.all();
     unary RaiseClusterVersion raise_cluster_version(pb::RaiseClusterVersionRequest) -> pb::RaiseClusterVersionResponse:
         Admin, |_, need| need.all();
     server_stream Backup backup(pb::BackupRequest) -> pb::BackupResponse:

@@ -349,16 +349,6 @@ impl Storage {
         }
         self.keep_entries(shard, piece).await
     }
-
-    /// The last entry that came for a snapshot; 0 if none did.
-    ///
-    /// # Errors
-    /// If it cannot be read.
-    pub async fn last_kept_entry(&self, shard: ShardId) -> Result<u64, io::Error> {
-        let records = self.shared.records.clone();
-        let read = move || last_received(&records, shard);
-        Ok(spawn_blocking(read).await.map_err(io::Error::other)??)
-    }
 }
 
 /// Reads an entry from the disk: from what came with a snapshot, or from the log.

@@ -70,7 +70,9 @@ const QUIET_SHARE: u64 = 4;
 const COMPACTION_SHARE: u64 = 8;
 /// Trimming takes space before it frees any, so it leaves so many segments free for copies and compactions. With less,
 /// it takes one step in each [`QUIET_TIME`].
-const TRIM_RESERVE_SEGMENTS: u64 = 3;
+pub(in crate::storage) const TRIM_RESERVE_SEGMENTS: u64 = 3;
+/// For so long after a replica that is catching up has asked for room, no waste is tolerated.
+const HURRY_TIME: Duration = Duration::from_secs(10);
 
 /// The kept entries of all shards.
 #[derive(Debug, Default)]
@@ -83,6 +85,21 @@ pub(crate) struct Shards {
     pub(crate) emptied: Mutex<BTreeSet<ShardId>>,
     /// True once every node of the cluster can read trimmed entries.
     pub(crate) may_trim: AtomicBool,
+    /// When a replica last asked for room.
+    hurried: Mutex<Option<Instant>>,
+}
+
+impl Shards {
+    /// A replica that is catching up needs room: the collector is to free all that it can.
+    pub(crate) fn hurry(&self) {
+        *self.hurried.lock() = Some(Instant::now());
+    }
+
+    fn is_hurried(&self) -> bool {
+        self.hurried
+            .lock()
+            .is_some_and(|at| at.elapsed() < HURRY_TIME)
+    }
 }
 
 /// The handle to the thread. Dropping it ends the thread.
@@ -180,7 +197,11 @@ impl Collecting {
         let (mut pause, mut level) = (PAUSE, Level::Ample);
         while self.garbage.pause(pause) {
             crash::part("the collector of the storage");
-            let before = std::mem::replace(&mut level, self.space.level());
+            let now = match self.shards.is_hurried() {
+                true => self.space.level().max(Level::Low),
+                false => self.space.level(),
+            };
+            let before = std::mem::replace(&mut level, now);
             if before != level {
                 self.garbage.look_again();
             }
@@ -203,9 +224,11 @@ impl Collecting {
         }
         self.measure_load()?;
         self.trim(pause)?;
-        if self.is_quiet {
+        let is_hurried = self.shards.is_hurried();
+        if self.is_quiet || is_hurried {
             let least = self.space.budget().segment / COMPACTION_SHARE;
-            self.tables.compact(&self.records.engine, least)?;
+            self.tables
+                .compact(&self.records.engine, least, is_hurried)?;
         }
         Ok(pause)
     }

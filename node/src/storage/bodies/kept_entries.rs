@@ -5,7 +5,7 @@
 //! knows nothing of it: for Raft they are purged. Those in which much has died are [trimmed](super::trim).
 //!
 //! Invariant: an entry is deleted only if no body in it was alive in the state that the current snapshot
-//! holds. What has died since is dead for good: whoever restores the snapshot has the entries after it
+//! holds, or in a later committed one. What has died since is dead for good: whoever restores the snapshot has the entries after it
 //! applied before it needs a body.
 
 use lockstep_model::{ShardId, live_bodies::LiveBodies};
@@ -66,6 +66,15 @@ impl KeptEntries {
         state.received = received;
         state.referenced = Some(Referenced {
             covers,
+            bodies,
+            is_restored: true,
+        });
+    }
+
+    /// Of the entries up to an index, only these bodies are alive on the leader: the trimmer is to remove the others.
+    pub(crate) fn release(&self, up_to: u64, bodies: LiveBodies) {
+        self.state.lock().referenced = Some(Referenced {
+            covers: Some(up_to),
             bodies,
             is_restored: true,
         });
@@ -152,7 +161,9 @@ impl KeptEntries {
         ops.retain(|op| match op {
             _ if state.closed => false,
             Op::Put(_, key, _) => {
-                log_entry::index_of(key).is_ok_and(|index| state.alive.contains(index))
+                // One beyond the snapshot has come for the next, and no snapshot has deleted it.
+                let stays = |index| state.alive.contains(index) || Some(index) > state.covers;
+                log_entry::index_of(key).is_ok_and(stays)
             }
             Op::DeleteRange(..) => true,
         });

@@ -4,8 +4,8 @@
 //! not change. An entry is examined once after it is purged, and again only when a snapshot shows that enough of it has
 //! died. A start or a received snapshot has all entries examined anew, which also finds those that a crash left behind.
 //!
-//! Invariant: an entry is changed only after the purge mark on disk has passed it, and loses only bodies that are dead
-//! in a durable snapshot.
+//! Invariant: an entry of the log is changed only after the purge mark on disk has passed it. An entry loses only bodies
+//! that are dead in a durable snapshot, or on the leader of a replica that is catching up.
 
 use std::collections::BTreeMap;
 
@@ -132,16 +132,14 @@ impl Trimmer {
         shard: ShardId,
         step: &mut Step,
     ) -> Result<(), ReadError> {
-        if self.covers.is_none() {
+        let Some(covers) = self.covers else {
             return Ok(());
-        }
+        };
         let (key, record) = (LogMark::Purged.key(shard), RecordId::Purged { shard });
         let purged = records.get(Family::Vote, &key, record, |key, value| {
             LogMark::Purged.decode(key, value)
         })?;
-        let Some(last) = purged.map(|purged| purged.index).min(self.covers) else {
-            return Ok(());
-        };
+        let purged = purged.map(|purged| purged.index.min(covers));
         let source = Source {
             records,
             shard,
@@ -149,10 +147,17 @@ impl Trimmer {
         };
         for walk in &mut self.walks {
             walk.revisit(&source, step)?;
-            walk.advance(&source, last, step)?;
+            // Raft never reads what came for a snapshot.
+            let last = match walk.family == Family::Body {
+                true => Some(covers),
+                false => purged,
+            };
+            if let Some(last) = last {
+                walk.advance(&source, last, step)?;
+            }
         }
-        if !step.is_full() {
-            self.bodies.forget_up_to(LogIndex(last));
+        if let Some(purged) = purged.filter(|_| !step.is_full()) {
+            self.bodies.forget_up_to(LogIndex(purged));
         }
         Ok(())
     }

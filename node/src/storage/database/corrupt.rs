@@ -107,6 +107,12 @@ pub enum RecordId {
         /// The generation of the snapshot.
         generation: u64,
     },
+    /// A state in memory that differs from the majority's. A snapshot of it would be as wrong.
+    #[error("the state of shard {shard}")]
+    State {
+        /// The shard.
+        shard: ShardId,
+    },
     /// A record of the node.
     #[error("the node's record {name:?}")]
     Meta {
@@ -140,6 +146,7 @@ impl RecordId {
             | Self::Reach { shard }
             | Self::SnapshotHead { shard }
             | Self::SnapshotChunk { shard, .. }
+            | Self::State { shard }
             | Self::Snapshot { shard, .. } => Some(*shard),
             Self::Meta { .. } | Self::Table { .. } | Self::Journal | Self::Manifest => None,
         }
@@ -162,7 +169,8 @@ impl RecordId {
             | Self::Reach { .. }
             | Self::SnapshotHead { .. }
             | Self::SnapshotChunk { .. }
-            | Self::Snapshot { .. } => {
+            | Self::Snapshot { .. }
+            | Self::State { .. } => {
                 "The node repairs this from its peers, while its other replicas go on. If no peer has a good copy, \
                  restore a backup"
             }

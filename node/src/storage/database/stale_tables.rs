@@ -3,7 +3,7 @@
 //! RocksDB compacts as new tables arrive, so a node that has fallen quiet would keep dead records indefinitely.
 //!
 //! Invariant: a column family is compacted only after a quarter of its size has become stale, so this writes at most
-//! a few times as much as was deleted.
+//! a few times as much as was deleted. A replica that waits for room to catch up lowers that to a sixteenth.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,6 +14,8 @@ use super::{
 
 /// A column family is compacted when this fraction of it is stale.
 const STALE_SHARE: u64 = 4;
+/// The same while somebody waits for the room.
+const HURRIED_SHARE: u64 = 16;
 /// Above every key.
 const LAST_KEY: [u8; 32] = [0xff; 32];
 
@@ -39,13 +41,18 @@ impl StaleTables {
         &mut self,
         engine: &Engine,
         least: u64,
+        is_hurried: bool,
     ) -> Result<(), EngineError> {
         if let Some((family, from, to)) = self.slices.pop_front() {
             return engine.compact_range(family, &from, &to);
         }
+        let share = if is_hurried {
+            HURRIED_SHARE
+        } else {
+            STALE_SHARE
+        };
         for (family, stale) in &mut self.stale {
-            if *stale < least || *stale < engine.table_bytes(*family, &[], &LAST_KEY)? / STALE_SHARE
-            {
+            if *stale < least || *stale < engine.table_bytes(*family, &[], &LAST_KEY)? / share {
                 continue;
             }
             engine.flush()?;

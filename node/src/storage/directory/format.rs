@@ -57,6 +57,11 @@ impl Marked {
             version: Mutex::new(version),
         })
     }
+
+    /// No release that lacks this version opens the directory again.
+    pub(in crate::storage) async fn version(&self) -> ClusterVersion {
+        *self.version.lock().await
+    }
 }
 
 /// The change that sets the layout's number.

@@ -22,10 +22,7 @@ use crate::{
         snapshot_content::SnapshotContent,
         types::{LogId, Snapshot, SnapshotMeta, TypeConfig},
     },
-    storage::snapshots::{
-        snapshot_record::CHUNK_BYTES,
-        snapshot_store::{Kept, Origin},
-    },
+    storage::snapshots::{snapshot_record::CHUNK_BYTES, snapshot_store::Kept},
     telemetry::metrics,
 };
 
@@ -72,7 +69,7 @@ impl Core {
         let mut machine = self.machine.write();
         let (meta, before) = (self.applied.lock().meta(), self.written.lock().take());
         // A link would leave a damaged chunk in the chain.
-        let before = before.filter(|_| !self.damage.is_in_snapshot(self.shard));
+        let before = before.filter(|_| !self.shared.records.damage.is_in_snapshot(self.shard));
         self.grown.store(0, Ordering::Relaxed);
         let (live_bytes, checkpoint) = (machine.live_bytes(), machine.checkpoint(MIN_ROWS));
         drop(machine);
@@ -105,9 +102,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 .extend(after, meta.clone(), planned.content)
                 .await
         } else {
-            core.snapshots
-                .save(meta.clone(), planned.content, Origin::Built)
-                .await
+            core.snapshots.save(meta.clone(), planned.content).await
         };
         let counted = &metrics::get().snapshots;
         match saved {

@@ -231,9 +231,8 @@ fn refusal(input: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
 fn retagged<T: Decode>(tag: u8, input: &mut Reader<'_>) -> Result<T, DecodeError> {
     /// More than any refusal has: the longest describes a deadlock, in 16 edges of under 1 KiB.
     const MAX_REFUSAL_BYTES: usize = 32 << 10;
-    let fields = input
-        .clone()
-        .take(input.remaining().min(MAX_REFUSAL_BYTES))?;
+    let mut ahead = input.clone();
+    let fields = ahead.take(input.remaining().min(MAX_REFUSAL_BYTES))?;
     let bytes = [[tag].as_slice(), fields].concat();
     let mut reader = Reader::new(&bytes);
     let value = get(&mut reader)?;

@@ -7,15 +7,18 @@
 //!
 //! A large shard's checkpoint adds chunks to the current generation in the same way, and its head then names more.
 //!
-//! Invariant: after a crash at any point, [`SnapshotStore::load`] gives the old or the new snapshot
+//! Invariant: after a crash at any point, the head names the old or the new snapshot
 //! whole. Chunks that no head names are removed when the next snapshot is written, unless they are
 //! being sent.
 
 mod chunks;
+mod decoding;
+mod incoming;
 mod worker;
 
 use std::{
     io,
+    ops::Range,
     path::Path,
     sync::{
         Arc,
@@ -26,9 +29,11 @@ use std::{
 use bytes::Bytes;
 use lockstep_model::{DecodeError, ShardId};
 use tokio::{sync::Mutex, task::spawn_blocking};
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::chunks::Content;
-use self::chunks::add_chunks;
+pub use self::incoming::{Incoming, SnapshotId};
+use self::{chunks::add_chunks, incoming::Partial};
 use super::{
     sending::Sending,
     snapshot_record::{
@@ -100,7 +105,7 @@ const GROWTH_SHARE: u64 = 2;
 pub(crate) enum Kept {
     /// It did.
     Yes,
-    /// A later one was there.
+    /// A later one was there, or is being received.
     LaterOneExists,
 }
 
@@ -116,8 +121,10 @@ pub(crate) struct SnapshotStore {
     live_bytes: Arc<AtomicU64>,
     /// Whether the last one could not be written.
     failed: Arc<AtomicBool>,
-    /// One snapshot is written at a time: a built one and an installed one may meet.
-    writing: Mutex<()>,
+    /// One snapshot is written at a time. Between two transfers, this holds what the first has brought.
+    writing: Arc<Mutex<Option<Partial>>>,
+    /// Stops the latest transfer.
+    transfer: parking_lot::Mutex<CancellationToken>,
 }
 
 impl SnapshotStore {
@@ -131,11 +138,13 @@ impl SnapshotStore {
             bytes: Arc::default(),
             live_bytes: Arc::default(),
             failed: Arc::default(),
-            writing: Mutex::new(()),
+            writing: Arc::default(),
+            transfer: parking_lot::Mutex::default(),
         }
     }
 
-    /// Makes a snapshot the current one, durably, unless a later one is.
+    /// Makes a snapshot of this replica the current one, durably, unless a later one is. It does not wait for one that is
+    /// being received: its content would keep the old state in memory.
     ///
     /// # Errors
     /// Where it could not be written; the old one is then still the current one.
@@ -143,10 +152,12 @@ impl SnapshotStore {
         &self,
         meta: SnapshotMeta,
         content: impl Content,
-        origin: Origin,
     ) -> Result<Kept, io::Error> {
-        let _alone = self.writing.lock().await;
-        let saved = self.save_alone(meta, content, origin).await;
+        let Ok(mut partial) = self.writing.try_lock() else {
+            return Ok(Kept::LaterOneExists);
+        };
+        *partial = None;
+        let saved = self.save_alone(meta, content).await;
         self.failed.store(saved.is_err(), Ordering::Relaxed);
         saved
     }
@@ -155,7 +166,6 @@ impl SnapshotStore {
         &self,
         meta: SnapshotMeta,
         content: impl Content,
-        origin: Origin,
     ) -> Result<Kept, io::Error> {
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
         let stored = worker::run(move || {
@@ -165,13 +175,13 @@ impl SnapshotStore {
                 meta,
                 &content,
                 &shared.scratch,
-                origin,
+                Origin::Built,
             )
         });
         let Some(head) = stored.await?? else {
             return Ok(Kept::LaterOneExists);
         };
-        self.switch(&head, origin).await
+        self.switch(&head, Origin::Built, None).await
     }
 
     /// Appends a link to the current snapshot, durably, if that still covers the log up to `after`.
@@ -184,7 +194,10 @@ impl SnapshotStore {
         meta: SnapshotMeta,
         link: impl Content,
     ) -> Result<Kept, io::Error> {
-        let _alone = self.writing.lock().await;
+        let Ok(mut partial) = self.writing.try_lock() else {
+            return Ok(Kept::LaterOneExists);
+        };
+        *partial = None;
         let (shared, shard) = (Arc::clone(&self.shared), self.shard);
         let stored = worker::run(move || {
             let current =
@@ -203,7 +216,7 @@ impl SnapshotStore {
                 .transpose()
         });
         let saved = match stored.await? {
-            Ok(Some(head)) => self.switch(&head, Origin::Built).await,
+            Ok(Some(head)) => self.switch(&head, Origin::Built, None).await,
             Ok(None) => Ok(Kept::LaterOneExists),
             Err(error) => Err(error.into()),
         };
@@ -211,8 +224,13 @@ impl SnapshotStore {
         saved
     }
 
-    /// Makes a head the current one, whose chunks are durable.
-    async fn switch(&self, head: &SnapshotHead, origin: Origin) -> Result<Kept, io::Error> {
+    /// Makes a head the current one, whose chunks are durable. A received one replaces the log after `kept`.
+    async fn switch(
+        &self,
+        head: &SnapshotHead,
+        origin: Origin,
+        kept: Option<u64>,
+    ) -> Result<Kept, io::Error> {
         let (shard, size) = (self.shard, head.bytes);
         crash::point(origin.all_written());
         let generation = head.generation;
@@ -223,14 +241,14 @@ impl SnapshotStore {
             encode_head(&key, head),
         )];
         if let (Origin::Received, Some(last)) = (origin, &head.meta.last_log_id) {
-            ops.extend(forget_log(shard, last));
+            ops.extend(forget_log(shard, kept, last));
         }
         self.shared.writer.write(ops, Durability::Synced).await?;
         crash::point(origin.switched());
         self.bytes.store(size, Ordering::Relaxed);
         self.sending.made();
-        self.remove_before(self.sending.removable(generation))
-            .await?;
+        let removable = self.sending.removable(generation);
+        self.remove(Generation::default()..removable).await?;
         Ok(Kept::Yes)
     }
 
@@ -278,14 +296,20 @@ impl SnapshotStore {
         Ok(spawn_blocking(find).await.map_err(io::Error::other)??)
     }
 
-    /// The current snapshot, every record of it verified.
-    pub(crate) async fn load(&self) -> Result<Option<(SnapshotHead, Bytes)>, io::Error> {
+    /// The head of the current snapshot, as the replica is opened.
+    pub(crate) async fn open(&self) -> Result<Option<SnapshotHead>, io::Error> {
         let (records, shard) = (self.shared.records.clone(), self.shard);
-        let loaded = spawn_blocking(move || load(&records, shard));
-        let loaded = loaded.await.map_err(io::Error::other)??;
-        let size = loaded.as_ref().map_or(0, |(head, _)| head.bytes);
+        let head = spawn_blocking(move || current_head(&records, shard));
+        let head = head.await.map_err(io::Error::other)??;
+        let size = head.as_ref().map_or(0, |head| head.bytes);
         self.bytes.store(size, Ordering::Relaxed);
-        Ok(loaded)
+        Ok(head)
+    }
+
+    /// The current snapshot, every record of it verified.
+    #[cfg(test)]
+    pub(crate) async fn load(&self) -> Result<Option<(SnapshotHead, Bytes)>, io::Error> {
+        Ok(load(&self.shared.records, self.shard)?)
     }
 
     /// Reports that the content of a stored snapshot makes no sense.
@@ -299,10 +323,13 @@ impl SnapshotStore {
             .corrupt(record, Problem::Content(error.to_string()))
     }
 
-    async fn remove_before(&self, generation: Generation) -> Result<(), io::Error> {
+    async fn remove(&self, generations: Range<Generation>) -> Result<(), io::Error> {
+        if generations.is_empty() {
+            return Ok(());
+        }
         let (records, shard) = (self.shared.records.clone(), self.shard);
-        let from = generation_key(shard, Generation::default());
-        let to = generation_key(shard, generation);
+        let from = generation_key(shard, generations.start);
+        let to = generation_key(shard, generations.end);
         let range = (from.clone(), to.clone());
         let drop_tables = move || -> Result<bool, ReadError> {
             records.engine.drop_tables(Family::Snapshot, &from, &to)?;
@@ -327,14 +354,16 @@ impl SnapshotStore {
 }
 
 /// A log that a received snapshot takes the place of may have entries that were never committed. None of them may
-/// be taken for one that the snapshot refers to, so they go in the moment in which it counts.
-fn forget_log(shard: ShardId, last: &LogId) -> [Op; 2] {
+/// be taken for one that the snapshot refers to, so they go in the moment in which it counts. Those up to `kept` are
+/// committed, and the leader has not sent their bodies again.
+fn forget_log(shard: ShardId, kept: Option<u64>, last: &LogId) -> [Op; 2] {
+    let first = kept.map_or(0, |kept| kept.min(last.index).saturating_add(1));
     let key = LogMark::Purged.key(shard);
     [
         Op::DeleteRange(
             Family::Log,
-            log_entry::key(shard, 0).to_vec(),
-            log_entry::key_after(shard, last.index),
+            log_entry::key(shard, first).to_vec(),
+            log_entry::key(shard, last.index.saturating_add(1)).to_vec(),
         ),
         Op::Put(
             Family::Vote,
@@ -394,6 +423,17 @@ pub(crate) fn store_chunks(
     scratch: &Path,
     origin: Origin,
 ) -> Result<Option<SnapshotHead>, ReadError> {
+    let empty = begin_generation(records, shard, meta)?;
+    let stored = empty.map(|empty| add_chunks(records, shard, empty, content, scratch, origin));
+    stored.transpose()
+}
+
+/// The head of a new generation, without chunks; none if the current snapshot is a later one.
+fn begin_generation(
+    records: &Records,
+    shard: ShardId,
+    meta: SnapshotMeta,
+) -> Result<Option<SnapshotHead>, ReadError> {
     let current = current_head(records, shard)?;
     if current
         .as_ref()
@@ -405,13 +445,12 @@ pub(crate) fn store_chunks(
     let generation = latest
         .max(current.map_or_else(Generation::default, |head| head.generation))
         .next();
-    let empty = SnapshotHead {
+    Ok(Some(SnapshotHead {
         generation,
         chunks: 0,
         bytes: 0,
         meta,
-    };
-    add_chunks(records, shard, empty, content, scratch, origin).map(Some)
+    }))
 }
 
 pub(crate) fn current_head(

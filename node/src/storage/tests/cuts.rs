@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use lockstep_model::{
-    Batch, Command, LogIndex, Machine, ShardTime, Timestamp,
+    Batch, ClusterVersion, Command, LogIndex, Machine, ShardTime, Timestamp,
     body::Body,
     cache::{
         content::Answers,
@@ -54,6 +54,9 @@ enum Step {
     Restart,
     /// A new replica takes its place: it gets the snapshot, and the log after it.
     Move,
+    /// The replica that it has replaced takes its place again. It frees what has died, and gets only what it lacks.
+    /// It restarts before it installs the snapshot if this says so.
+    CatchUp(bool),
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -67,6 +70,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => Just(Step::Trim),
         1 => Just(Step::Restart),
         1 => Just(Step::Move),
+        2 => any::<bool>().prop_map(Step::CatchUp),
     ];
     prop::collection::vec(step, 1..60)
 }
@@ -143,6 +147,8 @@ struct Replica {
 impl Replica {
     async fn open(dir: TempDir) -> Self {
         let storage = open(dir.path());
+        let marked = storage.require_cluster_version(ClusterVersion::V4);
+        marked.await.unwrap();
         let log = storage.log_store(SHARD).await.unwrap();
         let (machine, _) = machine(&storage, SHARD).await;
         Self {
@@ -178,8 +184,8 @@ impl Replica {
         }
     }
 
-    /// Does the collector's work, which leaves nothing below the purge mark but entries that are mostly alive.
-    async fn trim(&mut self) {
+    /// Does the collector's work.
+    async fn collect(&self) {
         self.storage.settle().await.unwrap();
         let shared = &self.storage.shared;
         let kept = shared.kept(SHARD);
@@ -191,6 +197,12 @@ impl Replica {
             let slot = shared.writer.relocator().reserve().unwrap();
             kept.submit(step.ops, |ops| slot.submit(ops))().unwrap();
         }
+    }
+
+    /// The same, which leaves nothing below the purge mark but entries that are mostly alive.
+    async fn trim(&mut self) {
+        self.collect().await;
+        let shared = &self.storage.shared;
         let Some(purged) = self.log.get_log_state().await.unwrap().last_purged_log_id else {
             return;
         };
@@ -229,27 +241,37 @@ impl Replica {
         replica
     }
 
-    async fn moved(mut self) -> Self {
-        let mut other = Self::open(tempfile::tempdir().unwrap()).await;
+    /// Brings another replica as far as this one is.
+    async fn bring_up(&mut self, mut other: Self, restarts: bool) -> Self {
         let snapshot = self.machine.get_current_snapshot().await.unwrap();
+        let (applied, _) = other.machine.applied_state().await.unwrap();
+        let snapshot = snapshot.filter(|snapshot| snapshot.meta.last_log_id > applied);
         let last = snapshot
             .as_ref()
             .and_then(|snapshot| snapshot.meta.last_log_id);
         if let (Some(snapshot), Some(last)) = (snapshot, last) {
+            let receiver = other.storage.machine(SHARD).unwrap();
+            let held = receiver.held().await.unwrap();
+            receiver.release(held, self.machine.machine().read().live_bodies());
+            drop(receiver);
+            other.collect().await;
             let bodies = self.log.bodies();
             let mut kept = Vec::new();
-            for index in bodies.kept_after(0, last.index).unwrap() {
-                let entry = bodies.entry(index).await.unwrap();
-                kept.push(entry.expect("the snapshot refers to it"));
+            for index in bodies.kept_after(held, last.index).unwrap() {
+                // It may have died since, and have been freed in an earlier catch-up.
+                kept.extend(bodies.entry(index).await.unwrap());
             }
             other.storage.keep_entries(SHARD, kept).await.unwrap();
+            if restarts {
+                other = other.restarted().await;
+            }
             let installed = other
                 .machine
                 .install_snapshot(&snapshot.meta, snapshot.snapshot);
             installed.await.unwrap();
             other.log.purge(last).await.unwrap();
         }
-        for entry in self.after(last).await {
+        for entry in self.after(last.max(applied)).await {
             other.take(entry).await;
         }
         other
@@ -288,6 +310,7 @@ async fn run(steps: &[Step]) {
         whole.take(&first);
         replica.take(first).await;
     }
+    let mut replaced = None;
     for step in steps {
         let next = match step {
             Step::Write(keys) => Some(whole.write(keys)),
@@ -308,8 +331,14 @@ async fn run(steps: &[Step]) {
                 replica = replica.restarted().await;
                 None
             }
-            Step::Move => {
-                replica = replica.moved().await;
+            Step::Move | Step::CatchUp(_) => {
+                let other = match replaced.take().filter(|_| !matches!(step, Step::Move)) {
+                    Some(other) => other,
+                    None => Replica::open(tempfile::tempdir().unwrap()).await,
+                };
+                let restarts = matches!(step, Step::CatchUp(true));
+                let other = Box::pin(replica.bring_up(other, restarts)).await;
+                replaced = Some(std::mem::replace(&mut replica, other));
                 None
             }
         };

@@ -24,7 +24,7 @@ use crate::{
         database::{engine::EngineError, family::Family, records::shard_range},
         snapshots::{
             snapshot_record::{CHUNK_BYTES, Generation, chunk_key, generation_key},
-            snapshot_store::{Kept, Origin, SnapshotStore, store_chunks},
+            snapshot_store::{Kept, Origin, SnapshotId, SnapshotStore, store_chunks},
         },
         volume::space::Writes,
     },
@@ -68,10 +68,7 @@ async fn a_crash_before_the_switch_leaves_the_old_snapshot_whole() {
     {
         let storage = open(dir.path());
         let store = store(&storage);
-        let kept = store
-            .save(meta(10), content(3, 2), Origin::Built)
-            .await
-            .unwrap();
+        let kept = store.save(meta(10), content(3, 2)).await.unwrap();
         assert_eq!(kept, Kept::Yes);
         // All chunks of the next are durable, and then the process dies.
         let shared = &storage.shared;
@@ -91,10 +88,7 @@ async fn a_crash_before_the_switch_leaves_the_old_snapshot_whole() {
     let (head, bytes) = store.load().await.unwrap().unwrap();
     assert_eq!((head.meta, bytes), (meta(10), content(3, 2)));
 
-    store
-        .save(meta(30), content(7, 1), Origin::Received)
-        .await
-        .unwrap();
+    store.save(meta(30), content(7, 1)).await.unwrap();
     let (head, bytes) = store.load().await.unwrap().unwrap();
     assert_eq!(
         head.generation,
@@ -114,14 +108,8 @@ async fn a_snapshot_never_replaces_a_later_one() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let store = store(&storage);
-    store
-        .save(meta(10), content(3, 0), Origin::Received)
-        .await
-        .unwrap();
-    let kept = store
-        .save(meta(9), content(5, 0), Origin::Built)
-        .await
-        .unwrap();
+    store.save(meta(10), content(3, 0)).await.unwrap();
+    let kept = store.save(meta(9), content(5, 0)).await.unwrap();
     assert_eq!(kept, Kept::LaterOneExists);
     let (head, bytes) = store.load().await.unwrap().unwrap();
     assert_eq!((head.meta, bytes), (meta(10), content(3, 0)));
@@ -133,16 +121,10 @@ async fn a_snapshot_that_is_sent_stays_until_then_and_is_read_from_anywhere() {
     let storage = open(dir.path());
     let store = store(&storage);
     let old = content(3, 2);
-    store
-        .save(meta(10), old.clone(), Origin::Built)
-        .await
-        .unwrap();
+    store.save(meta(10), old.clone()).await.unwrap();
     let stored = store.current().await.unwrap().unwrap();
     for index in [20, 30] {
-        store
-            .save(meta(index), content(5, 1), Origin::Built)
-            .await
-            .unwrap();
+        store.save(meta(index), content(5, 1)).await.unwrap();
     }
     let sent = SnapshotContent::Stored(Box::new(stored));
     assert_eq!(sent.size(), old.len() as u64);
@@ -155,10 +137,7 @@ async fn a_snapshot_that_is_sent_stays_until_then_and_is_read_from_anywhere() {
     assert_eq!(chunks_on_disk(&storage), 3 + 2 + 2);
 
     drop(sent);
-    store
-        .save(meta(40), content(7, 0), Origin::Built)
-        .await
-        .unwrap();
+    store.save(meta(40), content(7, 0)).await.unwrap();
     assert_eq!(chunks_on_disk(&storage), 1);
 }
 
@@ -168,10 +147,7 @@ async fn a_checksum_may_lie_in_two_chunks() {
     let storage = open(dir.path());
     let store = store(&storage);
     let bytes = content(3, 1).slice(..CHUNK_BYTES + 2);
-    store
-        .save(meta(10), bytes.clone(), Origin::Built)
-        .await
-        .unwrap();
+    store.save(meta(10), bytes.clone()).await.unwrap();
     let stored = store.current().await.unwrap().unwrap();
     let checksum = SnapshotContent::Stored(Box::new(stored))
         .checksum()
@@ -185,10 +161,7 @@ async fn damage_is_noticed_when_the_snapshot_is_sent() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
     let store = store(&storage);
-    store
-        .save(meta(10), content(3, 2), Origin::Built)
-        .await
-        .unwrap();
+    store.save(meta(10), content(3, 2)).await.unwrap();
     let stored = store.current().await.unwrap().unwrap();
     let sent = SnapshotContent::Stored(Box::new(stored));
     storage.flip(
@@ -218,7 +191,7 @@ async fn a_large_snapshot_is_made_again_only_when_the_log_has_grown() {
         (20, LARGE, 9 * MIB, true),
         (30, LARGE, 11 * MIB, false),
     ] {
-        let save = store.save(meta(index), content(3, chunks), Origin::Built);
+        let save = store.save(meta(index), content(3, chunks));
         save.await.unwrap();
         assert_eq!(
             store.may_wait(grown, None),
@@ -228,7 +201,7 @@ async fn a_large_snapshot_is_made_again_only_when_the_log_has_grown() {
     }
     store.usage().overrule();
     assert!(!store.may_wait(0, None), "the log has outgrown its share");
-    let save = store.save(meta(40), content(3, LARGE), Origin::Built);
+    let save = store.save(meta(40), content(3, LARGE));
     save.await.unwrap();
     assert!(store.may_wait(0, None), "only one was let through");
 
@@ -372,4 +345,45 @@ async fn a_large_shard_appends_what_has_changed_and_restarts_from_it() {
     assert!(state(&follower) == before);
     drop((large, storage));
     assert!(state(&machine(&open(dir.path()), SHARD).await.0) == before);
+}
+
+#[tokio::test]
+async fn an_interrupted_transfer_resumes_and_another_one_frees_its_room() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let store = Arc::new(store(&storage));
+    let bytes = content(3, 6);
+    let id = |index| SnapshotId {
+        meta: meta(index),
+        bytes: bytes.len() as u64,
+        checksum: 0,
+    };
+    let begun = 5 * CHUNK_BYTES + 3;
+    let mut first = store.receive(id(10)).await.unwrap();
+    first.add(&bytes[..begun]).await.unwrap();
+    assert_eq!(chunks_on_disk(&storage), 5);
+    let built = store.save(meta(5), content(5, 0)).await.unwrap();
+    assert_eq!(built, Kept::LaterOneExists);
+
+    let stops = async move {
+        first.superseded().cancelled().await;
+        drop(first);
+    };
+    let (second, ()) = tokio::join!(store.receive(id(10)), stops);
+    let mut second = second.unwrap();
+    assert_eq!(second.received(), begun as u64);
+    second.add(&bytes[begun..]).await.unwrap();
+    second.switch(None).await.unwrap();
+    drop(second);
+    assert_eq!(store.load().await.unwrap().unwrap().1, bytes);
+
+    for index in [20, 30] {
+        let mut other = store.receive(id(index)).await.unwrap();
+        assert_eq!((other.received(), chunks_on_disk(&storage)), (0, 7));
+        other.add(&bytes[..begun]).await.unwrap();
+    }
+    let mut damaged = store.receive(id(30)).await.unwrap();
+    damaged.add(&bytes[begun..]).await.unwrap();
+    damaged.verify().await.unwrap_err();
+    assert_eq!(chunks_on_disk(&storage), 7);
 }

@@ -18,6 +18,7 @@ pub struct Snapshots {
     failed: Counter,
     bytes_sent: Counter,
     bytes_received: Counter,
+    body_bytes_received: Counter,
     sent: Counter,
     received: Counter,
     size: ShardGauge,
@@ -45,6 +46,11 @@ impl Snapshots {
                 "snapshot_bytes_received",
                 "Bytes of snapshots that came from leaders, chunk by chunk",
                 &self.bytes_received,
+            ),
+            (
+                "snapshot_body_bytes_received",
+                "Bytes of messages and values that came from leaders ahead of snapshots",
+                &self.body_bytes_received,
             ),
             (
                 "snapshots_sent",
@@ -96,6 +102,11 @@ impl Snapshots {
     /// A chunk has come.
     pub fn received(&self, bytes: usize) {
         self.bytes_received.inc_by(bytes as u64);
+    }
+
+    /// Log entries have come that a snapshot refers to.
+    pub fn bodies_received(&self, bytes: usize) {
+        self.body_bytes_received.inc_by(bytes as u64);
     }
 
     /// A whole snapshot has come.

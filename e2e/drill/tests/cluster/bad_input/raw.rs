@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 70] = [
+pub(crate) const CLIENT_METHODS: [&str; 71] = [
     "/lockstep.lock.v1.LockService/Sessions",
     "/lockstep.auth.v1.AuthService/PutUser",
     "/lockstep.auth.v1.AuthService/DeleteUser",
@@ -44,6 +44,7 @@ pub(crate) const CLIENT_METHODS: [&str; 70] = [
     "/lockstep.cluster.v1.ClusterService/ReplaceNode",
     "/lockstep.cluster.v1.ClusterService/ActivateNode",
     "/lockstep.cluster.v1.ClusterService/TransferLeaders",
+    "/lockstep.cluster.v1.ClusterService/CompareReplicas",
     "/lockstep.cluster.v1.ClusterService/RaiseClusterVersion",
     "/lockstep.queue.v1.QueueService/CreateQueue",
     "/lockstep.queue.v1.QueueService/UpdateQueue",
@@ -84,7 +85,11 @@ pub(crate) const CLIENT_METHODS: [&str; 70] = [
 ];
 
 /// What nodes say to each other.
-pub(crate) const PEER_METHODS: [&str; 15] = [
+pub(crate) const PEER_METHODS: [&str; 19] = [
+    "/lockstep.raft.v1.PeerService/ExchangeAcknowledged",
+    "/lockstep.raft.v1.PeerService/CompareShard",
+    "/lockstep.raft.v1.PeerService/GetDigest",
+    "/lockstep.raft.v1.PeerService/ReportVerdict",
     "/lockstep.raft.v1.PeerService/Replicate",
     "/lockstep.raft.v1.PeerService/Heartbeat",
     "/lockstep.raft.v1.PeerService/Vote",

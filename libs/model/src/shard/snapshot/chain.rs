@@ -161,33 +161,41 @@ fn continued(before: u32, bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
+/// The CRC-32 of an input, as the continuation of `before`.
+pub(super) fn checksum_after(before: u32, input: Reader<'_>) -> Result<u32, DecodeError> {
+    let mut hasher = crc32fast::Hasher::new_with_initial(before);
+    input.for_each_piece(|piece| hasher.update(piece))?;
+    Ok(hasher.finalize())
+}
+
 /// The content of each link, verified.
-pub(super) fn links(bytes: &[u8]) -> Result<Vec<Reader<'_>>, DecodeError> {
-    let (mut input, mut links, mut expected) = (Reader::new(bytes), Vec::new(), 0);
+pub(super) fn links(mut input: Reader<'_>) -> Result<Vec<Reader<'_>>, DecodeError> {
+    let (mut links, mut expected) = (Vec::new(), 0);
     while input.remaining() > 0 {
         let [_, version, length @ ..] = input.clone().array::<HEAD_BYTES>()?;
         if version != FORMAT_VERSION {
             return Err(DecodeError::UnknownVersion { version });
         }
-        let link = input.take(usize::try_from(u64::from_le_bytes(length)).unwrap_or(usize::MAX))?;
-        expected = continued(expected, link);
+        let length = usize::try_from(u64::from_le_bytes(length)).unwrap_or(usize::MAX);
+        let mut link = input.split(length)?;
+        expected = checksum_after(expected, link.clone())?;
         let found = u32::from_le_bytes(input.array()?);
         if expected != found {
             return Err(DecodeError::Checksum { expected, found });
         }
-        let mut link = Reader::new(link);
-        link.take(HEAD_BYTES)?;
+        link.split(HEAD_BYTES)?;
         links.push(link);
     }
     Ok(links)
 }
 
-pub(super) fn restore(bytes: &[u8]) -> Result<Machine, DecodeError> {
-    let mut links = links(bytes)?;
+pub(super) fn restore(input: Reader<'_>) -> Result<Machine, DecodeError> {
+    let mut links = links(input)?;
     let shard = Shard::decode_links(&mut links)?;
-    let rest = last(&mut links)?;
-    let count = rest.remaining();
-    if rest.take(count)?.iter().any(|byte| *byte != 0) {
+    let rest = last(&mut links)?.clone();
+    let (count, mut is_padding) = (rest.remaining(), true);
+    rest.for_each_piece(|piece| is_padding &= piece.iter().all(|byte| *byte == 0))?;
+    if !is_padding {
         return Err(DecodeError::TrailingBytes { count });
     }
     Ok(Machine::Data(shard))

@@ -22,10 +22,15 @@ pub(super) async fn tell(
     let mut told: Option<(LockName, Revision)> = None;
     loop {
         let after = told.as_ref().map(|(name, _)| name);
+        let known = *latest.borrow();
         let (revision, holds) = match &*replica.machine.read() {
             Machine::Data(shard) => (shard.revision(), target.present(shard, after, PAGE)),
             Machine::Meta(_) => (Revision(0), Vec::new()),
         };
+        if revision < known {
+            // The machine is empty while a snapshot is installed.
+            return Ok(None);
+        }
         // The history gets the changes of an entry just after the machine.
         let noted = latest.wait_for(|latest| *latest >= revision);
         if !matches!(timeout(CATCH_UP, noted).await, Ok(Ok(_))) {
