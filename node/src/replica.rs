@@ -43,6 +43,7 @@ pub mod eligibility;
 pub mod expiry_clock;
 pub mod handover;
 pub mod history;
+pub mod leader_contact;
 pub mod log_keeper;
 pub mod members;
 pub mod proposer;
@@ -97,6 +98,8 @@ pub struct Replica {
     pub history: Arc<History>,
     /// Whether it follows its leader, for those who watch.
     pub leader_progress: LeaderProgress,
+    /// When it last heard from a leader.
+    pub contact: leader_contact::LeaderContact,
     /// Whether it may take part in elections.
     pub eligibility: Eligibility,
     /// Keeps its log within its bytes.
@@ -147,6 +150,7 @@ impl Replica {
             bodies: storing.bodies,
             history: Arc::clone(&leading.history),
             leader_progress: LeaderProgress::default(),
+            contact: leader_contact::LeaderContact::new(BootTime::now()),
             eligibility,
             lease,
             confirmations: Arc::clone(&leading.confirmations),

@@ -24,6 +24,7 @@ mod partition;
 mod pause;
 mod queue;
 mod queue_probe;
+mod raise;
 mod reclaim;
 mod recover;
 mod removed_voter;
@@ -65,6 +66,7 @@ pub use self::{
     pause::pause,
     queue::{QueueFault, queue},
     queue_probe::QueueProbe,
+    raise::raise_amid_kills,
     reclaim::{MostlyDead, disk_use, reclaim},
     recover::recover,
     removed_voter::removed_voter,

@@ -185,13 +185,18 @@ impl PeerService for PeerServer {
             let refusal = openraft::raft::VoteResponse::new(vote, last, false);
             return Ok(Response::new(wire::vote_response(&refusal)));
         }
+        let term = request.vote.leader_id.term;
         let response = if pre_vote {
             replica.raft.pre_vote(request).await
         } else {
             replica.raft.vote(request).await
         };
         let response = response.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(Response::new(wire::vote_response(&response)))
+        let mut response = wire::vote_response(&response);
+        if response.granted && !pre_vote {
+            response.leader_silence_ms = Some(replica.contact.report(term, BootTime::now()));
+        }
+        Ok(Response::new(response))
     }
 
     async fn transfer_leader(

@@ -267,6 +267,7 @@ pub fn vote_response(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse {
         vote: Some(vote(&response.vote)),
         granted: response.vote_granted,
         last_log_id: response.last_log_id.as_ref().map(log_id),
+        leader_silence_ms: None,
     }
 }
 

@@ -87,7 +87,7 @@ impl fmt::Debug for Message {
             } => {
                 write!(f, "from agent {from}, lease {lease}, to home {term}: ")?;
                 match message {
-                    ToHome::Renew(renewal) => write!(f, "{renewal:?}"),
+                    ToHome::Renew(renewal, claims) => write!(f, "{renewal:?}, claims {claims:?}"),
                     ToHome::Line(key, message) => write!(f, "{key:?} {message:?}"),
                 }
             }

@@ -9,6 +9,10 @@ pub enum Mistake {
     LeasePerPair,
     /// A new home waits for the agents' leases, but not for its predecessor's.
     WaitsOneLease,
+    /// A deposed home renews without a majority, as in release 0.2.0, and its successor does not wait for that.
+    RenewsUnconfirmed,
+    /// An agent begins a lease without claiming the keys whose writes it has not committed.
+    ClaimsNothing,
     /// A new home does not know who may have leases.
     ForgetsAgents,
     /// A new home begins before what its predecessor proposed is applied.
@@ -54,6 +58,7 @@ impl Mistake {
         match self {
             Self::LeasePerPair
             | Self::WaitsOneLease
+            | Self::RenewsUnconfirmed
             | Self::ForgetsAgents
             | Self::NoLeaseAtHome
             | Self::FastClock
@@ -65,7 +70,7 @@ impl Mistake {
             | Self::GoesBack => property::ONE_WRITER,
             Self::BeginsTooSoon => property::ACCEPTED,
             Self::ReadsPending | Self::AnswersEarly => property::COMMITTED,
-            Self::DropsAnswers => property::ONCE,
+            Self::DropsAnswers | Self::ClaimsNothing => property::ONCE,
             Self::RenewsForEver => property::ENDS,
             Self::ExpiresAny => property::DUE,
             Self::UnreservesEarly => property::LATEST,

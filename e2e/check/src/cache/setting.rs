@@ -36,6 +36,8 @@ pub struct Setting {
     pub evicts: bool,
     /// True if requests for leases travel like other messages; else they are answered at once.
     pub slow_leases: bool,
+    /// True at cluster version 4: a majority confirms each renewal, and a new home waits for a lease from the last one.
+    pub confirms_renewals: bool,
     /// True if agents renew their leases although they neither have nor want a line.
     pub renews_idle: bool,
     /// True if what goes over one connection arrives in order, as it does with gRPC. The protocol does not need it.
@@ -132,6 +134,12 @@ impl Pace {
 }
 
 impl Setting {
+    /// True if not even `BackLocal` may lose a write: no node dies, and no lease runs out.
+    #[must_use]
+    pub const fn keeps_local_writes(&self) -> bool {
+        self.faults.crashes == 0 && self.faults.passes == 0
+    }
+
     /// How long leases are.
     #[must_use]
     pub const fn timing(&self) -> Timing {

@@ -222,7 +222,7 @@ impl World {
                 lease,
                 message,
             } => self.site(*term).is_some_and(|site| match message {
-                ToHome::Renew(_) => true,
+                ToHome::Renew(..) => true,
                 ToHome::Line(..) => site
                     .home
                     .is_leased(site.time(model, self.now), *from, *lease),
@@ -338,7 +338,7 @@ impl World {
     }
 
     /// Where writes are acknowledged at once: what was shown, and what was lost of that. It may be lost when the
-    /// owner dies or loses its lease.
+    /// owner dies, or its lease runs out.
     fn judge_local(&mut self, model: &Coherence, may_lose: bool) {
         for key in 0..KEYS {
             let committed = self.store.count(model.key(key));
@@ -347,14 +347,16 @@ impl World {
                 self.show(key, committed);
                 continue;
             }
-            if self
-                .agents
-                .iter()
-                .any(|agent| agent.writes(model, self.now, key))
-            {
+            let keeps_all = model.setting.keeps_local_writes();
+            let has_it = |agent: &Piece<Agent>| {
+                let line = agent.lines.get(key);
+                agent.writes(model, self.now, key)
+                    || (keeps_all && line.is_some_and(Line::has_acknowledged))
+            };
+            if self.agents.iter().any(has_it) {
                 continue;
             }
-            if may_lose {
+            if may_lose && !keeps_all {
                 self.marks.insert(Mark::LocalLost);
             } else {
                 self.wrongs.insert(Wrong::Lost);

@@ -30,15 +30,17 @@ const CALM: Duration = Duration::from_secs(1);
 const LOOKS: u32 = 200;
 /// Pause between them: owners change as clients go on.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
-/// Longest silence of a key whose owner is lost: an agent's lease of 2 s and its margin, in seconds.
-const OWNER_GOAL: f64 = 2.5;
-/// Longest silence of a key whose home is lost: an election of up to 1.5 s, then 1.05 x (an agent's lease of 2 s and
-/// a leader's of 0.75 s), and 0.3 s.
-const HOME_GOAL: f64 = 4.7;
+/// Longest silence of a key whose owner or home is lost: an agent's lease of 2 s and its margin, in seconds.
+pub(super) const FAILOVER_GOAL: f64 = 2.5;
+/// The same if the home is still heard: it sends heartbeats until its followers have been silent for 0.7 s.
+const ONE_WAY_GOAL: f64 = FAILOVER_GOAL + 0.7;
+/// The same if a majority has to start again first. Before cluster version 4, also that of any lost home: an election of up
+/// to 1.5 s, then 1.05 x (an agent's lease of 2 s and a leader's of 0.75 s), and 0.3 s.
+pub(super) const LONG_GOAL: f64 = 4.7;
 /// Longest silence of a key in a roll: a node that stops in order makes nobody wait for a lease.
 const ROLL_GOAL: f64 = 0.2;
-/// Its hard limit: on a busy machine a roll may cost as much as the loss of a home.
-const ROLL_LIMIT: f64 = 2.0 * HOME_GOAL;
+/// Its hard limit: on a busy machine a roll may cost as much as the loss of two homes.
+const ROLL_LIMIT: f64 = 2.0 * FAILOVER_GOAL;
 
 /// Most clients of the Redis port: each fault leaves writes of theirs unknown, and judging takes exponential time in those.
 const MAX_REDIS_CLIENTS: usize = 12;
@@ -64,6 +66,8 @@ pub enum CacheFault {
     CutOneWay,
     /// Each node is restarted in order.
     Roll,
+    /// A key's home is handed to another node.
+    Handover,
     /// The cluster grows to five nodes, and shrinks again.
     Scale,
     /// All nodes lose power, and with it whatever they had not synced.
@@ -72,7 +76,7 @@ pub enum CacheFault {
     Any,
 }
 
-const EACH: [CacheFault; 8] = [
+const EACH: [CacheFault; 9] = [
     CacheFault::KillOwner,
     CacheFault::KillHome,
     CacheFault::KillBoth,
@@ -81,6 +85,7 @@ const EACH: [CacheFault; 8] = [
     CacheFault::Cut,
     CacheFault::CutOneWay,
     CacheFault::Roll,
+    CacheFault::Handover,
 ];
 
 /// Who writes, and when that is acknowledged.
@@ -88,7 +93,7 @@ const EACH: [CacheFault; 8] = [
 pub enum CachePolicy {
     /// The owner, when it is committed.
     Back,
-    /// The owner, at once: writes that a fault or a change of leader loses are counted, and are no violation.
+    /// The owner, at once: writes that a crash, a pause or a cut loses are counted, and are no violation.
     BackLocal,
     /// The home's node, when it is committed.
     Through,
@@ -148,7 +153,7 @@ pub async fn cache(
         } else {
             fault
         };
-        begin_cycle(&mut cluster, &load, policy).await?;
+        begin_cycle(&load, fault, policy).await;
         let silence = inflict(&mut cluster, &load, fault, &mut rng).await?;
         silences.push((fault, silence.as_secs_f64()));
         cluster.wait_all_ready().await?;
@@ -176,27 +181,16 @@ pub async fn cache(
 }
 
 /// Lets the load run undisturbed on new keys.
-async fn begin_cycle(
-    cluster: &mut Cluster,
-    load: &CacheLoad,
-    policy: CachePolicy,
-) -> anyhow::Result<()> {
-    let is_lossy = policy == CachePolicy::BackLocal;
-    if is_lossy {
-        // Every change of leader ends the agents' leases, so none may be left over from the last fault.
-        let running = (0..cluster.size())
-            .filter(|at| cluster.is_running(*at))
-            .count();
-        cluster
-            .wait_settled("the leaders are placed", running)
-            .await?;
-    }
+async fn begin_cycle(load: &CacheLoad, fault: CacheFault, policy: CachePolicy) {
     load.ledger().next_cycle();
     sleep(CALM).await;
-    if is_lossy {
+    let is_orderly = matches!(
+        fault,
+        CacheFault::Roll | CacheFault::Scale | CacheFault::Handover
+    );
+    if policy == CachePolicy::BackLocal && !is_orderly {
         load.ledger().allow_loss();
     }
-    Ok(())
 }
 
 fn figures_of(load: &CacheLoad, has_redis: bool) -> Figures {
@@ -273,16 +267,18 @@ fn figure_silences(figures: &mut Figures, silences: &[(CacheFault, f64)]) {
         }
         let name = format!("{fault:?}").to_lowercase();
         let goal = match fault {
-            CacheFault::KillOwner | CacheFault::PauseOwner => Goal::seconds(OWNER_GOAL),
-            CacheFault::KillHome
-            | CacheFault::KillBoth
+            CacheFault::KillOwner
+            | CacheFault::PauseOwner
+            | CacheFault::KillHome
             | CacheFault::PauseHome
             | CacheFault::Cut
-            | CacheFault::CutOneWay
             | CacheFault::Scale
-            | CacheFault::PowerLoss
-            | CacheFault::Any => Goal::seconds(HOME_GOAL),
-            CacheFault::Roll => Goal::at_most(ROLL_GOAL).with_limit(ROLL_LIMIT),
+            | CacheFault::Any => Goal::seconds(FAILOVER_GOAL),
+            CacheFault::CutOneWay => Goal::seconds(ONE_WAY_GOAL),
+            CacheFault::KillBoth | CacheFault::PowerLoss => Goal::seconds(LONG_GOAL),
+            CacheFault::Roll | CacheFault::Handover => {
+                Goal::at_most(ROLL_GOAL).with_limit(ROLL_LIMIT)
+            }
         };
         figures.note(
             &format!("silence_{name}_p50"),
@@ -339,6 +335,15 @@ async fn inflict(
                 cluster.restart(node).await?;
                 cluster.wait_all_ready().await?;
             }
+            Ok(longest(load))
+        }
+        CacheFault::Handover => {
+            let (found, owner) = draw(load, rng).await?;
+            load.ledger().watch();
+            for shard in cluster.leadership().await.led_by(found.home) {
+                cluster.make_leader(shard, owner).await?;
+            }
+            load.serving().await?;
             Ok(longest(load))
         }
         CacheFault::Scale => {

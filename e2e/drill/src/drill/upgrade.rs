@@ -1,5 +1,6 @@
 //! A cluster of an earlier release is rolled to this build and back, node by node, while all three services are used.
-//! In the end the cluster version is raised, after which the earlier release must refuse the data.
+//! In the end the cluster version is raised, after which the earlier release must refuse the data. Leaders of the cache are
+//! killed while both releases run, and around the raise.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +13,11 @@ use lockstep_harness::{
 use lockstep_proto::cache::v1::WritePolicy;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
-use super::{DrillOptions, Exercise, Going, Outcome, cache, queue, roll};
+use super::{
+    DrillOptions, Exercise, Going, Outcome, cache, queue,
+    raise::{kill_home, raise_amid_kills},
+    roll,
+};
 use crate::{
     caches::CacheLoad,
     checker::{Expectations, Verdict},
@@ -49,6 +54,8 @@ struct Upgrade {
     earlier: PathBuf,
     /// The longest time without a grant in each step, in seconds, and which release the step went to.
     gaps: Vec<(Release, f64)>,
+    /// The cache's figures for the deaths of leaders.
+    failovers: Figures,
 }
 
 /// Each cycle rolls every node forward, and back. `earlier` has the programs of the earlier release.
@@ -78,6 +85,7 @@ pub async fn upgrade(
         exercise,
         earlier,
         gaps: Vec::new(),
+        failovers: Figures::new("cache"),
     };
     if let Err(error) = upgrade.run(cycles).await {
         return Err(upgrade.exercise.cluster.explain(error));
@@ -107,9 +115,15 @@ impl Upgrade {
             }
             self.exercise.cycle_done(cycle).await?;
         }
+        let mut longest = 0.0_f64;
         for at in nodes {
             self.switch(at, Release::This).await?;
+            let Exercise { cluster, rng, .. } = &mut self.exercise;
+            longest = longest.max(kill_home(cluster, &self.cache, rng).await?);
         }
+        let goal = Goal::seconds(cache::LONG_GOAL);
+        self.failovers
+            .judge("failover_before_raise", longest, "s", goal);
         if raises {
             self.finalize().await?;
         }
@@ -203,11 +217,8 @@ impl Upgrade {
 
     async fn finalize(&mut self) -> anyhow::Result<()> {
         let program = self.program(Release::Earlier);
-        let cluster = &mut self.exercise.cluster;
-        say(cluster
-            .lockstepctl(&["upgrade", "finalize"])
-            .await?
-            .trim_end());
+        let Exercise { cluster, rng, .. } = &mut self.exercise;
+        raise_amid_kills(cluster, &self.cache, rng, &mut self.failovers).await?;
         self.serving("after the cluster version was raised").await?;
 
         let cluster = &mut self.exercise.cluster;
@@ -224,7 +235,7 @@ impl Upgrade {
 
     async fn finish(mut self) -> anyhow::Result<Outcome> {
         let rng = StdRng::from_rng(&mut self.exercise.rng);
-        let (mut of_queue, mut of_cache) = (Figures::new("queue"), Figures::new("cache"));
+        let (mut of_queue, mut of_cache) = (Figures::new("queue"), self.failovers);
         let queue = queue::judge(
             &mut of_queue,
             self.queue.finish().await?,

@@ -4,8 +4,8 @@ use anyhow::ensure;
 use lockstep_drill::{
     checker::Expectations,
     drill::{
-        Cut, DrillOptions, Exercise, Going, MinorityRequest, Outcome, descriptors, kill, pause,
-        removed_voter,
+        CacheFault, CachePolicy, Cut, DrillOptions, Exercise, Going, MinorityRequest, Outcome,
+        cache, descriptors, kill, pause, removed_voter,
     },
 };
 use lockstep_harness::cluster::ClusterOptions;
@@ -33,6 +33,20 @@ fn clean(outcome: &Outcome) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn kill9_under_load() -> anyhow::Result<()> {
     clean(&kill(options(3), ClusterOptions::new("test-kill9")).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handover_loses_no_back_local_write() -> anyhow::Result<()> {
+    let cluster = ClusterOptions::new("test-handover");
+    let outcome = cache(
+        options(4),
+        cluster,
+        CacheFault::Handover,
+        CachePolicy::BackLocal,
+    )
+    .await?;
+    ensure!(outcome.verdict.is_clean(), "{outcome}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,8 @@
 mod backups;
 mod cluster_version;
 #[cfg(test)]
+mod failover;
+#[cfg(test)]
 mod migration;
 #[cfg(test)]
 mod old_clients;

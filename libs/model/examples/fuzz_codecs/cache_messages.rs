@@ -126,11 +126,12 @@ pub(crate) fn tell_home(key: &CacheKey, message: LineToHome) -> Vec<Command> {
             },
         )
     };
-    tell(ToHome::Renew(Renewal {
+    let renewal = Renewal {
         term: TERM,
         lease,
         sent: NOW,
-    }));
+    };
+    tell(ToHome::Renew(renewal, Vec::new()));
     let ask = LineToHome::Ask {
         request: RequestNumber(1),
         mode: Mode::Exclusive,

@@ -61,6 +61,8 @@ pub enum HomeEvent {
     },
     /// A majority confirmed that this is the leader, until then.
     Confirmed(BootTime),
+    /// Every lease of an earlier home was asked for by then. Without this, a new home assumes the worst.
+    EarlierLeasesAskedBy(BootTime),
     /// What was proposed for a key is applied.
     Applied(CacheKey),
     /// The agent is in the replicated list of agents.
@@ -168,6 +170,12 @@ impl Home {
         self.agents.is_leased(now, agent, lease)
     }
 
+    /// True while somebody may use what an earlier home granted. Nothing is granted then.
+    #[must_use]
+    pub fn is_waiting(&self, now: BootTime) -> bool {
+        self.agents.is_waiting(now)
+    }
+
     /// True if somebody has a line, or wants it.
     #[must_use]
     pub fn is_used(&self, key: &CacheKey) -> bool {
@@ -212,7 +220,9 @@ impl Home {
                 lease,
                 message,
             } => match message {
-                ToHome::Renew(renewal) => self.renew(now, from, renewal, &mut effects),
+                ToHome::Renew(renewal, claims) => {
+                    self.renew(now, from, renewal, &claims, &mut effects);
+                }
                 ToHome::Line(key, message) => {
                     if self.agents.is_leased(now, from, lease) {
                         let entry = self.wake(&key);
@@ -222,6 +232,7 @@ impl Home {
                 }
             },
             HomeEvent::Confirmed(until) => self.agents.confirmed(until),
+            HomeEvent::EarlierLeasesAskedBy(asked) => self.agents.bound_earlier(asked),
             HomeEvent::Applied(key) => {
                 if let Some(entry) = self.busy.get_mut(&key) {
                     entry.applied(&key, &mut effects);
@@ -314,12 +325,21 @@ impl Home {
         now: BootTime,
         agent: AgentId,
         renewal: Renewal,
+        claims: &[CacheKey],
         effects: &mut Vec<HomeEffect>,
     ) {
         let is_overdue = self.owes(now, agent);
         if self.agents.renew(now, agent, renewal, is_overdue, effects) {
             // What it held under its last lease is free.
             self.forget(now, agent);
+            let claim = Request::Claim {
+                agent,
+                lease: renewal.lease,
+                until: self.agents.lease_end(now),
+            };
+            for key in claims {
+                self.wake(key).claim(claim);
+            }
             self.resume(now, effects);
         }
     }

@@ -47,8 +47,8 @@ pub enum Acknowledge {
     #[default]
     Durable,
     /// At once. It is committed after the next [`LineEvent::Flush`], and lost if the agent dies before. If
-    /// the agent only loses its lease, it writes again, unless others have written since; they may have read
-    /// what was before.
+    /// the agent only loses its lease, it claims the key with the next one and writes again. If the home has ended
+    /// the lease before that, others may have read what was before, and what they have written stays.
     Local,
 }
 

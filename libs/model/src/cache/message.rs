@@ -23,8 +23,9 @@ pub enum Mode {
 /// From an agent to a home.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ToHome {
-    /// It wants a lease, or more of it.
-    Renew(Renewal),
+    /// It wants a lease, or more of it. With a new lease it claims the keys whose writes it has acknowledged and not
+    /// committed: it is about to ask for them, and nobody else may get them first.
+    Renew(Renewal, Vec<CacheKey>),
     /// About a line.
     Line(CacheKey, LineToHome),
 }

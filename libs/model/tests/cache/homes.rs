@@ -41,7 +41,7 @@ fn renew(home: &mut Home, lease: LeaseNumber) {
         lease,
         sent: BootTime(0),
     };
-    let effects = hear(home, lease, ToHome::Renew(renewal));
+    let effects = hear(home, lease, ToHome::Renew(renewal, Vec::new()));
     assert_eq!(effects, [HomeEffect::Renew(AGENT, renewal)]);
 }
 
@@ -145,4 +145,101 @@ fn many_keys_of_a_lost_lease_go_over_several_steps() {
         home.step(NOW, HomeEvent::Tick);
     }
     assert_eq!(used(&home), 0);
+}
+
+const OTHER: AgentId = AgentId {
+    node: NodeId(2),
+    incarnation: 1,
+};
+
+fn tell(home: &mut Home, now: u64, from: AgentId, message: ToHome) -> Vec<HomeEffect> {
+    let lease = LeaseNumber(1);
+    let event = HomeEvent::Receive {
+        from,
+        lease,
+        message,
+    };
+    home.step(BootTime(now), event)
+}
+
+fn join(claims: &[&CacheKey]) -> ToHome {
+    let renewal = Renewal {
+        term: Term(2),
+        lease: LeaseNumber(1),
+        sent: BootTime(0),
+    };
+    ToHome::Renew(renewal, claims.iter().copied().cloned().collect())
+}
+
+fn ask_for(key: &CacheKey) -> ToHome {
+    let ask = LineToHome::Ask {
+        request: RequestNumber(1),
+        mode: Mode::Exclusive,
+        known: None,
+    };
+    ToHome::Line(key.clone(), ask)
+}
+
+fn granted(effects: &[HomeEffect]) -> Vec<(CacheKey, AgentId)> {
+    let grants = effects.iter().filter_map(|effect| {
+        let HomeEffect::Grant(key, granted) = effect else {
+            return None;
+        };
+        Some((key.clone(), granted.agent))
+    });
+    grants.collect()
+}
+
+/// A home that begins at 1,000 ms, after one that gave leases to both agents.
+fn successor(timing: Timing) -> Home {
+    let admitted = BTreeSet::from([AGENT, OTHER]);
+    let mut home = Home::new(Term(2), timing, BootTime(1_000), admitted);
+    home.step(BootTime(1_000), HomeEvent::Confirmed(BootTime(10_000)));
+    home
+}
+
+#[test]
+fn a_new_home_waits_for_a_dead_agent_as_long_as_its_lease_may_last_and_then_dismisses_it() {
+    let key = CacheKey::new(NamespaceId(1), b"key").unwrap();
+    let timing = Timing {
+        agent_lease: Millis(2_000),
+        leader_lease: Millis(1_000),
+        ..TIMING
+    };
+    for (asked, end) in [(None, 4_150), (Some(200), 2_300), (Some(9_000), 4_150)] {
+        let mut home = successor(timing);
+        if let Some(asked) = asked {
+            let event = HomeEvent::EarlierLeasesAskedBy(BootTime(asked));
+            home.step(BootTime(1_000), event);
+        }
+        tell(&mut home, end - 100, AGENT, join(&[]));
+        assert_eq!(tell(&mut home, end - 100, AGENT, ask_for(&key)), []);
+        assert_eq!(home.step(BootTime(end - 1), HomeEvent::Tick), []);
+        let effects = home.step(BootTime(end), HomeEvent::Tick);
+        assert_eq!(granted(&effects), [(key.clone(), AGENT)]);
+        assert!(effects.contains(&HomeEffect::Propose(Proposal::Dismiss(OTHER))));
+    }
+}
+
+#[test]
+fn a_claimed_key_goes_to_its_claimant_first_and_other_keys_do_not_wait() {
+    let [dirty, unasked, free] =
+        [b"a", b"b", b"c"].map(|name| CacheKey::new(NamespaceId(1), name).unwrap());
+    let mut home = successor(TIMING);
+    tell(&mut home, 1_000, OTHER, join(&[]));
+    for key in [&dirty, &unasked, &free] {
+        tell(&mut home, 1_000, OTHER, ask_for(key));
+    }
+    let effects = tell(&mut home, 1_000, AGENT, join(&[&dirty, &unasked]));
+    assert_eq!(granted(&effects), [(free, OTHER)]);
+    let effects = tell(&mut home, 1_000, AGENT, ask_for(&dirty));
+    assert_eq!(granted(&effects), [(dirty, AGENT)]);
+
+    // A claim that is not followed up ends, although its lease goes on.
+    for agent in [AGENT, OTHER] {
+        tell(&mut home, 1_100, agent, join(&[&unasked]));
+    }
+    assert_eq!(granted(&home.step(BootTime(1_104), HomeEvent::Tick)), []);
+    let effects = home.step(BootTime(1_105), HomeEvent::Tick);
+    assert_eq!(granted(&effects), [(unasked, OTHER)]);
 }

@@ -26,6 +26,7 @@ use super::snapshot_send;
 use crate::{
     cluster::router::Router,
     net::peer::Peer,
+    process::boot_time::BootTime,
     raft::{
         confirmations::Confirmations,
         log_floor::{LogFloor, Watched},
@@ -117,7 +118,14 @@ impl Link {
             .await
             .map_err(|_| unreachable("no answer to a vote request in time"))?
             .map_err(|status| unreachable(status.message()))?;
-        wire::to_vote_response(response.into_inner()).map_err(network)
+        let response = response.into_inner();
+        if let Some(silence) = response.leader_silence_ms
+            && let Some(replica) = self.router.replica(ShardId(self.to.shard))
+        {
+            let (term, now) = (request.vote.leader_id.term, BootTime::now());
+            replica.contact.record(term, self.node.0, silence, now);
+        }
+        wire::to_vote_response(response).map_err(network)
     }
 }
 

@@ -7,7 +7,7 @@ use openraft::raft::AppendEntriesResponse;
 use tonic::Status;
 
 use super::PeerServer;
-use crate::raft::wire;
+use crate::{process::boot_time::BootTime, raft::wire};
 
 /// Hands a request to its replica, when the result is first polled.
 pub(super) fn append(
@@ -35,6 +35,9 @@ pub(super) fn append(
         };
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        // Before Raft takes it, so that a vote that Raft grants afterwards reports it.
+        let term = request.vote.leader_id.term;
+        replica.contact.note(term, BootTime::now());
         match replica.raft.append_entries(request).await {
             Ok(AppendEntriesResponse::Conflict) if prev.is_none() => {
                 wire::unavailable("a conflict without a position")

@@ -5,6 +5,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::{
     fault::may_be_of_a_neighbor,
@@ -15,7 +16,7 @@ use crate::{
     auth::Charge,
     error::{fault::Fault, reason::Reason},
     process::clock,
-    service::cache::program::{Database, MAX_KEYS, Program, View},
+    service::cache::program::{Database, MAX_KEYS, Program, Thread, View},
     telemetry::metrics,
 };
 
@@ -27,6 +28,10 @@ const MAX_SCRIPTS: usize = 64;
 const MAX_BYTES: usize = 1 << 20;
 /// How often a program may turn out to need keys that it has not declared.
 const MAX_DISCOVERIES: usize = 16;
+/// Heavy reads that run at once on a node, each on a thread of its own. More would starve the runtime's workers.
+const MAX_HEAVY_READS: usize = 2;
+
+static HEAVY_READS: Semaphore = Semaphore::const_new(MAX_HEAVY_READS);
 
 /// How much of a batch some commands take.
 #[derive(Clone, Copy, Debug, Default)]
@@ -147,6 +152,21 @@ pub(super) fn needs_database(step: &Step) -> bool {
     step.keys().next().is_some() || step.calls().iter().any(|call| call.command.uses_lua())
 }
 
+/// Runs steps that write nothing on this node: at once, or on another thread if they turn out to be heavy.
+async fn read(steps: &[Step], mut view: View, protocol: Protocol) -> Result<Finished, Failure> {
+    if let Some(finished) = program::run(steps, &mut view, protocol, None, Thread::Worker) {
+        return Ok(finished);
+    }
+    let permit = HEAVY_READS.acquire().await;
+    let steps = steps.to_vec();
+    let finished = spawn_blocking(move || {
+        let _permit = permit;
+        program::run(&steps, &mut view, protocol, None, Thread::Blocking)
+    });
+    let failed = || Failure::Other(Error::new("the read was interrupted: try again"));
+    finished.await.ok().flatten().ok_or_else(failed)
+}
+
 /// Runs the steps atomically, and returns their replies. `database` may be missing if no step needs it.
 pub(super) async fn run(
     steps: &[Step],
@@ -164,15 +184,10 @@ pub(super) async fn run(
             return Err(Failure::TooMuch(too_many_keys()));
         }
         let finished = match database {
-            None => program::run(
-                steps,
-                &mut View::detached(Vec::new(), clock::now().0),
-                protocol,
-                None,
-            ),
+            None => read(steps, View::detached(Vec::new(), clock::now().0), protocol).await?,
             Some(database) if is_read => {
                 let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
-                program::run(steps, &mut database.read(&keys).await?, protocol, None)
+                read(steps, database.read(&keys).await?, protocol).await?
             }
             Some(database) => {
                 let program = Program {

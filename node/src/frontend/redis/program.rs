@@ -9,7 +9,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -28,7 +28,7 @@ use super::{
     script::{Scripts, Stopped, cpu_time},
     store::Store,
 };
-use crate::service::cache::program::{Interpreter, View};
+use crate::service::cache::program::{Interpreter, Thread, View};
 
 /// All cursors of a node: some ten thousand.
 const MAX_CURSOR_BYTES: usize = 4 << 20;
@@ -40,14 +40,21 @@ const CURSOR_BITS: u32 = 53;
 const MAX_CPU_TIME: Duration = Duration::from_secs(1);
 /// The costliest command copies 16 MiB, so these take a tenth of that.
 const COMMANDS_PER_TIME_CHECK: usize = 32;
+/// The time after which a program on a worker of the runtime starts no more commands, and runs again on another thread.
+/// The longest pipeline of ordinary commands takes a tenth of that.
+const MAX_WORKER_TIME: Duration = Duration::from_millis(10);
+/// Most bytes of code that a worker decodes in about that time.
+const MAX_WORKER_CODE_BYTES: usize = 1 << 20;
 
 /// A command with its name and arguments.
+#[derive(Clone)]
 pub(super) struct Call {
     pub(super) command: &'static Command,
     pub(super) request: Args,
 }
 
 /// A key as `WATCH` saw it.
+#[derive(Clone)]
 pub(super) struct Watched {
     pub(super) key: Bytes,
     pub(super) version: Version,
@@ -55,6 +62,7 @@ pub(super) struct Watched {
 }
 
 /// What has one reply.
+#[derive(Clone)]
 pub(super) enum Step {
     Single(Call),
     Transaction {
@@ -232,14 +240,19 @@ impl Default for RedisInterpreter {
 }
 
 impl Interpreter for RedisInterpreter {
-    fn run(&self, code: &[u8], view: &mut View) -> Vec<u8> {
+    fn run(&self, code: &[u8], view: &mut View, thread: Thread) -> Option<Vec<u8>> {
+        if thread == Thread::Worker && code.len() > MAX_WORKER_CODE_BYTES {
+            return None;
+        }
         // The sender refuses an empty output.
-        self.interpret(code, view).unwrap_or_default()
+        let unreadable = Some(Vec::new());
+        self.interpret(code, view, thread).unwrap_or(unreadable)
     }
 }
 
 impl RedisInterpreter {
-    fn interpret(&self, code: &[u8], view: &mut View) -> Option<Vec<u8>> {
+    /// What [`Interpreter::run`] returns; none if the code cannot be read, or its cursor is not known.
+    fn interpret(&self, code: &[u8], view: &mut View, thread: Thread) -> Option<Option<Vec<u8>>> {
         let mut requests = request::decode_all(code)?.into_iter();
         let head = requests.next()?;
         let ([name, first], rest) = head.split_first_chunk()?;
@@ -252,24 +265,32 @@ impl RedisInterpreter {
             if let [after] = rest {
                 cursors.insert(key, after[..].into(), after.len() + CURSOR_BYTES);
             }
-            return cursors.get(key).map(|after| after.to_vec());
+            return cursors.get(key).map(|after| Some(after.to_vec()));
         }
         let protocol = if first == "3" {
             Protocol::Resp3
         } else {
             Protocol::Resp2
         };
-        Some(run(&decode(requests)?, view, protocol, Some(&self.scripts)).encode())
+        let finished = run(
+            &decode(requests)?,
+            view,
+            protocol,
+            Some(&self.scripts),
+            thread,
+        );
+        Some(finished.map(Finished::encode))
     }
 }
 
-/// Runs the steps in order. Without `scripts`, none may use Lua.
+/// Runs the steps in order. Without `scripts`, none may use Lua. None if they take too long for the thread.
 pub(super) fn run(
     steps: &[Step],
     view: &mut View,
     protocol: Protocol,
     scripts: Option<&Scripts>,
-) -> Finished {
+    thread: Thread,
+) -> Option<Finished> {
     let mut runner = Runner {
         protocol,
         database: view.namespace(),
@@ -277,6 +298,7 @@ pub(super) fn run(
         stopped: BTreeMap::new(),
         position: 0,
         timed_since: None,
+        deadline: (thread == Thread::Worker).then(|| Instant::now() + MAX_WORKER_TIME),
     };
     loop {
         let (mut store, mut replies) = (Store::of_view(view), Vec::new());
@@ -286,23 +308,25 @@ pub(super) fn run(
             .try_for_each(|step| runner.step(step, &mut store, &mut replies));
         let missing: BTreeSet<Bytes> = store.missing;
         if missing.is_empty() && ran.is_ok() {
-            return Finished::Replies(replies);
+            return Some(Finished::Replies(replies));
         }
         view.discard();
         match ran {
+            Err(Interrupted::Deadline) => return None,
             Err(Interrupted::TooLarge(error)) if missing.is_empty() => {
-                return Finished::TooLarge(error);
+                return Some(Finished::TooLarge(error));
             }
             // Only all writes can be undone, so everything runs again without that script.
             Err(Interrupted::Script(Stopped(error))) if missing.is_empty() => {
                 runner.stopped.insert(runner.position, error);
             }
-            Ok(()) | Err(_) => return Finished::Needs(missing.into_iter().collect()),
+            Ok(()) | Err(_) => return Some(Finished::Needs(missing.into_iter().collect())),
         }
     }
 }
 
 enum Interrupted {
+    Deadline,
     Script(Stopped),
     TooLarge(Error),
 }
@@ -317,6 +341,8 @@ struct Runner<'a> {
     position: usize,
     /// In the thread's CPU time.
     timed_since: Option<Duration>,
+    /// When it has to leave a worker of the runtime.
+    deadline: Option<Instant>,
 }
 
 impl Runner<'_> {
@@ -340,6 +366,9 @@ impl Runner<'_> {
             reply::header(b'*', calls.len(), to);
         }
         for call in step.calls() {
+            if self.position > 0 && self.deadline.is_some_and(|end| Instant::now() > end) {
+                return Err(Interrupted::Deadline);
+            }
             self.position += 1;
             let reply = self.call(call, store)?;
             if let Some(error) = store.overflow.take() {
@@ -394,5 +423,32 @@ impl Runner<'_> {
                 .map_err(Interrupted::Script),
             Err(error) => Ok(Reply::Error(error)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::service::cache::program::Entry;
+
+    /// The output of a transaction that repeats a command, and whether it has left a value.
+    fn transact(command: &[&str], times: usize, thread: Thread) -> (Option<Vec<u8>>, bool) {
+        let mut code = Vec::new();
+        request::encode(&["hello", "2"], &mut code);
+        request::encode(&["multi"], &mut code);
+        (0..times).for_each(|_| request::encode(command, &mut code));
+        request::encode(&["exec"], &mut code);
+        let mut view = View::detached(vec![(b"k".to_vec(), Entry::default())], 0);
+        let output = RedisInterpreter::default().run(&code, &mut view, thread);
+        (output, view.has_written())
+    }
+
+    #[test]
+    fn a_heavy_transaction_leaves_the_worker_and_a_light_one_stays() {
+        let heavy = ["setrange", "k", "1000000", "x"];
+        assert_eq!(transact(&heavy, 10_000, Thread::Worker), (None, false));
+        assert!(transact(&heavy, 10_000, Thread::Blocking).0.is_some());
+        let light = transact(&["incr", "k"], 1, Thread::Worker);
+        assert_eq!(light, (Some(b"*1\r\n:1\r\n=".to_vec()), true));
     }
 }

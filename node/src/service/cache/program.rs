@@ -22,4 +22,4 @@ pub use self::{
     database::{Database, Page, Program},
     forward::serve,
 };
-pub use super::coherence::programs::Interpreter;
+pub use super::coherence::programs::{Interpreter, Thread};

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use lockstep_model::{
     NodeId, ShardId, ShardTime,
     cache::{
-        id::{AgentId, BootTime, LeaseNumber, NamespaceId, Term},
+        id::{AgentId, BootTime, CacheKey, LeaseNumber, NamespaceId, Term},
         lease::Renewal,
     },
 };
@@ -20,7 +20,11 @@ use super::reporting;
 use crate::{
     net::peer::PeerClient,
     service::{
-        cache::coherence::{downlink::agent_of, home::Renewed, lease::NoRoom},
+        cache::coherence::{
+            downlink::agent_of,
+            home::{LeaseRequest, Renewed},
+            lease::NoRoom,
+        },
         context::NodeContext,
     },
 };
@@ -50,8 +54,7 @@ impl Leases {
     pub(super) async fn renew(
         &self,
         context: &NodeContext,
-        shards: &[ShardId],
-        renewals: &[Renewal],
+        requests: &[LeaseRequest],
         patience: Duration,
     ) -> Option<Vec<Renewed>> {
         let agent = context.cache.agent.id;
@@ -62,21 +65,13 @@ impl Leases {
         let asked = async {
             match self {
                 Self::Here => {
-                    let answers = shards.iter().zip(renewals).map(|(shard, renewal)| {
-                        renew_here(context, agent, *shard, *renewal, patience, &known)
-                    });
+                    let renew = |request| renew_here(context, agent, request, patience, &known);
+                    let answers: Vec<_> = requests.iter().map(renew).collect();
                     Some(join_all(answers).await)
                 }
                 Self::There { node, client } => {
-                    let leases = shards.iter().zip(renewals);
-                    let leases = leases.map(|(shard, renewal)| pb::CacheLease {
-                        shard: shard.0,
-                        term: renewal.term.0,
-                        lease: renewal.lease.0,
-                        sent: renewal.sent.0,
-                    });
                     let request = pb::RenewCacheLeasesRequest {
-                        leases: leases.collect(),
+                        leases: requests.iter().map(to_wire).collect(),
                         patience_ms: u64::try_from(patience.as_millis()).unwrap_or_default(),
                         namespaces: known.iter().map(|namespace| namespace.0).collect(),
                         ..to(context, *node)
@@ -153,13 +148,12 @@ pub async fn leave(context: &NodeContext) {
 async fn renew_here(
     context: &NodeContext,
     agent: AgentId,
-    shard: ShardId,
-    renewal: Renewal,
+    request: &LeaseRequest,
     patience: Duration,
     known: &[NamespaceId],
 ) -> Renewed {
-    match context.cache.homes.get(shard) {
-        Some(home) => home.renew(agent, renewal, patience, known).await,
+    match context.cache.homes.get(request.shard) {
+        Some(home) => home.renew(agent, request, patience, known).await,
         None => Renewed::default(),
     }
 }
@@ -180,20 +174,43 @@ pub async fn serve(
     let patience = Duration::from_millis(request.patience_ms).min(PATIENCE);
     let known = request.namespaces.iter().map(|id| NamespaceId(*id));
     let known: Vec<_> = known.collect();
-    let answers = request.leases.iter().map(|lease| {
-        let renewal = Renewal {
-            term: Term(lease.term),
-            lease: LeaseNumber(lease.lease),
-            sent: BootTime(lease.sent),
-        };
-        let shard = ShardId(lease.shard);
-        renew_here(context, agent, shard, renewal, patience, &known)
-    });
+    let leases: Vec<_> = request.leases.iter().map(from_wire).collect();
+    let renew = |lease| renew_here(context, agent, lease, patience, &known);
+    let answers: Vec<_> = leases.iter().map(renew).collect();
     let answers = join_all(answers).await.into_iter().map(told);
     Ok(pb::RenewCacheLeasesResponse {
         answers: answers.collect(),
         credits: reporting::serve(context, agent, &request.reports),
     })
+}
+
+/// A request for another node.
+fn to_wire(request: &LeaseRequest) -> pb::CacheLease {
+    let claims = request.claims.iter().map(|key| pb::CacheUsedKey {
+        namespace_id: key.namespace().0,
+        key: key.name().to_vec().into(),
+    });
+    pb::CacheLease {
+        shard: request.shard.0,
+        term: request.renewal.term.0,
+        lease: request.renewal.lease.0,
+        sent: request.renewal.sent.0,
+        claims: claims.collect(),
+    }
+}
+
+/// A request of another node.
+fn from_wire(lease: &pb::CacheLease) -> LeaseRequest {
+    let key = |it: &pb::CacheUsedKey| CacheKey::new(NamespaceId(it.namespace_id), &it.key).ok();
+    LeaseRequest {
+        shard: ShardId(lease.shard),
+        renewal: Renewal {
+            term: Term(lease.term),
+            lease: LeaseNumber(lease.lease),
+            sent: BootTime(lease.sent),
+        },
+        claims: lease.claims.iter().filter_map(key).collect(),
+    }
 }
 
 /// An answer for another node.

@@ -15,7 +15,7 @@ use lockstep_proto::{
     cache::v1::{self as pb, operation_result::Result as Outcome},
     raft::v1 as wire,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use super::{
@@ -31,6 +31,9 @@ use crate::{
         context::NodeContext,
     },
 };
+
+/// How long a home that has a successor may still take to answer. One that has handed over does so at once.
+const GRACE: Duration = Duration::from_millis(500);
 
 /// What became of one operation.
 type Done = Result<Outcome, Fault>;
@@ -50,29 +53,39 @@ pub(super) async fn carry_out(
     let written: HashSet<_> = writes.map(|(one, _)| one.key.clone()).collect();
     let directory = context.directory();
     let (mut here, mut places_here) = (Vec::new(), Vec::new());
-    let mut there: BTreeMap<NodeId, Vec<(usize, pb::Operation)>> = BTreeMap::new();
+    let mut there: BTreeMap<NodeId, (ShardId, Vec<_>)> = BTreeMap::new();
     for (at, (operation, checked)) in operations.into_iter().zip(checked).enumerate() {
         let shard =
             directory.shard_of_cache_key(&checked.0.key, namespace.record.definition.one_shard);
         let home = directory.leader(shard).filter(|home| *home != directory.me);
         match home.filter(|_| written.contains(&checked.0.key)) {
-            Some(home) => there.entry(home).or_default().push((at, operation)),
+            Some(home) => {
+                let (_, sent) = there.entry(home).or_insert((shard, Vec::new()));
+                sent.push((at, operation));
+            }
             None => {
                 here.push(checked);
                 places_here.push(at);
             }
         }
     }
-    let told = there.into_iter().map(|(home, operations)| async move {
-        let (places, operations): (Vec<_>, Vec<_>) = operations.into_iter().unzip();
-        let count = places.len();
-        let done = match send(context, namespace, home, operations, sent).await {
-            Ok(done) if done.len() == count => done,
-            Ok(_) => vec![Err(unknown()); count],
-            Err(fault) => vec![Err(fault); count],
-        };
-        places.into_iter().zip(done)
-    });
+    let told = there
+        .into_iter()
+        .map(|(home, (shard, operations))| async move {
+            let (places, operations): (Vec<_>, Vec<_>) = operations.into_iter().unzip();
+            let count = places.len();
+            // A node that hangs loses all its shards, so it is enough to watch one.
+            let answer = tokio::select! {
+                answer = send(context, namespace, home, operations, sent) => answer,
+                () = given_up(context, shard, home) => Err(unknown()),
+            };
+            let done = match answer {
+                Ok(done) if done.len() == count => done,
+                Ok(_) => vec![Err(unknown()); count],
+                Err(fault) => vec![Err(fault); count],
+            };
+            places.into_iter().zip(done)
+        });
     let (here, there) = join(
         carry_out_here(context, namespace, here, sent),
         join_all(told),
@@ -82,6 +95,21 @@ pub(super) async fn carry_out(
     let done: BTreeMap<usize, Done> = done.chain(there.into_iter().flatten()).collect();
     debug_assert_eq!(done.len(), count, "each operation has one result");
     done.into_values().collect()
+}
+
+/// Returns when no answer is expected from a node any more.
+pub(super) async fn given_up(context: &NodeContext, shard: ShardId, home: NodeId) {
+    let began = Instant::now();
+    let is_replaced = || {
+        context
+            .directory()
+            .leader(shard)
+            .is_some_and(|it| it != home)
+    };
+    while began.elapsed() < CALL_TIMEOUT && !is_replaced() {
+        sleep(GRACE / 4).await;
+    }
+    sleep(GRACE).await;
 }
 
 /// What is told of operations whose answer was lost.

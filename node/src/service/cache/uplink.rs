@@ -41,7 +41,7 @@ use super::{
 use crate::service::{
     cache::coherence::{
         downlink,
-        home::Renewed,
+        home::{LeaseRequest, Renewed},
         lease::Lease,
         message::Letter,
         now,
@@ -54,6 +54,8 @@ use crate::service::{
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long a connection may take to open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Most bytes of claims in one request: about 100,000 short keys, which the home takes in within a fraction of a second.
+const MAX_CLAIM_BYTES: usize = 4 << 20;
 
 /// Keeps the agent connected with the homes that it uses, until cancelled.
 pub async fn keep(context: Arc<NodeContext>, stop: CancellationToken) {
@@ -103,7 +105,7 @@ struct Connection {
 }
 
 /// What was asked for, and the answers, if there are any.
-type Answered = (Vec<Renewal>, Vec<ShardId>, Option<Vec<Renewed>>);
+type Answered = (Vec<LeaseRequest>, Option<Vec<Renewed>>);
 
 impl Uplink {
     const fn new(context: Arc<NodeContext>, node: NodeId) -> Self {
@@ -263,8 +265,7 @@ impl Uplink {
                 };
                 if !is_open && begun.insert(lease.shard) {
                     let renewal = lease.renew(now(), agent.timing, connection, out);
-                    let shard = vec![lease.shard];
-                    asked.push(Box::pin(self.ask(leases, shard, vec![renewal], PATIENCE)));
+                    asked.push(Box::pin(self.ask(leases, vec![(lease, renewal)], PATIENCE)));
                 }
             }
             if shards == 0 {
@@ -276,26 +277,26 @@ impl Uplink {
                 _ = ticks.tick() => {
                     let open = self.leases().filter(|lease| !begun.contains(&lease.shard));
                     let open = open.map(|lease| {
-                        (lease.shard, lease.renew(now(), agent.timing, connection, out))
+                        (lease, lease.renew(now(), agent.timing, connection, out))
                     });
-                    let (shards, renewals): (Vec<_>, Vec<_>) = open.unzip();
-                    if !shards.is_empty() {
-                        asked.push(Box::pin(self.ask(leases, shards, renewals, Duration::ZERO)));
+                    let renewals: Vec<_> = open.collect();
+                    if !renewals.is_empty() {
+                        asked.push(Box::pin(self.ask(leases, renewals, Duration::ZERO)));
                     }
                 }
-                Some((renewals, shards, answers)) = asked.next() => {
-                    self.answered(&renewals, &shards, answers);
-                    shards.iter().for_each(|shard| { begun.remove(shard); });
+                Some((requests, answers)) = asked.next() => {
+                    self.answered(&requests, answers);
+                    requests.iter().for_each(|request| { begun.remove(&request.shard); });
                 }
             }
         }
     }
 
     /// Takes answers in.
-    fn answered(&self, renewals: &[Renewal], shards: &[ShardId], answers: Option<Vec<Renewed>>) {
+    fn answered(&self, requests: &[LeaseRequest], answers: Option<Vec<Renewed>>) {
         let agent = &self.context.cache.agent;
         let answers = answers.unwrap_or_default();
-        for ((shard, renewal), answer) in shards.iter().zip(renewals).zip(answers) {
+        for (LeaseRequest { shard, renewal, .. }, answer) in requests.iter().zip(answers) {
             let Some(lease) = agent.lease(*shard) else {
                 continue;
             };
@@ -327,23 +328,34 @@ impl Uplink {
     async fn ask(
         &self,
         leases: &Leases,
-        shards: Vec<ShardId>,
-        renewals: Vec<Renewal>,
+        renewals: Vec<(&Lease, Renewal)>,
         patience: Duration,
     ) -> Answered {
-        let children = &self.context.cache.agent.children;
-        for (shard, renewal) in shards.iter().zip(&renewals) {
+        let agent = &self.context.cache.agent;
+        let claim_bytes = MAX_CLAIM_BYTES / renewals.len().max(1);
+        let mut requests = Vec::with_capacity(renewals.len());
+        for (lease, renewal) in renewals {
+            let (shard, children) = (lease.shard, &agent.children);
             children
-                .outwait(|lender| lender.clear_for(now(), *shard, renewal.lease))
+                .outwait(|lender| lender.clear_for(now(), shard, renewal.lease))
                 .await;
+            // Until the new lease is open nothing more is acknowledged, so the list is complete.
+            let is_open = lease.read().link.is_open(now());
+            let claims = match is_open {
+                true => Vec::new(),
+                false => agent.claims(shard, claim_bytes),
+            };
+            requests.push(LeaseRequest {
+                shard,
+                renewal,
+                claims,
+            });
         }
-        let answers = leases
-            .renew(&self.context, &shards, &renewals, patience)
-            .await;
+        let answers = leases.renew(&self.context, &requests, patience).await;
         if answers.iter().flatten().all(|answer| answer.term.is_none()) {
             // Whoever leads is not found, or not ready yet.
             sleep(PAUSE).await;
         }
-        (renewals, shards, answers)
+        (requests, answers)
     }
 }

@@ -3,8 +3,8 @@
 use super::{
     Faults, Pace, Setting,
     sound::{
-        COMPANY, CONNECTIONS, DEAF, EXPIRY, LEASES, NEW_HOME, NONE, REPEATS, SHARING, SUCCESSION,
-        TRANSACTIONS,
+        COMPANY, CONNECTIONS, DEAF, EXPIRY, FAILOVER, HANDOVER, LEASES, NEW_HOME, NONE, REPEATS,
+        SHARING, SUCCESSION, TRANSACTIONS,
     },
 };
 use crate::cache::{
@@ -62,6 +62,8 @@ impl Setting {
         let planted = [
             (Mistake::LeasePerPair, DIVIDED),
             (Mistake::WaitsOneLease, SUCCESSION),
+            (Mistake::RenewsUnconfirmed, FAILOVER),
+            (Mistake::ClaimsNothing, HANDOVER),
             (Mistake::ForgetsAgents, NEW_HOME),
             (Mistake::BeginsTooSoon, TIMELESS),
             (Mistake::NoLeaseAtHome, CONNECTIONS),

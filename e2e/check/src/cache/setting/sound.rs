@@ -36,6 +36,7 @@ pub(super) const PLAIN: Setting = Setting {
     pace: Pace::Lease,
     evicts: false,
     slow_leases: false,
+    confirms_renewals: false,
     renews_idle: true,
     in_order: true,
     begins_admitted: true,
@@ -127,6 +128,14 @@ pub(super) const SUCCESSION: Setting = Setting {
     ..NEW_HOME
 };
 
+pub(super) const FAILOVER: Setting = Setting {
+    name: "cache_failover",
+    about: "a new home waits for one lease from the last renewal that a majority confirmed",
+    pace: Pace::Edges,
+    confirms_renewals: true,
+    ..NEW_HOME
+};
+
 pub(super) const DEATHS: Setting = Setting {
     name: "cache_deaths",
     about: "owner and home die, one after the other or together",
@@ -161,6 +170,21 @@ pub(super) const LOCAL: Setting = Setting {
         ..NONE
     },
     shows: &[Mark::LocalLost],
+    ..PLAIN
+};
+
+pub(super) const HANDOVER: Setting = Setting {
+    name: "cache_handover",
+    about: "writes are acknowledged at once, and survive another home and a lost connection",
+    policy: Policy::BackLocal,
+    clients: &[first(&[Add(0)]), second(&[Add(0)])],
+    faults: Faults {
+        cuts: 1,
+        elections: 1,
+        ..NONE
+    },
+    confirms_renewals: true,
+    renews_idle: false,
     ..PLAIN
 };
 
@@ -280,9 +304,11 @@ impl Setting {
             CONNECTIONS,
             NEW_HOME,
             SUCCESSION,
+            FAILOVER,
             DEATHS,
             REPEATS,
             LOCAL,
+            HANDOVER,
             THROUGH,
             EVICTION,
             LEASES,
@@ -301,8 +327,10 @@ impl Setting {
             SHARING,
             NEW_HOME,
             SUCCESSION,
+            FAILOVER,
             REPEATS,
             LOCAL,
+            HANDOVER,
             EVICTION,
             EXPIRY,
             TRANSACTIONS,

@@ -160,12 +160,18 @@ impl World {
         let renewal = self.link(model, at, |link, now| {
             link.renew(now, model.setting.timing())
         })?;
-        let from = self.agents.get(at)?.id;
+        let agent = self.agents.get(at)?;
+        let is_new = !agent.link.is_open(agent.time(model, self.now));
+        let dirty = agent.lines.iter().enumerate();
+        let claims = dirty
+            .filter(|(_, line)| is_new && line.has_acknowledged())
+            .filter(|_| !model.has(Mistake::ClaimsNothing))
+            .map(|(key, _)| model.key(key).clone());
         let message = Message::ToHome {
             term: renewal.term,
-            from,
+            from: agent.id,
             lease: renewal.lease,
-            message: ToHome::Renew(renewal),
+            message: ToHome::Renew(renewal, claims.collect()),
         };
         if model.setting.slow_leases {
             self.send(model, message);

@@ -31,6 +31,8 @@ pub struct Site {
     pub transactions: Vec<(ReservationId, Finished)>,
     /// Until when it is sure to be the leader.
     pub confirmed: BootTime,
+    /// How often time had passed when a majority last confirmed it, or a leader before it, for a renewal.
+    pub contact: u64,
     /// True if its node has died.
     pub is_down: bool,
 }
@@ -57,6 +59,7 @@ impl Site {
             reserving: None,
             transactions: Vec::new(),
             confirmed: BootTime(0),
+            contact: 0,
             is_down: false,
         }
     }
@@ -86,6 +89,20 @@ impl World {
         };
         if site.is_down {
             return None;
+        }
+        if let HomeEvent::Receive {
+            message: ToHome::Renew(renewal, _),
+            ..
+        } = &event
+            && model.setting.confirms_renewals
+        {
+            let is_unconfirmed = renewal.sent > model.setting.pace.slow(site.contact);
+            if is_present {
+                let passed = self.now;
+                site.change(|site| site.contact = passed);
+            } else if is_unconfirmed && !model.has(Mistake::RenewsUnconfirmed) {
+                return Some(());
+            }
         }
         let is_confirmed = is_present || model.has(Mistake::LeasePerPair);
         let effects = site.change(|site| {
@@ -283,6 +300,11 @@ impl World {
         }
         let now = model.home_time(term, self.now);
         let mut site = Site::new(model, term, now, self.store.agents().clone());
+        if model.setting.confirms_renewals {
+            site.contact = self.home.contact;
+            let asked = model.home_time(term, site.contact);
+            site.home.step(now, HomeEvent::EarlierLeasesAskedBy(asked));
+        }
         if comes_through && begins_too_soon {
             site.pending = pending;
         }

@@ -70,7 +70,7 @@ impl World {
         let is_next = |message: &Arc<Message>| match &**message {
             Message::ToHome {
                 from: id,
-                message: ToHome::Renew(renewal),
+                message: ToHome::Renew(renewal, _),
                 ..
             }
             | Message::ToAgent {

@@ -15,9 +15,9 @@ use crate::{
     types::id::Millis,
 };
 
-/// How long an agent without a lease stays admitted: a node that restarts is another agent, so this is for
-/// one that was cut off. Each that is there without a lease delays the next home.
-const DISMISSED_AFTER: Millis = Millis(60_000);
+/// How long an agent without a lease stays admitted: time enough to ask for one. The next home would wait for it, also after
+/// an orderly handover, whereas one that comes back only waits for a commit.
+const DISMISSED_AFTER: Millis = Millis(500);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Agents {
@@ -52,7 +52,7 @@ impl Agents {
         now: BootTime,
         admitted: BTreeSet<AgentId>,
     ) -> Self {
-        // The one before may have renewed until its own lease was over.
+        // A home of release 0.2.0 may have renewed until its own lease was over.
         let longest = Millis(timing.agent_lease.0 + timing.leader_lease.0);
         let until = now.plus(Timing::surely(longest));
         Self {
@@ -73,6 +73,19 @@ impl Agents {
 
     pub(super) fn confirmed(&mut self, until: BootTime) {
         self.confirmed = self.confirmed.max(until);
+    }
+
+    /// When a lease is surely over that was asked for at this time, or earlier.
+    pub(super) const fn lease_end(&self, asked: BootTime) -> BootTime {
+        asked.plus(Timing::surely(self.timing.agent_lease))
+    }
+
+    /// Every lease of an earlier home was asked for by then.
+    pub(super) fn bound_earlier(&mut self, asked: BootTime) {
+        let end = self.lease_end(asked);
+        if let Some((until, _)) = &mut self.earlier {
+            *until = end.min(*until);
+        }
     }
 
     /// True while somebody may use what an earlier home granted.
@@ -141,7 +154,7 @@ impl Agents {
         };
         let leased = Agent::Leased {
             lease: renewal.lease,
-            until: now.plus(Timing::surely(self.timing.agent_lease)),
+            until: self.lease_end(now),
         };
         self.known.insert(agent, leased);
         if let Some((_, silent)) = &mut self.earlier {
@@ -151,11 +164,12 @@ impl Agents {
         is_new
     }
 
-    /// Dismisses agents that had no lease for long.
+    /// Dismisses agents that have no lease, from this home or an earlier one.
     pub(super) fn tick(&mut self, now: BootTime, effects: &mut Vec<HomeEffect>) {
-        if self.earlier.is_some() && !self.is_waiting(now) {
-            self.earlier = None;
+        if self.is_waiting(now) {
+            return;
         }
+        self.earlier = None;
         for (agent, known) in &mut self.known {
             let (Agent::Admitted(since) | Agent::Leased { until: since, .. }) = *known else {
                 continue;

@@ -1,7 +1,7 @@
 //! One key in the home's directory: its holders, and the operation in hand.
 //!
-//! Invariants: one operation at a time, in the order in which they were asked for; a holder whose lease is
-//! over holds nothing; and nobody is granted the line while a write of it is proposed, or while it is reserved.
+//! Invariants: one operation at a time, claims first and then in the order in which they were asked for; a holder whose
+//! lease is over holds nothing; and nobody is granted the line while a write of it is proposed, or while it is reserved.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -50,6 +50,12 @@ pub(super) enum Request {
         mode: Mode,
         known: Option<Version>,
     },
+    /// An agent has acknowledged writes that are not committed. This keeps the place for its next `Ask`, but not for ever.
+    Claim {
+        agent: AgentId,
+        lease: LeaseNumber,
+        until: BootTime,
+    },
     /// This version is too old.
     Expire(Version),
     /// This version is to be had elsewhere, and nobody uses it.
@@ -84,8 +90,13 @@ impl Request {
                 request,
                 ..
             } => (by == agent).then_some((lease, request)),
-            Self::Expire(_) | Self::Release(_) | Self::Reserve(_) => None,
+            Self::Claim { .. } | Self::Expire(_) | Self::Release(_) | Self::Reserve(_) => None,
         }
+    }
+
+    /// True for a claim of this agent under this lease.
+    fn is_claim_of(&self, by: (AgentId, LeaseNumber)) -> bool {
+        matches!(*self, Self::Claim { agent, lease, .. } if (agent, lease) == by)
     }
 }
 
@@ -139,6 +150,13 @@ impl DirectoryEntry {
         }
     }
 
+    /// Puts a claim before all that waits.
+    pub(super) fn claim(&mut self, claim: Request) {
+        if !self.requests.contains(&claim) {
+            self.requests.push_front(claim);
+        }
+    }
+
     /// False if the reservation has asked for the key already.
     pub(super) fn reserve(&mut self, id: ReservationId) -> bool {
         let is_new = !self.reserved.contains(&id) && !self.requests.contains(&Request::Reserve(id));
@@ -175,13 +193,18 @@ impl DirectoryEntry {
                 }
                 self.holders.remove(&agent);
                 self.requests.retain(|it| it.asked_by(agent).is_none());
-                self.want(Request::Ask {
+                let ask = Request::Ask {
                     agent,
                     lease,
                     request,
                     mode,
                     known,
-                });
+                };
+                let mut waiting = self.requests.iter_mut();
+                match waiting.find(|it| it.is_claim_of((agent, lease))) {
+                    Some(claim) => *claim = ask,
+                    None => self.want(ask),
+                }
             }
             LineToHome::Confirm { grant } => self.confirm(agent, grant),
             LineToHome::Yield {
@@ -282,6 +305,11 @@ impl DirectoryEntry {
         }
         self.requests.retain(|request| match request {
             Request::Ask { agent, lease, .. } => is_leased(agent, *lease),
+            Request::Claim {
+                agent,
+                lease,
+                until,
+            } => is_leased(agent, *lease) && now < *until,
             Request::Expire(_) | Request::Release(_) | Request::Reserve(_) => true,
         });
         let request = self.requests.front().copied()?;
@@ -353,11 +381,11 @@ impl DirectoryEntry {
                 self.work = Some(Work::Remove);
                 HomeEffect::Propose(Proposal::Release(key.clone(), version))
             }
-            Request::Reserve(_) => return None,
+            Request::Claim { .. } | Request::Reserve(_) => return None,
         })
     }
 
-    /// Recalls the line from all who are in the way. True if nobody is.
+    /// Recalls the line from all who are in the way. True if nobody is. A claim only waits.
     fn clear(
         &mut self,
         now: BootTime,
@@ -367,6 +395,7 @@ impl DirectoryEntry {
     ) -> bool {
         let may_read = match request {
             Request::Ask { mode, .. } => mode == Mode::Shared,
+            Request::Claim { .. } => return false,
             Request::Expire(_) | Request::Release(_) | Request::Reserve(_) => false,
         };
         let mut is_clear = true;

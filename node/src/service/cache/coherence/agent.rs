@@ -343,7 +343,10 @@ impl Agent {
         }
         self.counts.event(&event);
         let slot = segment.open(hash, key);
-        let policy = slot.as_ref().map_or(Policy::Durable, |slot| slot.policy);
+        // Also for calls that came before the stop, and have waited for their line since.
+        let is_stopping = self.is_stopping.load(Ordering::Relaxed);
+        let running = slot.as_ref().filter(|_| !is_stopping);
+        let policy = running.map_or(Policy::Durable, |slot| slot.policy);
         let was_local = slot.as_ref().is_some_and(|slot| slot.was_local);
         let mut requests = lease.next_request();
         let mut access = Access {

@@ -6,26 +6,27 @@
 
 mod departures;
 mod expiry;
+mod leases;
 mod limits;
 mod saving;
 mod transactions;
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::BTreeMap,
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
 use bytes::Bytes;
 use lockstep_model::{
-    CacheCommand, CacheRefusal, Machine, Refusal, Reply, ShardId, ShardTime,
+    CacheCommand, CacheRefusal, Machine, Refusal, Reply, ShardId,
     body::BodyRef,
     cache::{
         content::{Answers, Content},
         home::{Granted, HolderView, Home, HomeEffect, HomeEvent, Proposal},
-        id::{AgentId, BootTime, CacheKey, CacheValue, LeaseNumber, NamespaceId, Term, Version},
-        lease::{Renewal, Timing},
-        memory::{command::RowWrite, definition::MAX_BYTES},
+        id::{AgentId, BootTime, CacheKey, CacheValue, LeaseNumber, Term, Version},
+        lease::Timing,
+        memory::command::RowWrite,
         message::{LineToAgent, LineToHome, ToHome},
     },
 };
@@ -33,17 +34,22 @@ use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use parking_lot::{Mutex, RwLock};
 use tokio::{
     sync::Notify,
-    time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
+    time::{MissedTickBehavior, interval, sleep},
 };
 use tokio_util::sync::CancellationToken;
 
 use self::{
     departures::Departures,
+    leases::EarlierLeases,
     limits::Limits,
     saving::{Loaded, Savers},
     transactions::Reservations,
 };
-pub use self::{limits::EVICTED_KEYS, transactions::Reservation};
+pub use self::{
+    leases::{LeaseRequest, Renewed},
+    limits::EVICTED_KEYS,
+    transactions::Reservation,
+};
 use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
     net::directory::Directory,
@@ -70,6 +76,7 @@ pub struct ShardHome {
     downlinks: Arc<Downlinks>,
     timing: Timing,
     home: Mutex<Option<Home>>,
+    earlier: Mutex<EarlierLeases>,
     /// Notified when a home begins, or admits an agent.
     changed: Notify,
     /// True while a command to forget is proposed.
@@ -81,27 +88,6 @@ pub struct ShardHome {
     /// Transactions that wait for their keys.
     reservations: Reservations,
     departures: Arc<Departures>,
-}
-
-/// What became of a renewal, and what the agent is to know beside it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Renewed {
-    /// The term of the home; none if there is none.
-    pub term: Option<Term>,
-    /// True if the agent has the lease.
-    pub is_renewed: bool,
-    /// The expiry clock; none before cluster version 3.
-    pub time: Option<ShardTime>,
-    /// Why nothing is to be written that needs more room.
-    pub no_room: Option<NoRoom>,
-    /// Namespaces that have all the bytes here that they may have.
-    pub full: HashSet<NamespaceId>,
-    /// Namespaces that have a limit.
-    pub limited: HashSet<NamespaceId>,
-    /// Namespaces that were deleted.
-    pub gone: Vec<NamespaceId>,
-    /// Namespaces whose Redis does not answer.
-    pub cut_off: Vec<NamespaceId>,
 }
 
 impl Homes {
@@ -159,6 +145,7 @@ pub async fn run(
         downlinks: Arc::clone(&cache.downlinks),
         timing: homes.timing,
         home: Mutex::default(),
+        earlier: Mutex::default(),
         changed: Notify::new(),
         forgets: AtomicBool::new(false),
         savers: Savers::default(),
@@ -217,9 +204,12 @@ impl ShardHome {
 
     /// Begins and ends with the lead, and does what is due.
     async fn look(self: &Arc<Self>) {
+        let version = self.directory.version();
+        self.earlier.lock().see_version(version, now());
         let led = self.led_term();
         match (led, self.term()) {
             (Some(led), Some(term)) if led == term => {
+                self.bound_earlier_leases(term);
                 self.tick(term);
                 self.tend_savers(term);
                 self.tend_limits();
@@ -236,7 +226,10 @@ impl ShardHome {
 
     /// A home in a new term, in the place of that of an earlier one.
     async fn begin(self: &Arc<Self>) {
-        *self.home.lock() = None;
+        let replaced = self.home.lock().take();
+        if replaced.is_some() {
+            self.earlier.lock().replace_home(now());
+        }
         let Some(term) = self.led_term() else { return };
         // All entries of earlier terms are applied when this returns.
         if self.replica.confirm_leadership().await.is_err() || self.led_term() != Some(term) {
@@ -308,62 +301,6 @@ impl ShardHome {
             }
         }
         is_renewed
-    }
-
-    /// An agent that knows these namespaces wants a lease, or more of it. Waits for a while for what may hinder
-    /// that.
-    pub async fn renew(
-        self: &Arc<Self>,
-        agent: AgentId,
-        renewal: Renewal,
-        patience: Duration,
-        known: &[NamespaceId],
-    ) -> Renewed {
-        let (term, is_renewed) = self.try_renew(agent, renewal, patience).await;
-        let mut renewed = Renewed {
-            term,
-            is_renewed,
-            time: self.replica.time.replicated(),
-            no_room: self.no_room(),
-            cut_off: self.savers.cut_off(known),
-            ..Renewed::default()
-        };
-        if let Machine::Data(shard) = &*self.replica.machine.read() {
-            let (memory, known) = (shard.cache(), known.iter().copied());
-            renewed.full = known.clone().filter(|one| memory.is_full(*one)).collect();
-            let is_limited = |one| memory.limit(one).is_some_and(|it| it.max_bytes < MAX_BYTES);
-            renewed.limited = known.clone().filter(|one| is_limited(*one)).collect();
-            renewed.gone = known.filter(|one| memory.is_gone(*one)).collect();
-        }
-        renewed
-    }
-
-    async fn try_renew(
-        self: &Arc<Self>,
-        agent: AgentId,
-        renewal: Renewal,
-        patience: Duration,
-    ) -> (Option<Term>, bool) {
-        let deadline = Instant::now() + patience;
-        loop {
-            let changed = self.changed.notified();
-            let term = self.term();
-            if let Some(term) = term {
-                let event = HomeEvent::Receive {
-                    from: agent,
-                    lease: renewal.lease,
-                    message: ToHome::Renew(renewal),
-                };
-                let is_renewed = term == renewal.term && self.step(term, event);
-                if is_renewed || term != renewal.term {
-                    return (Some(term), is_renewed);
-                }
-            }
-            let is_hopeless = term.is_none() && self.led_term().is_none();
-            if is_hopeless || timeout_at(deadline, changed).await.is_err() {
-                return (term, false);
-            }
-        }
     }
 
     /// Sends a line to the agent that has it now, with what the key holds.

@@ -35,8 +35,18 @@ const FIXED_BYTES: usize = 128;
 
 /// Runs the programs of a front end.
 pub trait Interpreter: Send + Sync + 'static {
-    /// Runs a program, and returns its reply. A program may run several times, and only the last run counts.
-    fn run(&self, code: &[u8], view: &mut View) -> Vec<u8>;
+    /// Runs a program, and returns its reply. A program may run several times, and only the last run counts. None if it
+    /// takes too long for a [`Thread::Worker`].
+    fn run(&self, code: &[u8], view: &mut View, thread: Thread) -> Option<Vec<u8>>;
+}
+
+/// Where a program runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Thread {
+    /// A worker of the runtime. Heartbeats and leases wait for it, so the program gives up after a few milliseconds.
+    Worker,
+    /// A thread that may block.
+    Blocking,
 }
 
 /// Who understands a program's code.

@@ -17,10 +17,7 @@ use lockstep_model::{
     meta::NamespaceRecord,
 };
 use lockstep_proto::raft::v1::{self as wire, cache_program_outcome::Outcome as Wire};
-use tokio::{
-    sync::OwnedSemaphorePermit,
-    time::{Instant, sleep},
-};
+use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 use tonic::Status;
 
 use super::submit::{attempt, checked, shard_of};
@@ -39,9 +36,6 @@ use crate::{
         context::NodeContext,
     },
 };
-
-/// How long a home that has a successor may still take to answer. One that has handed over does so at once.
-const GRACE: Duration = Duration::from_millis(500);
 
 /// Sends a batch to its home, and answers its jobs later.
 pub(super) fn start(
@@ -67,7 +61,7 @@ pub(super) fn start(
         let unknown = || Outcome::Failed(CallError::Unknown(shard).into());
         let outcomes = tokio::select! {
             outcomes = send(&context, home, &jobs) => outcomes,
-            () = given_up(&context, shard, home) => None,
+            () = through::given_up(&context, shard, home) => None,
         };
         drop(turn);
         let mut outcomes = outcomes.unwrap_or_default().into_iter();
@@ -80,21 +74,6 @@ pub(super) fn start(
             job.answer(outcome);
         }
     });
-}
-
-/// Returns when no answer is expected from a node any more.
-async fn given_up(context: &NodeContext, shard: ShardId, home: NodeId) {
-    let began = Instant::now();
-    let is_replaced = || {
-        context
-            .directory()
-            .leader(shard)
-            .is_some_and(|it| it != home)
-    };
-    while began.elapsed() < CALL_TIMEOUT && !is_replaced() {
-        sleep(GRACE / 4).await;
-    }
-    sleep(GRACE).await;
 }
 
 /// What became of each job; none if that is unknown.

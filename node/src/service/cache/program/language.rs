@@ -9,16 +9,22 @@ use lockstep_model::{
 
 use crate::service::{
     cache::{
-        coherence::programs::{Language, Outcome, Task},
+        coherence::programs::{Language, Outcome, Task, Thread},
         transaction,
     },
     context::NodeContext,
 };
 
-pub(super) fn interpret(context: &NodeContext, task: &Task, view: &mut View) -> Outcome {
-    match task.language {
+/// None if the program takes too long for the thread.
+pub(super) fn interpret(
+    context: &NodeContext,
+    task: &Task,
+    view: &mut View,
+    thread: Thread,
+) -> Option<Outcome> {
+    Some(match task.language {
         Language::FrontEnd => match context.cache.programs.interpreter() {
-            Some(interpreter) => Outcome::Reply(interpreter.run(&task.code, view)),
+            Some(interpreter) => Outcome::Reply(interpreter.run(&task.code, view, thread)?),
             // The node is starting.
             None => Outcome::Again,
         },
@@ -36,5 +42,5 @@ pub(super) fn interpret(context: &NodeContext, task: &Task, view: &mut View) -> 
             }
             Outcome::Reply(Vec::new())
         }
-    }
+    })
 }

@@ -38,7 +38,7 @@ use crate::{
                 agent::CallError,
                 home::{Reservation, ShardHome},
                 lease::NoRoom,
-                programs::{Job, Outcome, Task},
+                programs::{Job, Outcome, Task, Thread},
             },
             convert,
         },
@@ -238,26 +238,33 @@ impl Batch {
         task: &Arc<Task>,
         mut view: View,
     ) -> Option<(View, Outcome)> {
-        let mut must_load = task.may_block;
+        let (mut must_load, mut may_block) = (task.may_block, task.may_block);
         let done = loop {
             view.begin(&task.keys);
             if must_load && let Err(outcome) = self.load(&mut view).await {
                 return Some((view, outcome));
             }
-            let done = if task.may_block {
+            let done = if may_block {
                 let (context, task) = (Arc::clone(context), Arc::clone(task));
-                let run = move || (interpret(&context, &task, &mut view), view);
+                let run = move || {
+                    (
+                        interpret(&context, &task, &mut view, Thread::Blocking),
+                        view,
+                    )
+                };
                 let (done, returned) = spawn_blocking(run).await.ok()?;
                 view = returned;
-                done
+                Some(done.unwrap_or(Outcome::Again))
             } else {
-                interpret(context, task, &mut view)
+                interpret(context, task, &mut view, Thread::Worker)
             };
-            if !view.lacks_values() {
-                break done;
+            match done {
+                Some(done) if !view.lacks_values() => break done,
+                Some(_) => {}
+                None => may_block = true,
             }
+            must_load |= view.lacks_values();
             view.discard();
-            must_load = true;
         };
         let outcome = match done {
             Outcome::Reply(reply) if !task.has_room_for(&reply) => Outcome::Again,

@@ -27,7 +27,7 @@ use super::{
 use crate::service::cache::coherence::{
     counts::Counts,
     lease::Lease,
-    lines::{Policy, Segment},
+    lines::Segment,
     now,
 };
 
@@ -185,10 +185,6 @@ impl Agent {
         } = asked;
         let lease = self.leases.get(&shard).ok_or(CallError::NoHome(shard))?;
         let held = self.admit(lease, &key, &operation)?;
-        let policy = match self.is_stopping.load(Ordering::Relaxed) {
-            true => Policy::Durable,
-            false => policy,
-        };
         let identity = identity.unwrap_or_else(|| Identity {
             client: self.client,
             serial: Serial(self.serials.fetch_add(1, Ordering::Relaxed)),

@@ -398,3 +398,46 @@ async fn a_read_passes_a_write_only_if_nobody_may_have_seen_that() {
     agent.begin(local).unwrap().wait().await.unwrap();
     assert_eq!(passing(), None);
 }
+
+/// The stop has already committed what was acknowledged, so it would miss this write.
+#[tokio::test]
+async fn a_local_write_that_gets_its_line_after_the_stop_waits_for_its_commit() {
+    for stops in [false, true] {
+        let (agent, mut outgoing) = agent(1 << 20);
+        let delete = Operation::Delete {
+            condition: Condition::Always,
+        };
+        let local = Asked {
+            policy: Policy::Local(Millis(600_000)),
+            ..asked(1, delete)
+        };
+        let write = agent.begin(local).unwrap();
+        if stops {
+            agent.stop().await.unwrap();
+        }
+        let ask = outgoing.next().await.unwrap().remove(0);
+        let LineToHome::Ask { request, .. } = ask.message else {
+            panic!("the line is asked for");
+        };
+        agent.receive(Letter {
+            shard: ask.shard,
+            term: ask.term,
+            lease: ask.lease,
+            ttl: None,
+            key: ask.key,
+            message: LineToAgent::Grant {
+                request,
+                grant: GrantNumber(1),
+                mode: Mode::Exclusive,
+                content: Some(Content {
+                    value: Some(CacheValue::of_number(1)),
+                    ..Content::default()
+                }),
+            },
+        });
+        assert_eq!(write.wait().now_or_never().is_some(), !stops);
+        let claims = Vec::from_iter((!stops).then(|| key(1)));
+        assert_eq!(agent.claims(SHARD, 1 << 10), claims);
+        assert_eq!(agent.claims(SHARD, 1), []);
+    }
+}

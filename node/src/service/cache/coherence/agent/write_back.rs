@@ -24,6 +24,9 @@ use crate::service::cache::coherence::{
     now,
 };
 
+/// Bytes that a claim takes in a message beside its key, at most.
+const CLAIM_BYTES: usize = 20;
+
 impl Agent {
     /// Commits what a line has acknowledged, after its namespace's delay.
     pub(super) fn flush_later(self: &Arc<Self>, key: CacheKey, delay: Duration) {
@@ -88,6 +91,23 @@ impl Agent {
             pending.wait().await?;
         }
         Ok(())
+    }
+
+    /// The keys of a shard with writes that are acknowledged and not committed, as far as `bytes` reach.
+    #[must_use]
+    pub fn claims(&self, shard: ShardId, mut bytes: usize) -> Vec<CacheKey> {
+        let mut claims = Vec::new();
+        for segment in &self.segments {
+            let dirty = self.dirty(&segment.read(), None);
+            for (key, _) in dirty.into_iter().filter(|(_, of)| *of == shard) {
+                let Some(left) = bytes.checked_sub(key.name().len() + CLAIM_BYTES) else {
+                    return claims;
+                };
+                bytes = left;
+                claims.push(key);
+            }
+        }
+        claims
     }
 
     /// The lines of a segment that have something to commit.

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use lockstep_model::cache::{
     content::{Answers, Write},
-    id::{GrantNumber, Version},
+    id::{GrantNumber, NamespaceId, Version},
     memory::Definition,
     operation::{Store, Ttl},
 };

@@ -1,0 +1,184 @@
+//! Renews agents' leases, and tells a new home how long those of earlier homes may last.
+//!
+//! Invariants: a lease is renewed only after a majority has confirmed the leader, by messages sent after the request
+//! came. A new home relies on that only from cluster version 4 on, because earlier releases do not keep to it.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use lockstep_model::{
+    ClusterVersion, Machine, ShardId, ShardTime,
+    cache::{
+        home::HomeEvent,
+        id::{AgentId, BootTime, CacheKey, NamespaceId, Term},
+        lease::Renewal,
+        memory::definition::MAX_BYTES,
+        message::ToHome,
+    },
+};
+use tokio::time::{Instant, timeout_at};
+
+use super::ShardHome;
+use crate::service::cache::coherence::{lease::NoRoom, now};
+
+/// How long the renewal of an open lease waits for the shard's usual traffic to confirm the leader. So all agents together
+/// cause at most eight extra heartbeats a second.
+const CONFIRM_DELAY: Duration = Duration::from_millis(125);
+
+/// What an agent asks of the home of a shard.
+#[derive(Clone, Debug)]
+pub struct LeaseRequest {
+    /// The shard.
+    pub shard: ShardId,
+    /// The lease.
+    pub renewal: Renewal,
+    /// With a new lease: the keys whose writes the agent has acknowledged and not committed.
+    pub claims: Vec<CacheKey>,
+}
+
+/// What became of a renewal, and what the agent is to know beside it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Renewed {
+    /// The term of the home; none if there is none.
+    pub term: Option<Term>,
+    /// True if the agent has the lease.
+    pub is_renewed: bool,
+    /// The expiry clock; none before cluster version 3.
+    pub time: Option<ShardTime>,
+    /// Why nothing is to be written that needs more room.
+    pub no_room: Option<NoRoom>,
+    /// Namespaces that have all the bytes here that they may have.
+    pub full: HashSet<NamespaceId>,
+    /// Namespaces that have a limit.
+    pub limited: HashSet<NamespaceId>,
+    /// Namespaces that were deleted.
+    pub gone: Vec<NamespaceId>,
+    /// Namespaces whose Redis does not answer.
+    pub cut_off: Vec<NamespaceId>,
+}
+
+/// What this node itself knows of earlier homes' leases.
+#[derive(Debug, Default)]
+pub(super) struct EarlierLeases {
+    /// When it first saw cluster version 4. Nodes of earlier releases had stopped by then.
+    raised: Option<BootTime>,
+    /// When it last replaced a home of its own. A restore does that without an election.
+    replaced: BootTime,
+}
+
+impl EarlierLeases {
+    pub(super) fn see_version(&mut self, version: ClusterVersion, now: BootTime) {
+        if version >= ClusterVersion::V4 {
+            self.raised.get_or_insert(now);
+        }
+    }
+
+    pub(super) const fn replace_home(&mut self, now: BootTime) {
+        self.replaced = now;
+    }
+
+    /// When the last of them was asked for, at the latest, if no earlier leader was confirmed after `confirmed`. None
+    /// before cluster version 4.
+    fn asked_by(&self, confirmed: BootTime) -> Option<BootTime> {
+        Some(self.raised?.max(self.replaced).max(confirmed))
+    }
+}
+
+impl ShardHome {
+    /// Shortens the wait of a new home. Votes that come after the election may shorten it further.
+    pub(super) fn bound_earlier_leases(self: &Arc<Self>, term: Term) {
+        let is_waiting = (self.home.lock().as_ref()).is_some_and(|home| home.is_waiting(now()));
+        if is_waiting && let Some(confirmed) = self.replica.predecessors_confirmed() {
+            let confirmed = BootTime(confirmed.millis().saturating_add(1));
+            let asked = self.earlier.lock().asked_by(confirmed);
+            if let Some(asked) = asked.filter(|_| self.leads(term)) {
+                self.step(term, HomeEvent::EarlierLeasesAskedBy(asked));
+            }
+        }
+    }
+
+    /// An agent that knows these namespaces wants a lease, or more of it. Waits for a while for what may hinder
+    /// that.
+    pub async fn renew(
+        self: &Arc<Self>,
+        agent: AgentId,
+        request: &LeaseRequest,
+        patience: Duration,
+        known: &[NamespaceId],
+    ) -> Renewed {
+        let (term, is_renewed) = self.try_renew(agent, request, patience).await;
+        let mut renewed = Renewed {
+            term,
+            is_renewed,
+            time: self.replica.time.replicated(),
+            no_room: self.no_room(),
+            cut_off: self.savers.cut_off(known),
+            ..Renewed::default()
+        };
+        if let Machine::Data(shard) = &*self.replica.machine.read() {
+            let (memory, known) = (shard.cache(), known.iter().copied());
+            renewed.full = known.clone().filter(|one| memory.is_full(*one)).collect();
+            let is_limited = |one| memory.limit(one).is_some_and(|it| it.max_bytes < MAX_BYTES);
+            renewed.limited = known.clone().filter(|one| is_limited(*one)).collect();
+            renewed.gone = known.filter(|one| memory.is_gone(*one)).collect();
+        }
+        renewed
+    }
+
+    async fn try_renew(
+        self: &Arc<Self>,
+        agent: AgentId,
+        request: &LeaseRequest,
+        patience: Duration,
+    ) -> (Option<Term>, bool) {
+        let (deadline, renewal) = (Instant::now() + patience, request.renewal);
+        // Only an agent without a lease lets the home wait, and its clients wait too.
+        let delay = match patience.is_zero() {
+            true => CONFIRM_DELAY,
+            false => Duration::ZERO,
+        };
+        let mut is_confirmed = false;
+        loop {
+            let changed = self.changed.notified();
+            let term = self.term();
+            if let Some(term) = term {
+                if term != renewal.term {
+                    return (Some(term), false);
+                }
+                is_confirmed =
+                    is_confirmed || Box::pin(self.replica.confirm_for_lease(delay)).await;
+                let event = || HomeEvent::Receive {
+                    from: agent,
+                    lease: renewal.lease,
+                    message: ToHome::Renew(renewal, request.claims.clone()),
+                };
+                if is_confirmed && self.leads(term) && self.step(term, event()) {
+                    return (Some(term), true);
+                }
+            }
+            let is_hopeless = term.is_none() && self.led_term().is_none();
+            let is_late = Instant::now() >= deadline;
+            if is_hopeless || is_late || timeout_at(deadline, changed).await.is_err() {
+                return (term, false);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_wait_is_shortened_for_leases_that_an_earlier_release_may_have_given() {
+        let mut earlier = EarlierLeases::default();
+        earlier.see_version(ClusterVersion::V3, BootTime(100));
+        assert_eq!(earlier.asked_by(BootTime(200)), None);
+        for now in [300, 900] {
+            earlier.see_version(ClusterVersion::V4, BootTime(now));
+        }
+        assert_eq!(earlier.asked_by(BootTime(200)), Some(BootTime(300)));
+        assert_eq!(earlier.asked_by(BootTime(400)), Some(BootTime(400)));
+        earlier.replace_home(BootTime(500));
+        assert_eq!(earlier.asked_by(BootTime(400)), Some(BootTime(500)));
+    }
+}
