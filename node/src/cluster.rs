@@ -22,3 +22,4 @@ pub mod replication;
 pub mod router;
 pub mod shard_state;
 pub mod status;
+pub mod wall_time;

@@ -41,6 +41,7 @@ pub mod consumers;
 pub mod copy_check;
 pub mod eligibility;
 pub mod expiry_clock;
+pub mod freeze;
 pub mod handover;
 pub mod history;
 pub mod leader_contact;

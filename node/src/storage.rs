@@ -50,7 +50,7 @@ use lockstep_envelope::{KeyId, Keyring};
 use lockstep_model::ShardId;
 
 pub use self::{
-    bodies::body_store::{BodyStore, LastEntry},
+    bodies::{body_store::{BodyStore, LastEntry}, pin::BodyPin},
     claim::AlreadyOpen,
     commit::{
         beat::Beat,

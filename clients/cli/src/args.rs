@@ -386,8 +386,8 @@ pub(crate) enum BackupAction {
     /// Write what the cluster holds to a file
     ///
     /// Copies queues with their messages, the cache with its values and Redis credentials, and users and
-    /// roles, while the cluster serves. The file is compressed and checksummed, only its owner can read it,
-    /// and it must not exist yet.
+    /// roles, all as of one moment, while the cluster serves. The file is compressed and checksummed, only
+    /// its owner can read it, and it must not exist yet.
     Save {
         /// The file to write; - is standard output
         file: PathBuf,
@@ -401,6 +401,16 @@ pub(crate) enum BackupAction {
     /// and do not come back; their locks are free. Messages that consumers had are delivered again. The
     /// number of shards may differ. Refused if the cluster was used; repeat it if it is interrupted.
     Restore {
+        /// The file to read; - is standard input
+        file: PathBuf,
+        /// Decrypt it with a key in this file
+        #[arg(long, value_name = "FILE")]
+        encryption_key_file: Option<PathBuf>,
+    },
+    /// Check a backup, and show what it holds
+    ///
+    /// Needs no cluster. Checks all checksums, that nothing is missing, and that everything can be decoded.
+    Verify {
         /// The file to read; - is standard input
         file: PathBuf,
         /// Decrypt it with a key in this file

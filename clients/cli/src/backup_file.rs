@@ -48,13 +48,19 @@ pub(crate) enum FileError {
     #[error("it cannot be read: {0}")]
     Io(#[from] io::Error),
     /// It does not begin like one.
-    #[error("this is not a backup, or it was written by a later version of lockstepctl")]
+    #[error("this is not a Lockstep backup")]
     NoBackup,
+    /// Its format is unknown.
+    #[error("the backup has format {0}, which this lockstepctl does not know: use a newer one")]
+    NewerFormat(u8),
     /// It needs a key.
     #[error("the backup is encrypted: give --encryption-key-file")]
     Encrypted,
-    /// It is damaged or cut off.
-    #[error("the backup is damaged: {0}; nothing was restored, use another copy")]
+    /// It ends too early.
+    #[error("the backup is cut off: copy it again, or use another")]
+    Truncated,
+    /// It is not what was written.
+    #[error("the backup is damaged: {0}; use another copy")]
     Damaged(String),
 }
 
@@ -157,7 +163,7 @@ pub(crate) struct Reader<R> {
     input: Summed<R>,
     records: u64,
     order: BackupOrder,
-    is_v1: bool,
+    format: u8,
     /// Read, but not handed out yet.
     ahead: Option<Record>,
 }
@@ -177,18 +183,42 @@ impl<R: Read> Reader<R> {
             input: Summed::new(input),
             records: 0,
             order: BackupOrder::default(),
-            is_v1: false,
+            format: 0,
             ahead: None,
         };
-        match reader.take() {
-            Ok(MAGIC | MAGIC_V2) => {}
-            Ok(MAGIC_V1) => reader.is_v1 = true,
-            Ok(sealed::MAGIC) => return Err(FileError::Encrypted),
-            Ok(_) | Err(FileError::Damaged(_)) => return Err(FileError::NoBackup),
-            Err(error) => return Err(error),
-        }
+        reader.format = match reader.magic()? {
+            MAGIC => 3,
+            MAGIC_V2 => 2,
+            MAGIC_V1 => 1,
+            sealed::MAGIC => return Err(FileError::Encrypted),
+            [name @ .., format] if MAGIC.starts_with(&name) => {
+                return Err(FileError::NewerFormat(format));
+            }
+            _ => return Err(FileError::NoBackup),
+        };
         reader.ahead = reader.record()?;
         Ok(reader)
+    }
+
+    /// A file that is too short for one is a truncated backup only if it begins like one.
+    fn magic(&mut self) -> Result<[u8; 16], FileError> {
+        let mut start = Vec::new();
+        let mut input = self.input.inner.by_ref().take(MAGIC.len() as u64);
+        input.read_to_end(&mut start).map_err(unreadable)?;
+        self.input.add(&start);
+        start.try_into().map_err(|start: Vec<u8>| {
+            let is_begun = MAGIC.starts_with(&start) || sealed::MAGIC.starts_with(&start);
+            if is_begun && !start.is_empty() {
+                FileError::Truncated
+            } else {
+                FileError::NoBackup
+            }
+        })
+    }
+
+    /// The version of the file's layout.
+    pub(crate) const fn format(&self) -> u8 {
+        self.format
     }
 
     /// What the parts hold beside tokens: complete after the last of them.
@@ -241,7 +271,7 @@ impl<R: Read> Reader<R> {
             return Err(damaged("a record is too long"));
         }
         self.records += 1;
-        let kind_and_bytes = if self.is_v1 {
+        let kind_and_bytes = if self.format == 1 {
             Some((&PART, bytes.as_slice()))
         } else {
             bytes.split_first()
@@ -277,13 +307,15 @@ impl<R: Read> Reader<R> {
 }
 
 fn read_exact(input: &mut impl Read, bytes: &mut [u8]) -> Result<(), FileError> {
-    input.read_exact(bytes).map_err(|error| {
-        if error.kind() == io::ErrorKind::UnexpectedEof {
-            FileError::Damaged("it is cut off".to_owned())
-        } else {
-            FileError::Io(error)
-        }
-    })
+    input.read_exact(bytes).map_err(unreadable)
+}
+
+fn unreadable(error: io::Error) -> FileError {
+    if error.kind() == io::ErrorKind::UnexpectedEof {
+        FileError::Truncated
+    } else {
+        FileError::Io(error)
+    }
 }
 
 #[cfg(test)]

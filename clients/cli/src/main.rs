@@ -27,8 +27,8 @@ use lockstep_client::{Client, ClientConfig, Release};
 
 use self::{
     args::{
-        Action, Args, BarrierAction, ElectAction, EncryptionAction, Format, LeaderAction,
-        LockAction, SemaphoreAction, SessionAction, ShardAction, TokenAction,
+        Action, Args, BackupAction, BarrierAction, ElectAction, EncryptionAction, Format,
+        LeaderAction, LockAction, SemaphoreAction, SessionAction, ShardAction, TokenAction,
     },
     exit::Failure,
     output::Output,
@@ -117,6 +117,13 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         Action::Encryption {
             action: EncryptionAction::Keygen { file },
         } => command::encryption::keygen(&file, output)?,
+        Action::Backup {
+            action:
+                BackupAction::Verify {
+                    file,
+                    encryption_key_file,
+                },
+        } => command::backup::verify(&file, encryption_key_file.as_deref(), output)?,
         Action::Recover {
             data_dirs,
             lost,
@@ -153,20 +160,22 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::Leader { .. }
         | Action::Backup { .. }
         | Action::Upgrade { .. }
-        | Action::Status { .. } => {
-            child::signals::never_stop_for_the_terminal();
-            let runtime = tokio::runtime::Builder::new_multi_thread()
-                .worker_threads(2)
-                .enable_all()
-                .build()
-                .map_err(|error| Failure::Other(format!("cannot start: {error}")))?;
-            let code = runtime.block_on(ask(args, output));
-            // A name that is still being looked up must not hold the exit up.
-            runtime.shutdown_background();
-            return code;
-        }
+        | Action::Status { .. } => return ask_in_runtime(args, output),
     }
     Ok(exit::OK)
+}
+
+fn ask_in_runtime(args: Args, output: &Output) -> Result<u8, Failure> {
+    child::signals::never_stop_for_the_terminal();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::Other(format!("cannot start: {error}")))?;
+    let code = runtime.block_on(ask(args, output));
+    // A name that is still being looked up must not hold the exit up.
+    runtime.shutdown_background();
+    code
 }
 
 /// How to reach the cluster.

@@ -140,6 +140,8 @@ pub(crate) struct Held {
     pub(crate) messages: u64,
     pub(crate) namespaces: u64,
     pub(crate) keys: u64,
+    /// True for a consistent cut.
+    pub(crate) consistent: bool,
 }
 
 impl fmt::Display for Held {
@@ -157,6 +159,50 @@ pub(crate) struct BackupRestored {
     pub(crate) tokens_above: u64,
     #[serde(flatten)]
     pub(crate) held: Held,
+    /// None if the cluster does not say.
+    pub(crate) expired: Option<Expired>,
+}
+
+/// What ended between a backup and its restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Expired {
+    pub(crate) messages: u64,
+    pub(crate) keys: u64,
+    pub(crate) delays: u64,
+}
+
+impl fmt::Display for Expired {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if *self == Self::default() {
+            return f.write_str("nothing has expired since the backup");
+        }
+        let Self {
+            messages,
+            keys,
+            delays,
+        } = self;
+        write!(
+            f,
+            "{messages} of these messages and {keys} of these keys have expired and were dropped; {delays} delays have ended"
+        )
+    }
+}
+
+/// `backup verify`.
+#[derive(Debug, Serialize)]
+pub(crate) struct BackupVerified {
+    pub(crate) format: u8,
+    pub(crate) encrypted: bool,
+    pub(crate) cluster_id: String,
+    pub(crate) version: String,
+    pub(crate) taken_at_ms: u64,
+    pub(crate) shards: u32,
+    #[serde(flatten)]
+    pub(crate) held: Held,
+    /// These three are none before format 3.
+    pub(crate) topics: Option<u64>,
+    pub(crate) users: Option<u64>,
+    pub(crate) roles: Option<u64>,
 }
 
 /// A shard of `status`.
@@ -206,7 +252,7 @@ fn hex_unless_text(bytes: &[u8]) -> Option<String> {
     std::str::from_utf8(bytes).is_err().then(hex)
 }
 
-fn unix_ms(time: SystemTime) -> u64 {
+pub(crate) fn unix_ms(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

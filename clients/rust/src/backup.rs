@@ -3,6 +3,8 @@
 //! Invariant: callers get a head, every shard in full, the contents if the head announces them, and the end.
 //! Anything missing, damaged or out of order is an error, never a shorter backup. No wait for a part is unbounded.
 
+mod verify;
+
 use std::time::Duration;
 
 use lockstep_proto::cluster::v1::{self as pb, backup_part::Part};
@@ -10,6 +12,7 @@ use prost::Message as _;
 use tokio::time::timeout;
 use tonic::Streaming;
 
+pub use self::verify::{BackupSummary, BackupVerifier};
 use crate::error::{BackupError, RequestError, ServerError};
 
 /// How long the cluster may take to send the next part: enough for an election, and for encoding a
@@ -67,7 +70,21 @@ pub struct RestoreProgress {
     pub is_complete: bool,
     /// True if the cluster had this backup already, and nothing has changed.
     pub is_repeated: bool,
+    /// What ended since the backup. None for a backup without contents, and from nodes of release 0.2.0.
+    pub expired: Option<RestoreExpired>,
     pub(crate) backup_id: Option<u64>,
+}
+
+/// What ended between a backup and its restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoreExpired {
+    /// Messages that were dropped, because their TTL or retention is over.
+    pub messages: u64,
+    /// Cached values that were dropped, because their TTL is over.
+    pub keys: u64,
+    /// Delayed messages that are ready now.
+    pub delays: u64,
 }
 
 /// What the parts of a backup hold beside tokens.
@@ -84,6 +101,8 @@ pub struct BackupContents {
     pub keys: u64,
     /// The number of namespaces whose Redis password or client key is in the backup.
     pub redis_credentials: u64,
+    /// True if they are a consistent cut of all shards, as they are from cluster version 4 on.
+    pub is_consistent: bool,
 }
 
 impl BackupPart {
@@ -163,6 +182,7 @@ impl BackupOrder {
                     queues: contents.queues,
                     namespaces: contents.namespaces,
                     redis_credentials: contents.redis_credentials,
+                    is_consistent: contents.consistent,
                     ..BackupContents::default()
                 });
             }

@@ -91,7 +91,8 @@ pub use self::{
     accounts::{Accounts, Caller, Token, User},
     address::AddressError,
     backup::{
-        Backup, BackupContents, BackupOrder, BackupPart, BackupPartKind, RestoreProgress, Restored,
+        Backup, BackupContents, BackupOrder, BackupPart, BackupPartKind, BackupSummary,
+        BackupVerifier, RestoreExpired, RestoreProgress, Restored,
     },
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,

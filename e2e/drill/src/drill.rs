@@ -3,6 +3,7 @@
 //! Invariant: a drill says that it proved something only if the fault happened and the load went
 //! on; and what it says is what the checker found.
 
+mod backup_cut;
 mod bit_rot;
 mod cache;
 mod clock;
@@ -46,6 +47,7 @@ use lockstep_harness::{
 };
 
 pub use self::{
+    backup_cut::backup_cut,
     bit_rot::bit_rot,
     cache::{CacheFault, CachePolicy, cache},
     clock::clock,

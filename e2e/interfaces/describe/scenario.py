@@ -190,6 +190,8 @@ def _administration(shell: "_Shell") -> None:
         shell.run("upgrade status")
         shell.run("upgrade finalize")
     shell.run("backup save", "backup")
+    if "verify" in commands.subcommands("lockstepctl", "backup"):
+        shell.run("backup verify", "backup")
     shell.run("node activate", "node-1")
     leader = max(shell.run("node ls")["nodes"], key=lambda node: node["shards_led"])
     shell.run("leader transfer", leader["name"])

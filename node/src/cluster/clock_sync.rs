@@ -149,9 +149,18 @@ async fn ask(replica: &Replica, router: &Router, node: NodeId) -> Option<pb::Rea
     if node == router.directory().me {
         return Some(reading(replica));
     }
+    read_peer(router, node, replica.shard).await
+}
+
+/// The clocks of another node and of its replica of a shard; none unless it answers in time.
+pub(super) async fn read_peer(
+    router: &Router,
+    node: NodeId,
+    shard: ShardId,
+) -> Option<pb::ReadClockResponse> {
     let address = router.directory().node(node)?.peer_address;
     let mut client = router.peers().get(node, &address).ok()?.client();
-    let to = Some(router.peers().addressee(node, replica.shard));
+    let to = Some(router.peers().addressee(node, shard));
     let asked = client.read_clock(pb::ReadClockRequest { to });
     Some(
         timeout(ANSWER_TIMEOUT, asked)
@@ -163,11 +172,11 @@ async fn ask(replica: &Replica, router: &Router, node: NodeId) -> Option<pb::Rea
 }
 
 /// What the wall clocks of several nodes read, and when.
-struct WallClocks(Vec<(Timestamp, BootTime)>);
+pub(super) struct WallClocks(pub(super) Vec<(Timestamp, BootTime)>);
 
 impl WallClocks {
     /// The lower and the upper median of what they read now: the same for an odd number of clocks.
-    fn medians(&self, now: BootTime) -> Option<(Timestamp, Timestamp)> {
+    pub(super) fn medians(&self, now: BootTime) -> Option<(Timestamp, Timestamp)> {
         let present = self.0.iter().map(|(wall, at)| {
             let passed = now.millis().saturating_sub(at.millis());
             Timestamp(wall.0.saturating_add(passed))

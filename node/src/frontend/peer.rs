@@ -37,7 +37,7 @@ use crate::{
     replica::{Replica, eligibility::Withheld, members},
     service::{
         accounts::following,
-        admin::{cluster_version, nodes},
+        admin::{backup::frozen, cluster_version, nodes},
         cache::{coherence::downlink, convert, inspect, renewal, through},
         context::{EntryPoint, NodeContext},
         locks::changes::{relay, target::Target},
@@ -123,6 +123,7 @@ impl PeerService for PeerServer {
     type ConsumePartitionStream = ReceiverStream<Result<pb::ConsumePartitionResponse, Status>>;
     type ExchangeCacheLinesStream = ReceiverStream<Result<pb::ExchangeCacheLinesResponse, Status>>;
     type ExecuteStream = Served<pb::ExecuteResponse>;
+    type FreezeShardStream = frozen::Answers;
     type ReadShardStream = shard_state::Parts;
     type WatchShardStream = ReceiverStream<Result<pb::WatchShardResponse, Status>>;
     type FollowStream = ReceiverStream<Result<pb::FollowResponse, Status>>;
@@ -611,6 +612,15 @@ impl PeerService for PeerServer {
             | RequestError::Malformed { .. } => Status::unavailable(error.to_string()),
         })?;
         Ok(Response::new(parts))
+    }
+
+    async fn freeze_shard(
+        &self,
+        request: Request<Streaming<pb::FreezeShardRequest>>,
+    ) -> Result<Response<frozen::Answers>, Status> {
+        let (node, server, steps) = (self.context()?, self.clone(), request.into_inner());
+        let replica = move |to| server.replica(Some(to));
+        Ok(Response::new(frozen::serve(node, replica, steps)))
     }
 
     async fn watch_shard(

@@ -26,6 +26,7 @@ use super::{
     Group, Leading,
     consumers::{Consumers, MAX_OFFERED, Offers},
     expiry_clock::ExpiryClock,
+    freeze::Gate,
     shard_clock::ShardClock,
     waiters::{Answer, Key, Waiters},
 };
@@ -87,6 +88,7 @@ pub struct Proposer {
     queue: mpsc::Sender<Proposal>,
     room: Arc<Semaphore>,
     time: Arc<ExpiryClock>,
+    pub(super) gate: Arc<Gate>,
 }
 
 /// Where a command's answer goes once its batch is applied.
@@ -131,6 +133,7 @@ impl Proposer {
     #[must_use]
     pub fn start(shard: ShardId, raft: Group, leading: &Leading, beat: Arc<Beat>) -> Self {
         let (queue, queued) = mpsc::channel(MAX_QUEUED);
+        let gate = Arc::<Gate>::default();
         tokio::spawn(
             Worker {
                 shard,
@@ -141,12 +144,18 @@ impl Proposer {
                 consumers: Arc::clone(&leading.consumers),
                 queued,
                 beat,
+                gate: Arc::clone(&gate),
             }
             .run(),
         );
         let room = Arc::new(Semaphore::new(MAX_QUEUED_BYTES));
         let time = Arc::clone(&leading.time);
-        Self { queue, room, time }
+        Self {
+            queue,
+            room,
+            time,
+            gate,
+        }
     }
 
     /// True once the worker has ended, which it does not while there is a handle: it has panicked.
@@ -237,6 +246,7 @@ struct Worker {
     consumers: Arc<Consumers>,
     queued: mpsc::Receiver<Proposal>,
     beat: Arc<Beat>,
+    gate: Arc<Gate>,
 }
 
 impl Worker {
@@ -278,6 +288,7 @@ impl Worker {
                 let ride = timeout(acks::PATIENCE, self.next_ride(&mut gathered));
                 riding.waited(ride.await.is_err());
             }
+            let _unpaused = self.gate.pass().await;
             last = gathered.fill();
             metrics::get().batch(gathered.proposals.len());
             self.propose(std::mem::take(&mut gathered), &in_flight)

@@ -5,6 +5,7 @@ pub(super) mod collector;
 pub(super) mod entry_ranges;
 pub(super) mod garbage;
 pub(super) mod kept_entries;
+pub(super) mod pin;
 pub(super) mod recent_entries;
 pub(super) mod rewrite;
 pub(super) mod single_body;

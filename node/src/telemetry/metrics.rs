@@ -52,6 +52,7 @@ pub struct Shard {
     pub shard: u32,
 }
 
+mod backups;
 mod connections;
 mod damage;
 mod digests;
@@ -80,6 +81,8 @@ pub struct Metrics {
     pub audit_dropped: Counter,
     /// When the node's certificate expires, in seconds of Unix time.
     pub certificate_expiry: Gauge<u64, AtomicU64>,
+    /// Of backups.
+    pub backups: backups::Backups,
     /// Of the listeners.
     pub connections: Connections,
     /// Of the scrub and of repairs.
@@ -159,6 +162,7 @@ impl Metrics {
         let snapshots = Snapshots::default();
         snapshots.register(&mut registry);
         Self {
+            backups: backups::Backups::registered(&mut registry),
             damage: damage::Damage::registered(&mut registry),
             digests: digests::Digests::registered(&mut registry),
             redis: redis::Redis::registered(&mut registry),

@@ -80,7 +80,7 @@ impl<R: io::BufRead> Read for Sealed<R> {
             self.inner.read_exact(&mut magic)?;
             if magic != MAGIC {
                 return Err(io::Error::other(
-                    "it is not encrypted: leave out --encryption-key-file",
+                    "it is not an encrypted backup: leave out --encryption-key-file",
                 ));
             }
             self.inner.read_exact(&mut self.id)?;

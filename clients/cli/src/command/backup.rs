@@ -1,8 +1,10 @@
-//! `backup save` and `backup restore`.
+//! `backup save` and `backup restore`; `backup verify` is in a module of its own.
 //!
 //! Invariants: a file under the requested name is a complete backup, and is on disk. What goes to
 //! standard output ends with the backup's checksum only if it is complete, and nothing goes there before the
 //! cluster has agreed. A restore begins only once the whole backup was read and found right.
+
+mod verify;
 
 use std::{
     fs::File,
@@ -12,22 +14,25 @@ use std::{
 
 use lockstep_client::{
     BackupContents, BackupPart, BackupPartKind, Client, Content, ContentKind, Reason, RequestError,
-    SeenIds,
+    RestoreProgress, SeenIds,
 };
 use lockstep_envelope::Keyring;
 use tokio::sync::mpsc;
 
+pub(crate) use self::verify::verify;
 use crate::{
     args::{BackupAction, Format},
     backup_file::{FileError, Reader, Record, Writer, sealed::Sealed},
     exit::Failure,
     new_file::NewFile,
     output::Output,
-    row::{BackupRestored, BackupSaved, Held},
+    row::{BackupRestored, BackupSaved, Expired, Held},
 };
 
 /// Parts that wait for the connection: a quarter of a megabyte each.
 const PARTS_AHEAD: usize = 4;
+/// What there is to say of a backup that read the live shards.
+const NO_CUT: &str = "this backup is not a consistent cut, so messages that moved between queues meanwhile may be missing: that needs cluster version 4 (`lockstepctl upgrade finalize`)";
 
 /// Does what was asked for.
 pub(crate) async fn act(
@@ -42,6 +47,10 @@ pub(crate) async fn act(
     | BackupAction::Restore {
         encryption_key_file,
         ..
+    }
+    | BackupAction::Verify {
+        encryption_key_file,
+        ..
     }) = &action;
     let keys = encryption_key_file
         .as_deref()
@@ -52,6 +61,8 @@ pub(crate) async fn act(
         BackupAction::Save { file, .. } if is_dash(&file) => print(client, keys, output).await,
         BackupAction::Save { file, .. } => save(client, &file, keys, output).await,
         BackupAction::Restore { file, .. } => restore(client, file, keys, output).await,
+        // It needs no cluster, and was done before.
+        BackupAction::Verify { .. } => Ok(()),
     }
 }
 
@@ -168,6 +179,9 @@ async fn write<W: Write>(
     }
     let (bytes, _) = writer.finish().map_err(&failed)?;
     saved.file_bytes = bytes;
+    if !saved.held.consistent {
+        output.hint(NO_CUT);
+    }
     Ok(saved)
 }
 
@@ -183,6 +197,7 @@ const fn held(contents: BackupContents) -> Held {
         messages: contents.messages,
         namespaces: contents.namespaces,
         keys: contents.keys,
+        consistent: contents.is_consistent,
     }
 }
 
@@ -234,17 +249,32 @@ async fn restore(
     if progress.is_repeated {
         output.hint("the cluster had this backup already: nothing was changed");
     }
+    report(&progress, from_cluster_id, held, output)
+}
+
+fn report(
+    progress: &RestoreProgress,
+    from_cluster_id: String,
+    held: Held,
+    output: &Output,
+) -> Result<(), Failure> {
     let restored = progress.restored;
+    let expired = progress.expired.map(|expired| Expired {
+        messages: expired.messages,
+        keys: expired.keys,
+        delays: expired.delays,
+    });
     match output.format() {
         Format::Json => output.json(&BackupRestored {
             from_cluster_id,
             shards: restored.shards,
             tokens_above: restored.tokens_above,
             held,
+            expired,
         }),
         Format::Table => output.write(&format!(
-            "restored {} shards from cluster {from_cluster_id} with {held}; new tokens start above {}\n",
-            restored.shards, restored.tokens_above
+            "restored {} shards from cluster {from_cluster_id} with {held}; new tokens start above {}\n{}",
+            restored.shards, restored.tokens_above, expired.map(|it| format!("{it}\n")).unwrap_or_default()
         )),
     }
 }

@@ -14,7 +14,7 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 
 use super::Client;
 use crate::{
-    backup::{Backup, BackupPart, RestoreProgress, Restored},
+    backup::{Backup, BackupPart, RestoreExpired, RestoreProgress, Restored},
     error::{RequestError, ServerError},
     placement::Key,
 };
@@ -35,6 +35,8 @@ impl Client {
     /// A copy of the cluster's state: tokens, queues, the cache with its Redis credentials, users and roles. Unless the
     /// caller says that it will be `encrypted`, a cluster with anything that requires encryption refuses, in the place of
     /// the first part.
+    ///
+    /// From cluster version 4 on it is a consistent cut; [`Backup::contents`] says so.
     ///
     /// Before cluster version 3 it has only the tokens, and [`Backup::contents`] is none: add [`Self::read_contents`].
     ///
@@ -111,6 +113,11 @@ impl Client {
                     },
                     is_complete: response.complete,
                     is_repeated: response.repeated,
+                    expired: response.expired.map(|expired| RestoreExpired {
+                        messages: expired.messages,
+                        keys: expired.keys,
+                        delays: expired.delays,
+                    }),
                     backup_id: response.backup_id,
                 })
             }

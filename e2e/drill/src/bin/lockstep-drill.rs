@@ -9,7 +9,7 @@ use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
     CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, ModelOptions, MostlyDead,
-    Outcome, QueueFault, Service, bit_rot, cache, clock, deadlock, descriptors, disk_full,
+    Outcome, QueueFault, Service, backup_cut, bit_rot, cache, clock, deadlock, descriptors, disk_full,
     driver_kill, evict, flood, kill, load, lose_disk, model, overload, partition, pause, queue,
     reclaim, recover, removed_voter, restore, roll, rotate, scale, topic, topic_rate, upgrade,
 };
@@ -65,6 +65,10 @@ enum Drill {
     Recover(Asked),
     /// Loses the whole cluster, and restores a backup into a new one.
     Restore(Asked),
+    /// Saves backups under a pipeline, a topic, dead letters and cache writes; each must restore as a consistent cut.
+    #[command(mut_arg("cycles", |cycles| cycles.default_value("50")))]
+    #[command(mut_arg("clients", |clients| clients.default_value("4")))]
+    BackupCut(Asked),
     /// Replaces all certificates, keys and their authority.
     Rotate(Asked),
     /// Floods the nodes with unfinished handshakes and reset streams; a cycle is a second of each.
@@ -356,6 +360,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         Drill::Overload(asked) => overload(asked.options(), cluster("overload")).await,
         Drill::Recover(asked) => recover(asked.options(), cluster("recover")).await,
         Drill::Restore(asked) => restore(asked.options(), cluster("restore")).await,
+        Drill::BackupCut(asked) => backup_cut(asked.options(), cluster("backup-cut")).await,
         Drill::Queue(AskedQueue { asked, fault }) => {
             queue(asked.options(), cluster("queue"), *fault).await
         }
@@ -423,6 +428,7 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::Cache(_)
         | Drill::CacheRedis(_)
         | Drill::Evict(_)
+        | Drill::BackupCut(_)
         | Drill::Restore(_) => outcome.figures.publish()?,
         // It runs where the cluster is, which may be a container that cannot write.
         Drill::Load(_) => outcome.figures.print()?,

@@ -206,7 +206,12 @@ impl Upgrade {
         cluster.script(&script, &self.earlier).await.map(drop)
     }
 
+    /// Beside an earlier node, a backup works and is no cut, and the upgrade cannot be finalized.
     async fn cannot_finalize(&self) -> anyhow::Result<()> {
+        let cluster = &self.exercise.cluster;
+        let save = "lockstepctl backup save - | lockstepctl backup verify - | grep -E 'consistent cut +no'";
+        let saved = cluster.script(save, cluster.dir()).await;
+        saved.context("a backup beside an earlier node")?;
         let finalized = self.exercise.cluster.lockstepctl(&["upgrade", "finalize"]);
         match finalized.await {
             Ok(said) => bail!("the upgrade was finalized beside an earlier node: {said}"),

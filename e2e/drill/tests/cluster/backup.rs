@@ -1,5 +1,7 @@
 //! A backup brings back what a cluster held: each thing once, however often it is restored.
 
+mod clocks;
+mod cut;
 mod state;
 
 use std::time::Duration;

@@ -41,3 +41,15 @@ async fn a_backup_at_version_2_has_its_format_and_no_password() -> anyhow::Resul
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_says_that_it_is_no_cut_until_version_4() -> anyhow::Result<()> {
+    const SAVE_TWICE: &str = "set -x
+        lockstepctl backup save live.backup 2>&1 | grep 'not a consistent cut'
+        lockstepctl -o json backup verify live.backup | jq -e '.format == 3 and .messages > 0 and (.consistent | not)'
+        lockstepctl upgrade finalize
+        until lockstepctl backup save - | lockstepctl -o json backup verify - | jq -e .consistent; do sleep 0.1; done";
+    let files = tempfile::tempdir()?;
+    let cluster = Recorded::new("38f53c1", "plain").open().await?;
+    cluster.script(SAVE_TWICE, files.path()).await.map(drop)
+}

@@ -206,6 +206,9 @@ async fn the_backup_restores_and_tokens_continue() -> anyhow::Result<()> {
         READY_LIMIT,
         async |cluster| {
             let backup = file("plain.backup");
+            cluster
+                .lockstepctl(&["backup", "verify", &backup.to_string_lossy()])
+                .await?;
             let restore = ["backup", "restore", &backup.to_string_lossy(), "-o", "json"];
             let said: serde_json::Value =
                 serde_json::from_str(&cluster.lockstepctl(&restore).await?)?;

@@ -225,6 +225,9 @@ async fn backups_restore(name: &'static str) -> anyhow::Result<()> {
             let mut restore = vec!["backup", "restore", &backup];
             restore.extend(keys.iter().flat_map(|keys| ["--encryption-key-file", keys]));
             cluster.lockstepctl(&restore).await?;
+            let mut verify = restore.clone();
+            verify[1] = "verify";
+            cluster.lockstepctl(&verify).await?;
             // Versions, sequences and times are given anew.
             for (asked, then) in recorded.answers()? {
                 let (list, fields) = match asked.split(' ').collect::<Vec<_>>()[..] {

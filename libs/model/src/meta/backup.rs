@@ -4,12 +4,15 @@
 //! applies each number once, so a restore can be repeated after any interruption. The encoding of [`Piece`] is a file
 //! format.
 
+mod expiry;
+
+pub use self::expiry::Expired;
 use crate::{
     cache::{
         id::{CacheKey, NamespaceId, Term},
         memory::backup::SavedValue,
     },
-    codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
+    codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, fields, tagged},
     meta::{accounts::Accounts, namespaces::NamespaceRecord, queues::QueueRecord},
     queue::{
         export::{Cursor, Item},
@@ -22,6 +25,9 @@ use crate::{
         number::number,
     },
 };
+
+/// Most bytes of a piece with its bodies: the largest message or value, and room for what is known of it.
+pub const MAX_PIECE_BYTES: usize = 20 << 20;
 
 number! {
     /// Tells one backup from all others.
@@ -90,9 +96,44 @@ impl Piece {
             | Self::Accounts(_)
             | Self::Topics(_) => (&[], &[]),
         };
-        let messages = items.iter().filter_map(Item::body);
-        messages.chain(values.iter().filter_map(|value| value.body))
+        bodies_of(items, values)
     }
+
+    /// Reads a piece as a backup holds it: its versioned encoding, and then its bodies.
+    ///
+    /// # Errors
+    /// If the bytes are not exactly that.
+    pub fn decode_with_bodies(bytes: &[u8]) -> Result<(Self, Vec<&[u8]>), DecodeError> {
+        let mut input = Reader::new(bytes);
+        let version = input.byte()?;
+        if version != FORMAT_VERSION {
+            return Err(DecodeError::UnknownVersion { version });
+        }
+        let piece = Self::decode_from(&mut input)?;
+        let bodies = piece.bodies().map(|body| input.take(body.length as usize));
+        let bodies = bodies.collect::<Result<_, _>>()?;
+        input.finish()?;
+        Ok((piece, bodies))
+    }
+}
+
+impl Found {
+    /// The [`Piece::bodies`] of the piece that this page becomes.
+    pub fn bodies(&self) -> impl Iterator<Item = BodyRef> + '_ {
+        match self {
+            Self::Messages { items, .. } => bodies_of(items, &[]),
+            Self::Values { values, .. } => bodies_of(&[], values),
+            Self::Summary(_) => bodies_of(&[], &[]),
+        }
+    }
+}
+
+fn bodies_of<'a>(
+    items: &'a [Item],
+    values: &'a [SavedValue],
+) -> impl Iterator<Item = BodyRef> + 'a {
+    let messages = items.iter().filter_map(Item::body);
+    messages.chain(values.iter().filter_map(|value| value.body))
 }
 
 /// A step of a restore, for a shard of either kind.

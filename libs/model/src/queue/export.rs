@@ -11,12 +11,16 @@ use super::{
     failure::ErrorText,
     id::{ConsumerEpoch, MessageId, MoveNumber, PartitionId, ProducerEpoch, Rank, Sequence},
     partition::{Partition, Round},
-    row::Row,
+    row::{Row, Standing},
     window::{Numberer, Window},
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
-    types::{body::BodyRef, id::ShardTime, page::MAX_PAGE_BYTES},
+    types::{
+        body::BodyRef,
+        id::{Millis, ShardTime},
+        page::MAX_PAGE_BYTES,
+    },
 };
 
 /// Where a page of a partition ended. The default is before the first.
@@ -95,6 +99,34 @@ impl Item {
                 None
             }
         }
+    }
+
+    /// When its TTL or its queue's retention ends, if it is a message. Dead and moving ones do not expire.
+    pub(crate) fn expiry(&self, retention: Option<Millis>) -> Option<ShardTime> {
+        let (since, ttl) = match &self.saved {
+            Saved::Plain { since, .. } => (*since, None),
+            Saved::Row { row, .. } => match row.standing {
+                Standing::Ready | Standing::Delayed(_) | Standing::Retrying(_) => {
+                    (row.since, row.expires)
+                }
+                Standing::Dead(_) | Standing::Moving { .. } => return None,
+            },
+            Saved::Window { .. } | Saved::Id { .. } | Saved::IdOf { .. } | Saved::Counters(_) => {
+                return None;
+            }
+        };
+        let retained = retention.map(|retention| since.plus(retention));
+        ttl.into_iter().chain(retained).min()
+    }
+
+    /// When its delay ends, if it is a message that was published for later.
+    pub(crate) const fn delay(&self) -> Option<ShardTime> {
+        if let Saved::Row { row, .. } = &self.saved
+            && let Standing::Delayed(due) = row.standing
+        {
+            return Some(due);
+        }
+        None
     }
 }
 

@@ -13,7 +13,11 @@ use crate::{
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, Sink, Summed},
     collections::live_bodies::LiveBodies,
     meta::Meta,
-    shard::{Shard, machine::Machine},
+    shard::{
+        Shard,
+        machine::Machine,
+        query::{Answer, Query},
+    },
     types::id::{LogIndex, ShardId},
 };
 
@@ -44,6 +48,18 @@ impl Point {
     #[must_use]
     pub fn live_bodies(&self) -> LiveBodies {
         self.0.live_bodies()
+    }
+
+    /// Answers what a backup asks, as [`Machine::query`] would have at that moment. Other queries need indexes that a
+    /// point lacks.
+    #[must_use]
+    pub fn query(&self, query: &Query) -> Answer {
+        match query {
+            Query::Backup(_) | Query::Meta(_) => self.0.query(query),
+            Query::Session(_) | Query::Lock(_) | Query::Queue(_) | Query::Cache(_) => {
+                Answer::WrongShard
+            }
+        }
     }
 }
 

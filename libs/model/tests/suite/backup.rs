@@ -1,9 +1,9 @@
 //! A partition is copied page by page from one shard into another.
 
 use lockstep_model::{
-    Answer, Batch, Command, FencingToken, LogIndex, Machine, Millis, Outcome, Query, QueueAnswer,
-    QueueCommand, QueueQuery, Refusal, Reply, ShardId, ShardTime, Timestamp,
-    backup::{BackupId, BackupQuery, Begin, Found, Moment, Phase, Piece, RestoreCommand},
+    Answer, Batch, ClockCommand, Command, FencingToken, LogIndex, Machine, Millis, Outcome, Query,
+    QueueAnswer, QueueCommand, QueueQuery, Refusal, Reply, ShardId, ShardTime, Timestamp,
+    backup::{BackupId, BackupQuery, Begin, Expired, Found, Moment, Phase, Piece, RestoreCommand},
     body::{Body, BodyRef},
     queue::{
         Definition,
@@ -195,4 +195,30 @@ fn a_piece_out_of_order_is_refused_and_changes_nothing() {
     }
     assert!(is_malformed(new.apply(0, late)));
     assert_eq!(new.machine.snapshot(), before);
+}
+
+#[test]
+fn an_aged_piece_is_imported_alike_whatever_the_leader_s_clock_says() {
+    let restore = |age: u64, leader: u64| {
+        let (mut new, mut expired) = (Node::new(FOUNDED + leader * DAY), Expired::default());
+        new.apply(0, begin(1));
+        for mut step in filled().export() {
+            if let RestoreCommand::Import { piece, .. } = &mut step {
+                expired += piece.age(Timestamp(FOUNDED + age * DAY), |_| None);
+            }
+            assert_eq!(new.apply(0, step), Reply::Done);
+        }
+        let time = ShardTime(70 * DAY);
+        new.apply(0, Command::Clock(ClockCommand::Advance { time }));
+        (new.messages(), expired)
+    };
+    for leader in [0, 1_000] {
+        assert_eq!(
+            restore(70, leader),
+            (filled().messages(), Expired::default())
+        );
+    }
+    // Messages 0 and 13 are over their TTL by then; 11, 22, 33, 44 and 55 are due.
+    let (left, expired) = restore(320, 0);
+    assert_eq!((left.len(), expired.messages, expired.delays), (58, 2, 5));
 }

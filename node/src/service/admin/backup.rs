@@ -5,8 +5,11 @@
 //! arrived intact, and it is safe to repeat. Both stop when their client goes away or the node stops.
 
 mod ask;
+mod cut;
 mod export;
+pub mod frozen;
 mod import;
+mod source;
 mod stream;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
@@ -42,7 +45,11 @@ use self::{
 use crate::{
     auth::Access,
     build_info,
-    cluster::{router::Router, shard_state},
+    cluster::{
+        router::Router,
+        shard_state,
+        wall_time::{Median, WallTime},
+    },
     error::{fault::Fault, reason::Reason},
     process::clock,
     raft::snapshot_content::MAX_SNAPSHOT_BYTES,
@@ -112,7 +119,11 @@ pub fn save(
     tokio::spawn(async move {
         let _turn = turn;
         let saving = Box::pin(save_all(&router, request, &parts));
-        let saved = stop.run_until_cancelled(saving).await;
+        let saved = tokio::select! {
+            saved = stop.run_until_cancelled(saving) => saved,
+            // No writer is to pause for a client that has gone.
+            () = parts.closed() => return,
+        };
         if let Err(status) = saved.unwrap_or_else(|| Err(stopping().into())) {
             // A client that is gone, or does not read, notices the missing end.
             let _ = timeout(LAST_WORD, parts.send(Err(status))).await;
@@ -128,26 +139,26 @@ async fn save_all(
 ) -> Result<(), Status> {
     let directory = router.directory();
     let shards = directory.settings.shards;
-    let taken_at_ms = clock::now().0;
-    let export = match request.with_contents && directory.version() >= ClusterVersion::V3 {
+    let planned = match request.with_contents && directory.version() >= ClusterVersion::V3 {
         true => Some(Export::plan(router, request.encrypted).await?),
         false => None,
     };
+    let export = planned.as_ref().map(|(export, _)| export);
     let head = pb::BackupHead {
         cluster_id: directory.cluster.to_string(),
         version: build_info::version().to_owned(),
         shards,
         replication_factor: directory.settings.replication_factor,
         ring_version: directory.settings.ring_version,
-        taken_at_ms,
-        contents: export.as_ref().map(Export::describe),
+        taken_at_ms: export.map_or_else(clock::now, Export::now).0,
+        contents: export.map(Export::describe),
     };
     put(parts, Part::Head(head)).await?;
-    if let Some(export) = export {
+    if let Some((export, source)) = planned {
         for (shard, last) in export.last_tokens() {
             put_last_token(parts, shard, last).await?;
         }
-        let end = export.send(router, parts).await?;
+        let end = export.send(source, shards, parts).await?;
         return put(parts, Part::End(end)).await;
     }
     for shard in (1..=shards).map(ShardId) {
@@ -225,7 +236,8 @@ pub async fn restore(
     let router = entry.router()?;
     let mut parts: Source = Box::pin(parts.map_ok(|request| request.part.and_then(|it| it.part)));
     let (above, head) = tokens_above(&mut parts).await?;
-    let now = clock::now();
+    let time = WallTime::read(&router, Median::Earlier).await?;
+    let now = time.now();
     let age_ms = now.0.saturating_sub(head.taken_at_ms).min(MAX_AGE_MS);
     let start = FencingToken((above.0 + age_ms * TOKENS_PER_MS).min(LAST_START));
     let shards = router.directory().settings.shards;
@@ -243,9 +255,14 @@ pub async fn restore(
             terms_before: (contents.namespaces > 0).then_some(Term(contents.terms_before)),
             history: Millis(contents.history_ms.min(MAX_AGE_MS) + age_ms),
         };
-        let claim = import::claim(&router, begin).await?;
+        let claim = import::claim(&router, begin, now).await?;
         let pieces = PieceReader { parts, offset: 0 };
-        Box::pin(claim.load(&router, &contents, pieces)).await?;
+        let expired = Box::pin(claim.load(&router, &contents, pieces, time)).await?;
+        response.expired = Some(pb::RestoreExpired {
+            messages: expired.messages,
+            keys: expired.keys,
+            delays: expired.delays,
+        });
         import::finish(&router, begin.backup).await?;
         (response.complete, response.repeated) = (true, claim.was_finished);
     } else if router.directory().version() >= ClusterVersion::V3 {
@@ -258,13 +275,13 @@ pub async fn restore(
             terms_before: None,
             history: Millis(0),
         };
-        let repeated = import::claim(&router, begin).await?.was_finished;
+        let repeated = import::claim(&router, begin, now).await?.was_finished;
         (response.complete, response.repeated) = (repeated, repeated);
         response.backup_id = (!repeated).then_some(begin.backup.0);
     } else {
         raise_tokens(&router, above, start).await?;
     }
-    tracing::info!(shards, %above, response.repeated, "restored from a backup");
+    tracing::info!(shards, %above, response.repeated, ?response.expired, "restored from a backup");
     Ok(response)
 }
 

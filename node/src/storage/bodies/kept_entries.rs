@@ -5,8 +5,8 @@
 //! knows nothing of it: for Raft they are purged. Those in which much has died are [trimmed](super::trim).
 //!
 //! Invariant: an entry is deleted only if no body in it was alive in the state that the current snapshot
-//! holds, or in a later committed one. What has died since is dead for good: whoever restores the snapshot has the entries after it
-//! applied before it needs a body.
+//! holds, or in a later committed one. What has died since is dead for good: whoever restores the snapshot has the
+//! entries after it applied before it needs a body. A [pin](super::pin) keeps more: all that was alive at its index.
 
 use lockstep_model::{ShardId, live_bodies::LiveBodies};
 use parking_lot::Mutex;
@@ -48,9 +48,44 @@ struct State {
     is_rewritten: bool,
     /// True once the replica is being deleted: the same keys may soon be those of another.
     closed: bool,
+    /// The indexes of the states that backups read.
+    pins: Vec<u64>,
+}
+
+impl State {
+    /// Up to where entries must stay as they are. A pin needs nothing until the snapshot is newer than it: an older
+    /// snapshot has all of the pin's bodies that it covers.
+    fn pinned(&self) -> Option<u64> {
+        let pins = self.pins.iter().copied();
+        pins.filter(|pin| Some(*pin) < self.covers).max()
+    }
+
+    /// The part of a run of entries that may be deleted.
+    fn unpinned(&self, (from, to): (u64, u64)) -> Option<(u64, u64)> {
+        let first = self.pinned().map_or(0, |pin| pin.saturating_add(1));
+        (first <= to).then_some((from.max(first), to))
+    }
 }
 
 impl KeptEntries {
+    /// Keeps the bodies that are alive at this index, which no snapshot may have passed yet.
+    pub(super) fn pin(&self, index: u64) {
+        self.state.lock().pins.push(index);
+    }
+
+    /// Undoes one [`Self::pin`].
+    pub(super) fn unpin(&self, index: u64) {
+        let mut state = self.state.lock();
+        if let Some(at) = state.pins.iter().position(|pin| *pin == index) {
+            state.pins.swap_remove(at);
+        }
+    }
+
+    /// True if the current snapshot is newer than this index.
+    pub(super) fn has_passed(&self, index: u64) -> bool {
+        Some(index) < self.state.lock().covers
+    }
+
     /// The log is purged up to here, as it is opened.
     pub(crate) fn opened(&self, purged: Option<u64>) {
         self.state.lock().purged = purged;
@@ -107,9 +142,15 @@ impl KeptEntries {
         let dead = state
             .purged
             .map_or_else(Vec::new, |purged| state.alive.without(&alive, purged));
+        let dead: Vec<_> = dead
+            .into_iter()
+            .filter_map(|run| state.unpinned(run))
+            .collect();
         state.alive = alive;
-        let is_restored = state.referenced.as_ref().is_some_and(|it| it.is_restored);
-        let is_restored = std::mem::take(&mut state.is_rewritten) || is_restored;
+        // What a pin keeps now, the trimmer finds when it examines all entries anew.
+        let is_restored = std::mem::take(&mut state.is_rewritten)
+            || state.pinned().is_some()
+            || state.referenced.as_ref().is_some_and(|it| it.is_restored);
         state.referenced = Some(Referenced {
             covers,
             bodies,
@@ -129,6 +170,7 @@ impl KeptEntries {
         let mut state = self.state.lock();
         state.purged = Some(last);
         let gaps = state.alive.gaps(first, last).into_iter();
+        let gaps = gaps.filter_map(|run| state.unpinned(run));
         gaps.map(|run| delete(Family::Log, shard, run)).collect()
     }
 
@@ -143,7 +185,12 @@ impl KeptEntries {
         step: &mut Step,
     ) -> Result<(), ReadError> {
         let mut trimmer = self.trimmer.lock();
-        let referenced = self.state.lock().referenced.take();
+        let referenced = {
+            let mut state = self.state.lock();
+            // Until then the trimmer goes by an older snapshot, which has all that a pin needs.
+            let is_free = state.pinned().is_none();
+            state.referenced.take_if(|_| is_free)
+        };
         if let Some(referenced) = referenced {
             trimmer.follow(referenced);
         }
@@ -160,11 +207,10 @@ impl KeptEntries {
         let state = self.state.lock();
         ops.retain(|op| match op {
             _ if state.closed => false,
-            Op::Put(_, key, _) => {
+            Op::Put(_, key, _) => log_entry::index_of(key).is_ok_and(|index| {
                 // One beyond the snapshot has come for the next, and no snapshot has deleted it.
-                let stays = |index| state.alive.contains(index) || Some(index) > state.covers;
-                log_entry::index_of(key).is_ok_and(stays)
-            }
+                state.alive.contains(index) || Some(index) > state.covers || Some(index) <= state.pinned()
+            }),
             Op::DeleteRange(..) => true,
         });
         submit(ops)

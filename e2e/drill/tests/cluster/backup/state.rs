@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::LIMIT;
 
 /// `fails WORDS COMMAND` expects a failure with these words, and `eventually COMMAND` waits for success.
-async fn shell(cluster: &Cluster, dir: &Path, script: &str) -> anyhow::Result<String> {
+pub(super) async fn shell(cluster: &Cluster, dir: &Path, script: &str) -> anyhow::Result<String> {
     const PRELUDE: &str = r#"set -x
         fails() { local said; ! said=$("${@:2}" 2>&1) && grep -q -- "$1" <<<"$said"; }
         eventually() { until "$@"; do sleep 0.1; done; }
@@ -24,7 +24,7 @@ async fn shell(cluster: &Cluster, dir: &Path, script: &str) -> anyhow::Result<St
     cluster.script(&format!("{PRELUDE}\n{script}"), dir).await
 }
 
-fn alone(name: &str, shards: u32) -> ClusterOptions {
+pub(super) fn alone(name: &str, shards: u32) -> ClusterOptions {
     ClusterOptions {
         nodes: 1,
         founders: 1,
@@ -33,7 +33,7 @@ fn alone(name: &str, shards: u32) -> ClusterOptions {
     }
 }
 
-async fn start_anew(cluster: &mut Cluster) -> anyhow::Result<()> {
+pub(super) async fn start_anew(cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.kill_all().await?;
     for node in 0..cluster.size() {
         cluster.wipe(node)?;
@@ -183,7 +183,7 @@ async fn a_cluster_in_use_takes_no_backup() -> anyhow::Result<()> {
     .await
 }
 
-async fn restore(client: &Client, parts: &[BackupPart]) -> anyhow::Result<()> {
+pub(super) async fn restore(client: &Client, parts: &[BackupPart]) -> anyhow::Result<()> {
     let (sender, receiver) = mpsc::channel(parts.len().max(1));
     for part in parts {
         sender.send(part.clone()).await?;
@@ -282,6 +282,46 @@ async fn what_redis_lacks_reaches_it_after_a_restore() -> anyhow::Result<()> {
         })
         .await?;
         Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_needs_no_cluster_and_says_what_is_wrong() -> anyhow::Result<()> {
+    const SAVE: &str = "
+        lockstepctl queue create q --partitions 2
+        seq 3 | lockstepctl queue publish q
+        lockstepctl topic create t
+        lockstepctl cache ns create c
+        lockstepctl cache put c k v
+        lockstepctl role add reader --allow '* read *'
+        lockstepctl encryption keygen keys
+        lockstepctl encryption keygen other
+        lockstepctl backup save plain
+        lockstepctl backup save sealed --encryption-key-file keys";
+    const VERIFY: &str = r#"
+        whole='[.consistent, .queues, .messages, .topics, .namespaces, .keys, .users, .roles] == [true, 1, 3, 1, 1, 1, 0, 1]'
+        shows "$whole" backup verify plain
+        shows "$whole" backup verify <(cat plain)
+        shows "$whole and .encrypted" backup verify - --encryption-key-file keys <sealed
+        lockstepctl backup verify plain | grep -E 'consistent cut +yes'
+        damage() { python3 -c 'import sys; b = bytearray(sys.stdin.buffer.read()); b[60] ^= 1; sys.stdout.buffer.write(b)'; }
+        fails 'is damaged' lockstepctl backup verify <(damage <plain)
+        fails 'it was changed' lockstepctl backup verify <(damage <sealed) --encryption-key-file keys
+        for bytes in 9 100 -1; do
+            fails 'cut off' lockstepctl backup verify <(head -c $bytes plain)
+            fails 'cut off' lockstepctl backup verify <(head -c $bytes sealed) --encryption-key-file keys
+        done
+        fails 'is encrypted' lockstepctl backup verify sealed
+        fails 'key file lacks' lockstepctl backup verify sealed --encryption-key-file other
+        fails 'not a Lockstep backup' lockstepctl backup verify keys
+        fails 'not a Lockstep backup' lockstepctl backup verify /dev/null
+        fails 'use a newer one' lockstepctl backup verify <(printf 'LOCKSTEP-BACKUP\11')"#;
+    with_cluster(alone("backup-verify", 2), LIMIT, async |cluster| {
+        let files = tempfile::tempdir()?;
+        shell(cluster, files.path(), SAVE).await?;
+        cluster.kill_all().await?;
+        shell(cluster, files.path(), VERIFY).await.map(drop)
     })
     .await
 }

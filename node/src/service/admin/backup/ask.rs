@@ -32,7 +32,10 @@ pub(super) async fn ask(
 }
 
 pub(super) async fn summary(router: &Router, shard: ShardId) -> Result<Summary, Fault> {
-    let answer = ask(router, shard, BackupQuery::Summary).await?;
+    summary_in(shard, ask(router, shard, BackupQuery::Summary).await?)
+}
+
+pub(super) fn summary_in(shard: ShardId, answer: BackupAnswer) -> Result<Summary, Fault> {
     let Found::Summary(summary) = answer.found else {
         return Err(wrong_answer());
     };

@@ -1,18 +1,17 @@
 //! Reads queues, the cache and accounts for a backup, while the cluster serves.
 //!
-//! Invariants: a message that was stored before the backup began, and is still there when its page is read, is in the
-//! backup, even if it is dead-lettered meanwhile. Whatever forbids the backup at its beginning is found before its first
-//! part is sent.
+//! Invariants: from cluster version 4 on, all of it is of one [cut](super::cut). Before that, a message that was stored
+//! before the backup began, and is still there when its page is read, is in the backup, even if it is dead-lettered
+//! meanwhile. Whatever forbids the backup at its beginning is found before its first part is sent.
 
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
 };
 
-use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use futures::future::try_join_all;
 use lockstep_model::{
-    Answer, FencingToken, MetaAnswer, MetaQuery, MetaRefusal, Query, ShardId,
+    ClusterVersion, FencingToken, MetaAnswer, MetaQuery, MetaRefusal, ShardId, Timestamp,
     backup::{BackupQuery, Found, Moment, Phase, Piece},
     cache::memory::WritePolicy,
     meta::{NamespaceRecord, QueueRecord},
@@ -28,14 +27,15 @@ use lockstep_proto::cluster::v1 as pb;
 use tonic::Status;
 
 use super::{
-    ask::{Summary, ask, summaries, summary, wrong_answer},
+    ask::{Summary, summary_in, wrong_answer},
+    cut::Cut,
+    source::Shards,
     stream::{PieceWriter, Sender},
 };
 use crate::{
-    cluster::router::Router,
+    cluster::wall_time::{Median, WallTime},
     error::{fault::Fault, reason::Reason},
-    process::clock,
-    service::{accounts::following, cache::scan, context::NodeContext, queues::topics},
+    service::{cache::scan, context::NodeContext},
 };
 
 /// Queues in one piece: a restore tells their shards of all these at once.
@@ -44,10 +44,6 @@ const QUEUES_PER_PIECE: usize = 64;
 const NAMESPACES_PER_PIECE: usize = 8;
 /// Topics in one piece: a page has at most a megabyte, however many these are.
 const TOPICS_PER_PIECE: u32 = 256;
-/// Bodies of a page that are read at once.
-const READS_AT_ONCE: usize = 64;
-/// How often a page is read of which a body has gone meanwhile.
-const MAX_TRIES: usize = 20;
 
 /// What a backup is going to hold.
 pub(super) struct Export {
@@ -56,21 +52,38 @@ pub(super) struct Export {
     namespaces: Vec<NamespaceRecord>,
     shards: Vec<Summary>,
     is_encrypted: bool,
+    is_consistent: bool,
+    time: WallTime,
 }
 
 impl Export {
-    /// Lists what there is, for a client that encrypts the backup or does not.
-    pub(super) async fn plan(router: &Router, is_encrypted: bool) -> Result<Self, Fault> {
-        let shards = summaries(router).await?;
+    /// Freezes the shards if they can, and lists what they have, for a client that encrypts the backup or does not.
+    pub(super) async fn plan(
+        node: &Arc<NodeContext>,
+        is_encrypted: bool,
+    ) -> Result<(Self, Shards<'_>), Fault> {
+        let mut source = Shards::Live(node);
+        write_back(node, &namespaces(&mut source).await?).await?;
+        let time = WallTime::read(node, Median::Later).await?;
+        let is_consistent = node.directory().version() >= ClusterVersion::V4;
+        if is_consistent {
+            source = Shards::Frozen(Cut::take(node).await?);
+        }
+        let mut shards = Vec::new();
+        for shard in (0..=node.directory().settings.shards).map(ShardId) {
+            shards.push(summary(&mut source, shard).await?);
+        }
         let restore = shards.first().and_then(|(_, meta, _)| meta.restore);
         if restore.is_some_and(|restore| restore.phase == Phase::Importing) {
             return Err(MetaRefusal::RestoreUnfinished.into());
         }
         let mut export = Self {
-            queues: targets_first(queues(router).await?)?,
-            namespaces: namespaces(router).await?,
+            queues: targets_first(queues(&mut source).await?)?,
+            namespaces: namespaces(&mut source).await?,
             shards,
             is_encrypted,
+            is_consistent,
+            time,
         };
         if let Some(name) = export.requiring_encryption() {
             export.check_encryption(name)?;
@@ -83,7 +96,12 @@ impl Export {
         for record in &mut export.namespaces {
             record.manager.clear();
         }
-        Ok(export)
+        Ok((export, source))
+    }
+
+    /// The Unix time, by the nodes' clocks together.
+    pub(super) fn now(&self) -> Timestamp {
+        self.time.now()
     }
 
     fn requiring_encryption(&self) -> Option<&Name> {
@@ -128,13 +146,15 @@ impl Export {
                 .map(|(_, it, _)| it.terms_before.0)
                 .fold(0, u64::max),
             history_ms: shards().map(|(_, _, now)| now.0).fold(0, u64::max),
+            consistent: self.is_consistent,
         }
     }
 
     /// Sends all pieces, and returns the end that follows them.
     pub(super) async fn send(
         &self,
-        router: &Arc<NodeContext>,
+        mut source: Shards<'_>,
+        shards: u32,
         parts: &Sender,
     ) -> Result<pb::BackupEnd, Status> {
         let mut out = PieceWriter { parts, offset: 0 };
@@ -144,10 +164,9 @@ impl Export {
         for records in self.namespaces.chunks(NAMESPACES_PER_PIECE) {
             out.write(&Piece::Namespaces(records.to_vec()), &[]).await?;
         }
-        self.send_topics(router, &mut out).await?;
-        let shards = router.directory().settings.shards;
+        self.send_topics(&mut source, &mut out).await?;
         let (mut messages, mut keys) = (0, 0);
-        // Sources first: in the other order, a message that is dead-lettered between the two readings is in neither.
+        // Sources first: on live shards, a message that is dead-lettered between two readings would else be in neither.
         for record in self.queues.iter().rev() {
             let queue = record.queue;
             for number in (0..record.definition.partitions).map(PartitionNumber) {
@@ -157,26 +176,27 @@ impl Export {
                 };
                 let shard = shard_of_partition(queue, number, shards);
                 messages += self
-                    .pages(router, shard, &record.name, first, &mut out)
+                    .pages(&mut source, shard, &record.name, first, &mut out)
                     .await?;
             }
         }
         for record in &self.namespaces {
             let namespace = record.namespace;
-            if let WritePolicy::BackLocal(delay) = record.definition.write_policy {
-                scan::write_back(router, namespace, delay).await?;
-            }
             for shard in (1..=shards).map(ShardId) {
                 let after = None;
                 let first = BackupQuery::Values { namespace, after };
                 keys += self
-                    .pages(router, shard, &record.name, first, &mut out)
+                    .pages(&mut source, shard, &record.name, first, &mut out)
                     .await?;
             }
         }
-        let (_, meta, _) = summary(router, ShardId::META).await?;
+        let (_, meta, _) = summary(&mut source, ShardId::META).await?;
         out.write(&Piece::LastQueue(meta.last_queue), &[]).await?;
-        let mut accounts = following::read(router, 0).await.map_err(Fault::from)?;
+        let MetaAnswer::Accounts(accounts) = source.meta(MetaQuery::Accounts { known: 0 }).await?
+        else {
+            return Err(wrong_answer().into());
+        };
+        let mut accounts = accounts.unwrap_or_default();
         // A manifest brings its user back, with the credential in its Secret.
         accounts.users.retain(|_, user| user.manager.is_empty());
         out.write(&Piece::Accounts(accounts), &[]).await?;
@@ -189,11 +209,20 @@ impl Export {
     }
 
     /// Sends the topics, without subscriptions of queues that are newer than the backup.
-    async fn send_topics(&self, router: &Router, out: &mut PieceWriter<'_>) -> Result<(), Status> {
+    async fn send_topics(
+        &self,
+        source: &mut Shards<'_>,
+        out: &mut PieceWriter<'_>,
+    ) -> Result<(), Status> {
         let saved: HashSet<_> = self.queues.iter().map(|record| &record.name).collect();
         let mut after = None;
         loop {
-            let mut page = topics::page(router, after, TOPICS_PER_PIECE).await?;
+            let limit = TOPICS_PER_PIECE;
+            let MetaAnswer::Topics(mut page) =
+                source.meta(MetaQuery::Topics { after, limit }).await?
+            else {
+                return Err(wrong_answer().into());
+            };
             let Some(last) = page.rows.last() else {
                 return Ok(());
             };
@@ -209,36 +238,45 @@ impl Export {
     /// Sends a page and all after it; how many bodies they have. Empty ones are sent too, to show progress.
     async fn pages(
         &self,
-        router: &Router,
+        source: &mut Shards<'_>,
         shard: ShardId,
         name: &Name,
         first: BackupQuery,
         out: &mut PieceWriter<'_>,
     ) -> Result<u64, Status> {
-        let (mut next, mut count, mut tries) = (Some(first), 0, 0);
-        while let Some(query) = next.take() {
-            let answer = ask(router, shard, query.clone()).await?;
+        let (mut next, mut count) = (Some(first), 0);
+        while let Some(query) = next {
+            let (answer, bodies) = source.page(shard, &query).await?;
             let taken = Moment {
                 time: answer.now,
-                wall: clock::now(),
+                wall: self.now(),
             };
             if answer.requires_encryption {
                 self.check_encryption(name)?;
             }
             let (piece, following) = piece_of(&query, answer.found, taken)?;
-            if let Some(bodies) = read_bodies(router, shard, &piece).await? {
-                out.write(&piece, &bodies).await?;
-                count += bodies.len() as u64;
-                (next, tries) = (following, 0);
-            } else if tries < MAX_TRIES {
-                (next, tries) = (Some(query), tries + 1);
-            } else {
-                let words = format!("{name} changes faster than it can be read: try again");
-                return Err(Fault::unavailable(Reason::Overloaded, words).into());
-            }
+            out.write(&piece, &bodies).await?;
+            count += bodies.len() as u64;
+            next = following;
         }
         Ok(count)
     }
+}
+
+/// Has all nodes commit the `back-local` writes that they have acknowledged so far.
+async fn write_back(node: &Arc<NodeContext>, namespaces: &[NamespaceRecord]) -> Result<(), Fault> {
+    let mut all = Vec::new();
+    for record in namespaces {
+        if let WritePolicy::BackLocal(delay) = record.definition.write_policy {
+            all.push(scan::write_back(node, record.namespace, delay));
+        }
+    }
+    try_join_all(all).await.map(drop)
+}
+
+async fn summary(source: &mut Shards<'_>, shard: ShardId) -> Result<Summary, Fault> {
+    let (answer, _) = source.page(shard, &BackupQuery::Summary).await?;
+    summary_in(shard, answer)
 }
 
 /// The piece in an answer, and the query for the next page.
@@ -268,27 +306,11 @@ fn piece_of(
     }
 }
 
-/// None if one of them is gone.
-async fn read_bodies(
-    router: &Router,
-    shard: ShardId,
-    piece: &Piece,
-) -> Result<Option<Vec<Bytes>>, Fault> {
-    let mut reads = Vec::new();
-    for body in piece.bodies() {
-        reads.push(async move { router.read_body(shard, &body).await }.boxed());
-    }
-    let reads = stream::iter(reads).buffered(READS_AT_ONCE);
-    let bodies: Vec<Option<Bytes>> = reads.try_collect().await?;
-    Ok(bodies.into_iter().collect())
-}
-
-async fn queues(router: &Router) -> Result<Vec<QueueRecord>, Fault> {
+async fn queues(source: &mut Shards<'_>) -> Result<Vec<QueueRecord>, Fault> {
     let mut all: Vec<QueueRecord> = Vec::new();
     loop {
         let (after, limit) = (all.last().map(|last| last.name.clone()), MAX_PAGE);
-        let query = Query::Meta(MetaQuery::Queues { after, limit });
-        let Answer::Meta(MetaAnswer::Queues(page)) = router.query(ShardId::META, query).await?
+        let MetaAnswer::Queues(page) = source.meta(MetaQuery::Queues { after, limit }).await?
         else {
             return Err(wrong_answer());
         };
@@ -299,12 +321,12 @@ async fn queues(router: &Router) -> Result<Vec<QueueRecord>, Fault> {
     }
 }
 
-async fn namespaces(router: &Router) -> Result<Vec<NamespaceRecord>, Fault> {
+async fn namespaces(source: &mut Shards<'_>) -> Result<Vec<NamespaceRecord>, Fault> {
     let mut all: Vec<NamespaceRecord> = Vec::new();
     loop {
         let (after, limit) = (all.last().map(|last| last.name.clone()), MAX_PAGE);
-        let query = Query::Meta(MetaQuery::Namespaces { after, limit });
-        let Answer::Meta(MetaAnswer::Namespaces(page)) = router.query(ShardId::META, query).await?
+        let MetaAnswer::Namespaces(page) =
+            source.meta(MetaQuery::Namespaces { after, limit }).await?
         else {
             return Err(wrong_answer());
         };

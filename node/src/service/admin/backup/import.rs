@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use lockstep_model::{
-    CacheCommand, Command, LockRefusal, MetaRefusal, Millis, Refusal, Reply, ShardId,
-    backup::{BackupId, Begin, Phase, Piece, RestoreCommand},
+    CacheCommand, Command, LockRefusal, MetaRefusal, Millis, Refusal, Reply, ShardId, Timestamp,
+    backup::{BackupId, Begin, Expired, Phase, Piece, RestoreCommand},
     body::Body,
     cache::id::NamespaceId,
     queue::{PRODUCER_LIFE, route::shard_of_partition},
@@ -22,9 +22,8 @@ use super::{
     stream::{PieceReader, bad},
 };
 use crate::{
-    cluster::router::Router,
+    cluster::{router::Router, wall_time::WallTime},
     error::{fault::Fault, reason::Reason},
-    process::clock,
     service::queues::propagate,
 };
 
@@ -40,7 +39,7 @@ pub(super) struct Claim {
 }
 
 /// Claims all shards, unless they are claimed for this backup already.
-pub(super) async fn claim(router: &Router, begin: Begin) -> Result<Claim, Fault> {
+pub(super) async fn claim(router: &Router, begin: Begin, now: Timestamp) -> Result<Claim, Fault> {
     let shards = summaries(router).await?;
     let meta = shards.first().and_then(|(_, meta, _)| meta.restore);
     let meta = meta.filter(|restore| restore.backup == begin.backup);
@@ -52,7 +51,9 @@ pub(super) async fn claim(router: &Router, begin: Begin) -> Result<Claim, Fault>
     // An import must be able to go on: clients could only take locks meanwhile, and the tokens were raised first.
     let is_importing = meta.is_some_and(|restore| restore.phase == Phase::Importing);
     if !is_importing {
-        shards.iter().try_for_each(|shard| check(shard, &begin))?;
+        shards
+            .iter()
+            .try_for_each(|shard| check(shard, &begin, now))?;
     }
     if meta.is_none() {
         to_data_shards(router, RestoreCommand::Begin(begin).into()).await?;
@@ -67,7 +68,7 @@ pub(super) async fn claim(router: &Router, begin: Begin) -> Result<Claim, Fault>
 }
 
 /// Refuses a shard that is in use.
-fn check((shard, summary, _): &Summary, begin: &Begin) -> Result<(), Fault> {
+fn check((shard, summary, _): &Summary, begin: &Begin, now: Timestamp) -> Result<(), Fault> {
     let shard = *shard;
     let why = match summary.restore {
         None if summary.is_unused => return Ok(()),
@@ -78,9 +79,7 @@ fn check((shard, summary, _): &Summary, begin: &Begin) -> Result<(), Fault> {
         }
         Some(restore) if restore.is_used => "this cluster was used since this backup was restored",
         Some(restore) => match restore.phase {
-            Phase::Replaying { since }
-                if clock::now().0.saturating_sub(since.0) > REPLAY_LIFE.0 =>
-            {
+            Phase::Replaying { since } if now.since(since) > REPLAY_LIFE => {
                 "the restore of this older backup began over an hour ago, and would store messages twice"
             }
             Phase::Importing | Phase::Replaying { .. } | Phase::Finished => return Ok(()),
@@ -98,15 +97,18 @@ pub(super) async fn finish(router: &Router, backup: BackupId) -> Result<(), Faul
 }
 
 impl Claim {
-    /// Loads all pieces that the cluster lacks. `contents` is what the caller's rights were checked against.
+    /// Loads all pieces that the cluster lacks, and returns what has expired in all of them by `time`. `contents` is what
+    /// the caller's rights were checked against.
     pub(super) async fn load(
         &self,
         router: &Router,
         contents: &pb::BackupContents,
         mut pieces: PieceReader,
-    ) -> Result<(), Status> {
+        time: WallTime,
+    ) -> Result<Expired, Status> {
         let (mut step, mut one_shard) = (0, BTreeSet::new());
-        while let Some((piece, bodies)) = pieces.read().await? {
+        let (mut retentions, mut expired) = (BTreeMap::new(), Expired::default());
+        while let Some((mut piece, bodies)) = pieces.read().await? {
             step += 1;
             if !is_announced(&piece, contents) {
                 return Err(bad("the contents are not those that the head describes"));
@@ -116,12 +118,19 @@ impl Claim {
                 let records = records.iter().filter(|it| it.definition.one_shard);
                 one_shard.extend(records.map(|it| it.namespace));
             }
+            // And queues before their messages.
+            if let Piece::Queues(records) = &piece {
+                let records = records.iter();
+                retentions
+                    .extend(records.filter_map(|it| Some((it.queue, it.definition.retention?))));
+            }
+            expired += piece.age(time.now(), |queue| retentions.get(&queue).copied());
             if !self.was_finished {
                 self.load_piece(router, step, piece, bodies, &one_shard)
                     .await?;
             }
         }
-        Ok(())
+        Ok(expired)
     }
 
     async fn load_piece(

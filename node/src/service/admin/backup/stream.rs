@@ -9,8 +9,9 @@ use std::pin::Pin;
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, TryStreamExt as _};
 use lockstep_model::{
-    backup::Piece,
-    codec::{Decode as _, FORMAT_VERSION, Reader, encode_versioned},
+    DecodeError,
+    backup::{MAX_PIECE_BYTES, Piece},
+    codec::encode_versioned,
 };
 use lockstep_proto::cluster::v1::{self as pb, backup_part::Part};
 use tokio::{sync::mpsc, time::timeout};
@@ -20,9 +21,6 @@ use crate::{
     cluster::{replication::snapshot_send::CHUNK_BYTES, shard_state::PROGRESS},
     error::fault::Fault,
 };
-
-/// Most bytes of a piece: the largest message or value, and room for what is known of it.
-const MAX_PIECE_BYTES: usize = 20 << 20;
 
 /// Where the parts of a backup go.
 pub(super) type Sender = mpsc::Sender<Result<pb::BackupResponse, Status>>;
@@ -119,16 +117,8 @@ impl PieceReader {
     }
 }
 
-fn decode(bytes: &Bytes) -> Result<(Piece, Vec<Bytes>), Box<dyn std::error::Error>> {
-    let mut input = Reader::new(bytes);
-    if input.byte()? != FORMAT_VERSION {
-        return Err("a later release wrote them".into());
-    }
-    let piece = Piece::decode_from(&mut input)?;
-    let mut bodies = Vec::new();
-    for body in piece.bodies() {
-        bodies.push(bytes.slice_ref(input.take(body.length as usize)?));
-    }
-    input.finish()?;
-    Ok((piece, bodies))
+fn decode(bytes: &Bytes) -> Result<(Piece, Vec<Bytes>), DecodeError> {
+    let (piece, bodies) = Piece::decode_with_bodies(bytes)?;
+    let bodies = bodies.into_iter().map(|body| bytes.slice_ref(body));
+    Ok((piece, bodies.collect()))
 }

@@ -1,0 +1,121 @@
+//! The Unix time by the nodes' wall clocks together, for backups and restores.
+//!
+//! Invariant: among three or more clocks, no single one decides it. It is read once, and then runs on the monotonic
+//! clock, so a later step of this node's wall clock does not move it.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use futures::future::join_all;
+use lockstep_model::{ClusterVersion, Millis, NodeId, ShardId, Timestamp};
+use tokio::time::sleep;
+
+use super::{
+    clock_sync::{WallClocks, read_peer},
+    router::Router,
+};
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    process::{boot_time::BootTime, clock},
+};
+
+/// For how long silent nodes are asked again, if their answers are needed.
+const RETRY_LIMIT: Duration = Duration::from_secs(5);
+/// Between two rounds.
+const BACKOFF: Duration = Duration::from_millis(200);
+/// Clocks that are closer than this agree.
+const TOLERANCE: Millis = Millis(1_000);
+/// So many clocks outvote a wrong one, however many nodes are silent.
+const ENOUGH: usize = 3;
+
+/// Which of the two middle clocks counts, if their number is even. Data lives longer by the later one at a backup, and by
+/// the earlier one at a restore.
+#[derive(Clone, Copy, Debug)]
+pub enum Median {
+    /// The lower median.
+    Earlier,
+    /// The upper median.
+    Later,
+}
+
+/// A running clock that was set by the median.
+#[derive(Clone, Copy, Debug)]
+pub struct WallTime {
+    read: Timestamp,
+    at: BootTime,
+}
+
+impl WallTime {
+    /// Asks all nodes that hold a replica. Before cluster version 3 they cannot answer, and this node's clock counts.
+    ///
+    /// # Errors
+    /// If fewer than three answer, and these are no majority.
+    pub async fn read(router: &Router, median: Median) -> Result<Self, Fault> {
+        if router.directory().version() < ClusterVersion::V3 {
+            let (read, at) = (clock::now(), BootTime::now());
+            return Ok(Self { read, at });
+        }
+        let (others, since) = (other_nodes(router), Instant::now());
+        let nodes = others.len() + 1;
+        loop {
+            let clocks = read_all(router, &others).await;
+            let (answers, at) = (clocks.0.len(), BootTime::now());
+            let is_last = since.elapsed() > RETRY_LIMIT;
+            let is_enough = answers >= ENOUGH || answers > nodes / 2;
+            if let Some((earlier, later)) = clocks.medians(at).filter(|_| is_enough) {
+                let is_disputed = later.since(earlier) > TOLERANCE;
+                // A silent node could still break the tie.
+                if !is_disputed || answers == nodes || is_last {
+                    if is_disputed {
+                        tracing::warn!(%earlier, %later, "the nodes' clocks disagree: going by the one that lets data live longer");
+                    }
+                    let read = match median {
+                        Median::Earlier => earlier,
+                        Median::Later => later,
+                    };
+                    return Ok(Self { read, at });
+                }
+            } else if is_last {
+                let words = format!(
+                    "only {answers} of {nodes} nodes tell their time, too few to date TTLs by: check `lockstepctl status`, and try again"
+                );
+                return Err(Fault::unavailable(Reason::NodeUnreachable, words));
+            }
+            sleep(BACKOFF).await;
+        }
+    }
+
+    /// The time.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        let passed = BootTime::now().millis().saturating_sub(self.at.millis());
+        self.read.plus(Millis(passed))
+    }
+}
+
+/// The other nodes, each with a shard that it holds: the request for a clock is addressed to a replica.
+fn other_nodes(router: &Router) -> BTreeMap<NodeId, ShardId> {
+    let (directory, mut nodes) = (router.directory(), BTreeMap::new());
+    for shard in directory.shards() {
+        for node in directory.replicas(shard) {
+            nodes.entry(node).or_insert(shard);
+        }
+    }
+    nodes.remove(&directory.me);
+    nodes
+}
+
+async fn read_all(router: &Router, others: &BTreeMap<NodeId, ShardId>) -> WallClocks {
+    let mut asked = Vec::new();
+    for (&node, &shard) in others {
+        asked.push(async move {
+            let answer = read_peer(router, node, shard).await?;
+            Some((Timestamp(answer.unix_ms), BootTime::now()))
+        });
+    }
+    let mut readings: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+    readings.push((clock::now(), BootTime::now()));
+    WallClocks(readings)
+}

@@ -1,0 +1,255 @@
+//! A shard's part in a consistent cut: its leader pauses proposals, and freezes the state that those so far lead to.
+//!
+//! Invariants: a frozen state has every entry that was proposed before the pause ended, and no other. Only a marker
+//! entry's commit in the term of the pause proves that, so no clock has to be right. A pause ends after [`MAX_PAUSE`],
+//! whatever the caller does.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use lockstep_model::{Answer, Batch, Query, snapshot::Point};
+use openraft::raft::ClientWriteResult;
+use tokio::{
+    sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit, oneshot},
+    time::{sleep, timeout},
+};
+
+use super::Replica;
+use crate::{
+    net::request::RequestError,
+    process::clock,
+    raft::{
+        responder::OnComplete,
+        types::{BatchBytes, TypeConfig},
+    },
+    storage::{BodyPin, Level, Storage},
+    telemetry::metrics,
+};
+
+/// Longest pause of proposals. Writers are promised 200 ms, and a timer on a busy node fires late.
+pub const MAX_PAUSE: Duration = Duration::from_millis(150);
+/// How long a state stays frozen: 200 GB at the 10 MB a second of a slow compressor.
+const MAX_AGE: Duration = Duration::from_secs(6 * 3_600);
+/// Backups of a shard at once: a scheduled one and a manual one. Each holds memory for what changes meanwhile.
+const MAX_BACKUPS: usize = 2;
+/// How often a frozen state checks that its node can afford it.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Bodies of a page that are read at once.
+const READS_AT_ONCE: usize = 64;
+
+/// Why a state was not frozen, or not kept.
+#[derive(Debug, thiserror::Error)]
+pub enum FreezeError {
+    /// The replica does not lead, or did not throughout the pause.
+    #[error("its leader changed")]
+    NotLeader,
+    /// There are too many backups, or another one has paused the shard.
+    #[error("other backups are under way")]
+    Busy,
+    /// The pause timed out, or its caller went away.
+    #[error("not all shards paused within {} ms", MAX_PAUSE.as_millis())]
+    PauseTimeout,
+    /// The state was frozen for too long.
+    #[error("the backup took more than {} hours", MAX_AGE.as_secs() / 3_600)]
+    TooOld,
+    /// The node needs the disk space that the state holds.
+    #[error("the node's disk is nearly full, and needs the space of what was deleted meanwhile")]
+    DiskLow,
+    /// The node needs the memory that the state holds.
+    #[error("the node's memory is nearly used up, and the backup holds some")]
+    MemoryLow,
+    /// The replica was closed: its node stops, or it moves to another.
+    #[error("its replica was closed")]
+    Closed,
+    /// A body cannot be read.
+    #[error("a message or value is damaged there, and not repaired yet")]
+    Damaged,
+    /// A body is gone in spite of the pin.
+    #[error("its replica fell behind, and dropped its old data to catch up")]
+    Replaced,
+}
+
+/// Lets backups pause a shard's proposer.
+pub struct Gate {
+    proposals: Mutex<()>,
+    /// Pauses do not queue, or a writer could wait for several in a row.
+    pause: Mutex<()>,
+    backups: Semaphore,
+}
+
+impl Default for Gate {
+    fn default() -> Self {
+        Self {
+            proposals: Mutex::default(),
+            pause: Mutex::default(),
+            backups: Semaphore::new(MAX_BACKUPS),
+        }
+    }
+}
+
+impl Gate {
+    /// Waits for the end of a pause. No other begins while the guard lives.
+    pub(super) async fn pass(&self) -> MutexGuard<'_, ()> {
+        self.proposals.lock().await
+    }
+}
+
+/// A leader that is ready to pause.
+pub struct Prepared<'a> {
+    replica: &'a Replica,
+    term: u64,
+    permit: SemaphorePermit<'a>,
+}
+
+/// A committed state with its bodies. It stays valid when the replica loses the lead.
+pub struct Frozen<'a> {
+    replica: &'a Replica,
+    point: Point,
+    pin: BodyPin,
+    _permit: SemaphorePermit<'a>,
+}
+
+/// Records a pause, however it ends.
+struct PauseTimer(Instant);
+
+impl Drop for PauseTimer {
+    fn drop(&mut self) {
+        metrics::get().backups.paused(self.0.elapsed());
+    }
+}
+
+impl Replica {
+    /// Does the slow part of a freeze, while writers go on.
+    ///
+    /// # Errors
+    /// If this replica does not lead, or has too many backups.
+    pub async fn prepare_freeze(&self) -> Result<Prepared<'_>, FreezeError> {
+        let permit = self.proposer.gate.backups.try_acquire();
+        let permit = permit.map_err(|_| FreezeError::Busy)?;
+        // Read first: if the marker has this term, the replica has led in it since the confirmation.
+        let term = self.term();
+        let confirmed = self.confirm_leadership().await;
+        if confirmed.is_err() || !self.time.is_synced() || self.end_timers().await.is_err() {
+            return Err(FreezeError::NotLeader);
+        }
+        Ok(Prepared {
+            replica: self,
+            term,
+            permit,
+        })
+    }
+
+    /// Returns once this replica applies nothing any more.
+    pub async fn closed(&self) {
+        self.inert.cancelled().await;
+    }
+}
+
+impl<'a> Prepared<'a> {
+    /// Pauses proposals, and only then polls `all_paused`. If that gives true in time, proposes a marker and resumes.
+    /// The state is frozen when the marker is applied, so writers wait for no disk.
+    ///
+    /// # Errors
+    /// If the pause times out, or the leader changes.
+    pub async fn freeze(
+        self,
+        storage: Arc<Storage>,
+        all_paused: impl Future<Output = bool>,
+    ) -> Result<Frozen<'a>, FreezeError> {
+        let Self {
+            replica,
+            term,
+            permit,
+        } = self;
+        let (shard, machine) = (replica.shard, Arc::clone(&replica.machine));
+        let (capture, captured) = oneshot::channel();
+        // Raft calls this between the marker and the next entry.
+        let on_applied = OnComplete::new(move |result: ClientWriteResult<TypeConfig>| {
+            let marker = result.ok().map(|written| written.log_id);
+            if let Some(marker) = marker.filter(|marker| marker.leader_id.term == term) {
+                let point = machine.write().point();
+                let _ = capture.send((point, storage.pin_bodies(shard, marker.index)));
+            }
+        });
+        let pause = async {
+            let gate = &replica.proposer.gate;
+            let _pause = gate.pause.try_lock().map_err(|_| FreezeError::Busy)?;
+            let _timer = PauseTimer(Instant::now());
+            let _proposals = gate.pass().await;
+            if !all_paused.await {
+                return Err(FreezeError::PauseTimeout);
+            }
+            let marker = Batch {
+                at: replica.shard_time.now(),
+                wall: clock::now(),
+                commands: Vec::new(),
+            };
+            let marker = BatchBytes::new(&marker, &[]);
+            let proposed = replica.raft.client_write_ff(marker, Some(on_applied)).await;
+            proposed.map_err(|_| FreezeError::Closed)
+        };
+        let paused = timeout(MAX_PAUSE, pause).await;
+        paused.map_err(|_| FreezeError::PauseTimeout)??;
+        let (point, pin) = captured.await.map_err(|_| FreezeError::NotLeader)?;
+        metrics::get().backups.frozen.inc();
+        Ok(Frozen {
+            replica,
+            point,
+            pin,
+            _permit: permit,
+        })
+    }
+}
+
+impl Frozen<'_> {
+    /// Answers a query of a backup, with the bodies that the answer refers to.
+    ///
+    /// # Errors
+    /// If a body cannot be read.
+    pub async fn query(&self, query: &Query) -> Result<(Answer, Vec<Bytes>), FreezeError> {
+        let mut answer = self.point.query(query);
+        let Answer::Backup(page) = &mut answer else {
+            return Ok((answer, Vec::new()));
+        };
+        let mut reads = Vec::new();
+        for body in page.found.bodies() {
+            reads.push(async move { self.replica.body(&body).await }.boxed());
+        }
+        let reads = stream::iter(reads).buffered(READS_AT_ONCE);
+        let bodies: Result<Vec<Option<Bytes>>, RequestError> = reads.try_collect().await;
+        let bodies = bodies.map_err(|_| FreezeError::Damaged)?;
+        let bodies: Option<Vec<Bytes>> = bodies.into_iter().collect();
+        // The caller pairs this with its wall clock when the answer arrives.
+        page.now = self.replica.time.now();
+        Ok((answer, bodies.ok_or(FreezeError::Replaced)?))
+    }
+
+    /// Returns when the state has to be given up, and why.
+    pub async fn revoked(&self) -> FreezeError {
+        let since = Instant::now();
+        while since.elapsed() < MAX_AGE {
+            sleep(CHECK_INTERVAL).await;
+            // An idle node that is short of room can still be backed up.
+            if !self.pin.holds_space() {
+                continue;
+            }
+            if self.replica.space.level() != Level::Ample {
+                return FreezeError::DiskLow;
+            }
+            if self.replica.memory.is_low() {
+                return FreezeError::MemoryLow;
+            }
+        }
+        FreezeError::TooOld
+    }
+}
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        metrics::get().backups.frozen.dec();
+    }
+}

@@ -1,0 +1,206 @@
+//! Takes a consistent cut: has all shards pause, and then has each freeze what it had proposed.
+//!
+//! Invariant: no shard is told to freeze before all have paused. At that instant nobody proposes, so the cut is exactly
+//! what was proposed before it. Whatever a client has seen was proposed before it acted on it, so the cut has the
+//! causes of all that it has. Dropping a cut, or an attempt at one, releases all shards.
+
+use std::{
+    collections::{BTreeMap, HashMap, hash_map::Entry},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use futures::{
+    StreamExt as _,
+    future::try_join_all,
+    stream::{self, BoxStream},
+};
+use lockstep_model::{Answer, NodeId, Query, ShardId};
+use lockstep_proto::raft::v1::{self as pb, freeze_shard_request::Step};
+use rand::Rng as _;
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+use tonic_types::StatusExt as _;
+
+use super::{ask::wrong_answer, frozen};
+use crate::{
+    cluster::shard_state::PROGRESS,
+    error::{fault::Fault, reason::Reason},
+    net::peer::PeerClient,
+    replica::freeze::MAX_PAUSE,
+    service::context::NodeContext,
+};
+
+/// For how long attempts begin: several elections, and well within the minute that clients wait for the first part.
+const RETRY_LIMIT: Duration = Duration::from_secs(25);
+/// Least time between two attempts, so that writers run for longer than they pause. Up to as much again is random,
+/// which separates backups that compete.
+const BACKOFF: Duration = Duration::from_millis(300);
+/// How long a leader may take to confirm that it leads, or to commit the marker.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The frozen states of all shards.
+pub(super) struct Cut(BTreeMap<ShardId, Link>);
+
+/// The stream to the node that freezes one shard.
+struct Link {
+    shard: ShardId,
+    /// The node's name.
+    node: String,
+    requests: mpsc::Sender<pb::FreezeShardRequest>,
+    answers: BoxStream<'static, Result<pb::FreezeShardResponse, Status>>,
+}
+
+impl Cut {
+    /// Freezes all shards, and tries again if one of them does not.
+    pub(super) async fn take(node: &Arc<NodeContext>) -> Result<Self, Fault> {
+        let since = Instant::now();
+        loop {
+            let mut fault = match Self::attempt(node).await {
+                Ok(cut) => return Ok(cut),
+                Err(fault) => fault,
+            };
+            tracing::info!("no consistent cut yet: {}", fault.message);
+            if since.elapsed() > RETRY_LIMIT {
+                fault.message = format!(
+                    "the shards did not freeze together in {} s of trying ({}): check `lockstepctl status`, and try again",
+                    RETRY_LIMIT.as_secs(),
+                    fault.message
+                );
+                return Err(fault);
+            }
+            let jitter = rand::rng().random_range(1.0..2.0);
+            sleep(BACKOFF.mul_f64(jitter)).await;
+        }
+    }
+
+    async fn attempt(node: &Arc<NodeContext>) -> Result<Self, Fault> {
+        let (mut clients, mut links, mut prepare) = (HashMap::new(), Vec::new(), Vec::new());
+        for shard in node.directory().shards() {
+            let (link, to) = Link::open(node, shard, &mut clients)?;
+            links.push(link);
+            prepare.push(Step::Prepare(to));
+        }
+        step_all(&mut links, prepare, STEP_TIMEOUT).await?;
+        let pause = vec![Step::Pause(pb::PauseWriters {}); links.len()];
+        step_all(&mut links, pause, MAX_PAUSE).await?;
+        let freeze = vec![Step::Freeze(pb::FreezeState {}); links.len()];
+        step_all(&mut links, freeze, STEP_TIMEOUT).await?;
+        Ok(Self(links.into_iter().map(|it| (it.shard, it)).collect()))
+    }
+
+    /// Asks a shard's frozen state. Returns the answer, and the bodies that it refers to.
+    pub(super) async fn query(
+        &mut self,
+        shard: ShardId,
+        query: &Query,
+    ) -> Result<(Answer, Vec<Bytes>), Fault> {
+        let link = self.0.get_mut(&shard).ok_or_else(wrong_answer)?;
+        let answered = link
+            .step(Step::Query(query.encode().into()), PROGRESS)
+            .await;
+        let answered = answered.map_err(|mut fault| {
+            fault.message = format!("the backup broke off ({}): take it again", fault.message);
+            fault
+        })?;
+        let answer = Answer::decode(&answered.answer).map_err(|_| wrong_answer())?;
+        Ok((answer, answered.bodies))
+    }
+}
+
+/// Has each shard take its step, all at once. Ends at the first failure.
+async fn step_all(links: &mut [Link], steps: Vec<Step>, limit: Duration) -> Result<(), Fault> {
+    let mut all = Vec::new();
+    for (link, step) in links.iter_mut().zip(steps) {
+        all.push(link.step(step, limit));
+    }
+    try_join_all(all).await.map(drop)
+}
+
+impl Link {
+    /// A link to the shard's leader, and whom to address there. `clients` has a connection of the backup's own to each
+    /// node, so that a pause does not wait behind log entries, nor they behind pages.
+    fn open(
+        node: &Arc<NodeContext>,
+        shard: ShardId,
+        clients: &mut HashMap<NodeId, PeerClient>,
+    ) -> Result<(Self, pb::Addressee), Fault> {
+        let no_leader = || {
+            let words = format!("shard {shard} has no leader");
+            Fault::unavailable(Reason::NoLeader, words).with("shard", shard)
+        };
+        let directory = node.directory();
+        let leader = directory.leader(shard).and_then(|it| directory.node(it));
+        let leader = leader.ok_or_else(no_leader)?;
+        let (requests, outgoing) = mpsc::channel(1);
+        let outgoing = ReceiverStream::new(outgoing);
+        let answers = if leader.node == directory.me {
+            let replica = node.replica(shard).ok_or_else(no_leader)?;
+            frozen::serve(Arc::clone(node), move |_| Ok(replica), outgoing.map(Ok)).boxed()
+        } else {
+            let client = match clients.entry(leader.node) {
+                Entry::Occupied(client) => client.into_mut(),
+                Entry::Vacant(vacant) => {
+                    let client = node.peers().apart(leader.node, &leader.peer_address);
+                    vacant.insert(client.map_err(|_| no_leader())?)
+                }
+            };
+            call(client.clone(), outgoing)
+        };
+        let to = node.peers().addressee(leader.node, shard);
+        let link = Self {
+            shard,
+            node: leader.name,
+            requests,
+            answers,
+        };
+        Ok((link, to))
+    }
+
+    async fn step(
+        &mut self,
+        step: Step,
+        limit: Duration,
+    ) -> Result<pb::FreezeShardResponse, Fault> {
+        // If the other side has ended, its last answer says why.
+        let _ = self
+            .requests
+            .try_send(pb::FreezeShardRequest { step: Some(step) });
+        let (reason, why) = match timeout(limit, self.answers.next()).await {
+            Ok(Some(Ok(answer))) => return Ok(answer),
+            Ok(Some(Err(status))) => {
+                let info = status.get_details_error_info();
+                match info.and_then(|info| Reason::parse(&info.reason)) {
+                    Some(reason) => (reason, status.message().to_owned()),
+                    None => (
+                        Reason::NodeUnreachable,
+                        format!("the call failed: {}", status.message()),
+                    ),
+                }
+            }
+            Ok(None) => (Reason::NodeUnreachable, "the call ended".to_owned()),
+            Err(_) => (Reason::Overloaded, format!("no answer within {limit:?}")),
+        };
+        let words = format!("shard {} on {}: {why}", self.shard, self.node);
+        Err(Fault::unavailable(reason, words).with("shard", self.shard))
+    }
+}
+
+/// The answers of a call that begins when they are first polled.
+fn call(
+    mut client: PeerClient,
+    requests: ReceiverStream<pb::FreezeShardRequest>,
+) -> BoxStream<'static, Result<pb::FreezeShardResponse, Status>> {
+    let called = async move {
+        match client.freeze_shard(requests).await {
+            Ok(answers) => answers.into_inner().boxed(),
+            Err(status) => stream::iter([Err(status)]).boxed(),
+        }
+    };
+    stream::once(called).flatten().boxed()
+}
