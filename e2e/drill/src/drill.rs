@@ -15,11 +15,13 @@ mod evict;
 mod exercise;
 mod flood;
 mod foreign;
+mod gray;
 mod kill;
 mod lose_disk;
 mod minority;
 mod model;
 mod moved;
+mod observer;
 mod overload;
 mod partition;
 mod pause;
@@ -59,6 +61,7 @@ pub use self::{
     exercise::{Exercise, Going, SERVE_LIMIT},
     flood::flood,
     foreign::{ForeignOptions, Service, load},
+    gray::{GrayFault, gray},
     kill::kill,
     lose_disk::lose_disk,
     minority::MinorityRequest,

@@ -47,12 +47,7 @@ impl Probes {
     /// # Errors
     /// If the cluster does not serve.
     pub async fn start(endpoints: &[String], name: &str) -> anyhow::Result<Self> {
-        let connect = || Client::connect(client_config(endpoints.to_vec()));
-        let probes = [
-            ("locks", Probe::locks(connect().await?, name).await?),
-            ("queue", Probe::queue(connect().await?, name).await?),
-            ("cache", Probe::cache(connect().await?, name).await?),
-        ];
+        let probes = Probe::each(endpoints, name, QueueSettings::default().partitions).await?;
         let (stop, mut tasks) = (CancellationToken::new(), JoinSet::new());
         for (service, probe) in probes {
             let stop = stop.clone();
@@ -76,7 +71,8 @@ impl Probes {
     }
 }
 
-struct Probe {
+/// One client of one service.
+pub(crate) struct Probe {
     client: Client,
     name: String,
     /// One lock or key on each shard.
@@ -102,6 +98,23 @@ async fn spread<P: Ord, F: Future<Output = anyhow::Result<P>>>(
 }
 
 impl Probe {
+    /// One for each service, with its name. The queue has so many partitions, each on another shard.
+    pub(crate) async fn each(
+        endpoints: &[String],
+        name: &str,
+        partitions: u32,
+    ) -> anyhow::Result<[(&'static str, Self); 3]> {
+        let connect = || Client::connect(client_config(endpoints.to_vec()));
+        Ok([
+            ("locks", Self::locks(connect().await?, name).await?),
+            (
+                "queue",
+                Self::queue(connect().await?, name, partitions).await?,
+            ),
+            ("cache", Self::cache(connect().await?, name).await?),
+        ])
+    }
+
     async fn locks(client: Client, name: &str) -> anyhow::Result<Self> {
         let shard = async |lock: String| Ok(client.get_lock(&lock).await?.shard);
         let keys = spread(name, shard).await?;
@@ -114,9 +127,13 @@ impl Probe {
         ))
     }
 
-    async fn queue(client: Client, name: &str) -> anyhow::Result<Self> {
+    async fn queue(client: Client, name: &str, partitions: u32) -> anyhow::Result<Self> {
         let queues = client.queues();
-        queues.create(name, &QueueSettings::default()).await?;
+        let settings = QueueSettings {
+            partitions,
+            ..QueueSettings::default()
+        };
+        queues.create(name, &settings).await?;
         let producer = queues.producer(name);
         let partition = async |key: String| {
             Ok(
@@ -174,7 +191,8 @@ impl Probe {
         Ok(longest)
     }
 
-    async fn round(&mut self, number: u64) -> anyhow::Result<()> {
+    /// Uses every shard once.
+    pub(crate) async fn round(&mut self, number: u64) -> anyhow::Result<()> {
         let (keys, text) = (self.keys.iter(), number.to_string());
         match &mut self.service {
             Service::Locks(session, held) if held.is_empty() => {

@@ -8,10 +8,11 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
-    CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, ModelOptions, MostlyDead,
-    Outcome, QueueFault, Service, backup_cut, bit_rot, cache, clock, deadlock, descriptors, disk_full,
-    driver_kill, evict, flood, kill, load, lose_disk, model, overload, partition, pause, queue,
-    reclaim, recover, removed_voter, restore, roll, rotate, scale, topic, topic_rate, upgrade,
+    CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, GrayFault, ModelOptions,
+    MostlyDead, Outcome, QueueFault, Service, backup_cut, bit_rot, cache, clock, deadlock, descriptors, disk_full,
+    driver_kill, evict, flood, gray, kill, load, lose_disk, model, overload, partition, pause,
+    queue, reclaim, recover, removed_voter, restore, roll, rotate, scale, topic, topic_rate,
+    upgrade,
 };
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},
@@ -45,6 +46,9 @@ enum Drill {
     BitRot(Asked),
     /// Cuts links between nodes, in one direction or both.
     Partition(Asked),
+    /// Keeps a node half broken while clients of all five kinds must be served. Skipped where no file system can be
+    /// mounted. Without TLS.
+    Gray(AskedGray),
     /// Grows the cluster from three nodes to five, and shrinks it again.
     Scale(Asked),
     /// Restarts every node in an orderly way, one after another.
@@ -73,7 +77,7 @@ enum Drill {
     Rotate(Asked),
     /// Floods the nodes with unfinished handshakes and reset streams; a cycle is a second of each.
     Flood(Asked),
-    /// Has one caller send ten times its limit; a cycle is a second.
+    /// Has one caller send ten times its limit, while all nodes must stay healthy; a cycle is a second.
     Overload(Asked),
     /// Breaks the cluster in one way or another while messages are published and consumed.
     Queue(AskedQueue),
@@ -133,6 +137,17 @@ struct AskedQueue {
     /// What happens to the cluster.
     #[arg(long, value_enum, default_value = "any")]
     fault: QueueFault,
+}
+
+#[derive(Args)]
+#[command(mut_arg("cycles", |cycles| cycles.default_value("1")))]
+#[command(mut_arg("clients", |clients| clients.default_value("16")))]
+struct AskedGray {
+    #[command(flatten)]
+    asked: Asked,
+    /// The faults of each cycle, separated by commas.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "all")]
+    fault: Vec<GrayFault>,
 }
 
 #[derive(Args)]
@@ -289,6 +304,20 @@ struct AskedLoad {
     seed: Option<u64>,
 }
 
+impl AskedLoad {
+    fn options(&self) -> ForeignOptions {
+        ForeignOptions {
+            endpoints: self.endpoints.clone(),
+            service: self.service,
+            name: self.name.clone(),
+            clients: self.clients,
+            limit: Duration::from_secs(self.seconds),
+            sessions_survive: self.sessions_survive,
+            seed: self.seed.unwrap_or_else(rand::random),
+        }
+    }
+}
+
 impl Asked {
     fn options(&self) -> DrillOptions {
         DrillOptions {
@@ -343,6 +372,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         Drill::DiskFull(asked) => disk_full(asked.options(), cluster("disk-full")).await,
         Drill::BitRot(asked) => bit_rot(asked.options(), cluster("bit-rot")).await,
         Drill::Partition(asked) => partition(asked.options(), cluster("partition")).await,
+        Drill::Gray(it) => gray(it.asked.options(), cluster("gray"), &it.fault).await,
         Drill::Scale(asked) => scale(asked.options(), cluster("scale")).await,
         Drill::Roll(asked) => roll(asked.options(), cluster("roll")).await,
         Drill::Upgrade(AskedUpgrade { asked, from }) => {
@@ -383,18 +413,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Outcome> {
         Drill::TopicRate(asked) => topic_rate(asked.options(), cluster("topic-rate")).await,
         Drill::Evict(asked) => evict(asked.options(), cluster("evict")).await,
         Drill::Reclaim(asked) => asked.run(cluster("reclaim")).await,
-        Drill::Load(asked) => {
-            load(ForeignOptions {
-                endpoints: asked.endpoints.clone(),
-                service: asked.service,
-                name: asked.name.clone(),
-                clients: asked.clients,
-                limit: Duration::from_secs(asked.seconds),
-                sessions_survive: asked.sessions_survive,
-                seed: asked.seed.unwrap_or_else(rand::random),
-            })
-            .await
-        }
+        Drill::Load(asked) => load(asked.options()).await,
     }
 }
 
@@ -407,6 +426,7 @@ fn conclude(drill: &Drill, outcome: &Outcome) -> anyhow::Result<ExitCode> {
         | Drill::DiskFull(_)
         | Drill::BitRot(_)
         | Drill::Partition(_)
+        | Drill::Gray(_)
         | Drill::Scale(_)
         | Drill::Roll(_)
         | Drill::Upgrade(_)

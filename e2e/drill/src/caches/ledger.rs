@@ -61,6 +61,7 @@ struct State {
     seen: BTreeMap<KeyName, Vec<Span<Deed>>>,
     places: [Place; HOT],
     redis_writes: u64,
+    allows_out_of_memory: bool,
     /// By cycle: from when on acknowledged writes to its keys, and to earlier ones, may be lost.
     losses: BTreeMap<u32, Moment>,
     /// What clients have seen that no history of a single key shows.
@@ -139,6 +140,15 @@ impl Ledger {
         let now = self.now();
         let state = &mut *self.state.lock();
         state.losses.entry(state.cycle).or_insert(now);
+    }
+
+    /// Nodes will run out of memory or disk space, so the Redis port may refuse a write with `OOM`.
+    pub fn allow_out_of_memory(&self) {
+        self.state.lock().allows_out_of_memory = true;
+    }
+
+    pub(super) fn allows_out_of_memory(&self) -> bool {
+        self.state.lock().allows_out_of_memory
     }
 
     /// How many writes were answered at each place.

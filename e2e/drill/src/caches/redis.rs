@@ -128,6 +128,9 @@ impl User {
             Ok(Ok(Some(done))) => (self.ledger.now(), done),
             Ok(Ok(None)) => return Ok(true),
             Ok(Err(error)) if error.code() == Some("TRYAGAIN") => return Ok(false),
+            Ok(Err(error)) if error.code() == Some("OOM") && self.ledger.allows_out_of_memory() => {
+                return Ok(false);
+            }
             Ok(Err(error)) if !is_unknown(&error) => {
                 bail!("{deed:?} as {:?} is refused: {error}", attempt.form)
             }

@@ -195,6 +195,18 @@ impl Exercise {
         self.verdict.report(violation);
     }
 
+    /// Adds the verdict on another service's load, and its figures under that service's name.
+    pub(super) fn include(&mut self, service: &str, figures: &Figures, verdict: Verdict) {
+        for violation in verdict.violations {
+            self.report(violation);
+        }
+        for figure in figures.all() {
+            let name = format!("{service}_{}", figure.name);
+            self.figures
+                .push(&name, figure.value, &figure.unit, figure.goal);
+        }
+    }
+
     /// After each cycle: at the end of a round, judges it and begins the next.
     ///
     /// # Errors

@@ -1,20 +1,23 @@
-//! One caller sends ten times what its limit allows, whatever the answers, while another works.
+//! One caller sends ten times what its limit allows, whatever the answers, while another works. No node may
+//! mistake the load for a fault of its own.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use futures::StreamExt as _;
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Protection},
+    console::say,
     figure::{Figures, Goal, quantile},
 };
 use lockstep_proto::cache::v1::{PutRequest, cache_service_client::CacheServiceClient};
-use tokio::time::{Instant, interval};
+use tokio::time::{Instant, interval, sleep};
 use tokio_stream::wrappers::IntervalStream;
 use tonic::{Code, metadata::AsciiMetadataValue};
 
 use super::{
     DrillOptions, Outcome,
+    observer::Observer,
     steady::{NAME, Steady},
 };
 
@@ -22,6 +25,9 @@ use super::{
 const LIMIT: u32 = 400;
 /// So many are sent.
 const OFFERED: u32 = 10 * LIMIT;
+/// One for each kind of problem that a node has.
+const HEALTH_PROBLEM: &str = "lockstep_node_health_problem";
+const SCRAPE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Each cycle is a second of it.
 ///
@@ -39,9 +45,17 @@ pub async fn overload(options: DrillOptions, cluster: ClusterOptions) -> anyhow:
         .await?;
     let mut steady = Steady::start(&cluster).await?;
     let (before, mut figures) = (terms(&cluster).await?, Figures::new("overload"));
-    let times = steady
-        .during(press(&cluster, options.cycles, &mut figures))
-        .await?;
+    let (observer, mut unhealthy) = (Observer::start(&cluster)?, BTreeSet::new());
+    let pressing = async {
+        tokio::select! {
+            pressed = press(&cluster, options.cycles, &mut figures) => pressed,
+            () = scrape_health(&cluster, &mut unhealthy) => Ok(()),
+        }
+    };
+    let times = steady.during(pressing).await?;
+    add_reported(&observer, cluster.size(), &mut unhealthy)?;
+    let none = Goal::exactly(0.0);
+    figures.judge("unhealthy_nodes", unhealthy.len() as f64, "count", none);
     figures.note("other_caller_p99", quantile(&times, 0.99), "ms");
     figures.judge(
         "leader_changes",
@@ -56,6 +70,40 @@ pub async fn overload(options: DrillOptions, cluster: ClusterOptions) -> anyhow:
         Goal::at_most(1_024.0).with_limit(2_048.0),
     );
     Ok(steady.finish(cluster, figures).await)
+}
+
+/// Collects the nodes whose metrics show a health problem, for as long as it is polled.
+async fn scrape_health(cluster: &Cluster, unhealthy: &mut BTreeSet<usize>) {
+    loop {
+        for at in 0..cluster.size() {
+            let samples = cluster.metrics(at).await.unwrap_or_default();
+            if samples.sum(HEALTH_PROBLEM) > 0.0 && unhealthy.insert(at) {
+                say(format_args!("node-{} exports {HEALTH_PROBLEM}", at + 1));
+            }
+        }
+        sleep(SCRAPE_PERIOD).await;
+    }
+}
+
+/// Adds the nodes whose status has shown a health problem.
+fn add_reported(
+    observer: &Observer,
+    nodes: usize,
+    unhealthy: &mut BTreeSet<usize>,
+) -> anyhow::Result<()> {
+    let observed = observer.observed();
+    ensure!(
+        observed.current.len() == nodes,
+        "not every node reports its health"
+    );
+    for ((at, kind), (when, message)) in &observed.problems {
+        let (node, ago) = (at + 1, when.elapsed());
+        say(format_args!(
+            "{ago:.0?} ago, node-{node} reported {kind:?}: {message}"
+        ));
+        unhealthy.insert(*at);
+    }
+    Ok(())
 }
 
 /// The most memory that any node has had resident.

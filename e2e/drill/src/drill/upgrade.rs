@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     caches::CacheLoad,
-    checker::{Expectations, Verdict},
+    checker::Expectations,
     queues::QueueLoad,
 };
 
@@ -247,18 +247,9 @@ impl Upgrade {
             Some(queue::GAP_LIMIT),
         );
         let cache = cache::judge(&mut of_cache, self.cache.finish(rng).await?);
-        for Verdict { violations, .. } in [queue, cache] {
-            violations
-                .into_iter()
-                .for_each(|violation| self.exercise.report(violation));
-        }
+        self.exercise.include("queue", &of_queue, queue);
+        self.exercise.include("cache", &of_cache, cache);
         let figures = self.exercise.figures();
-        for (service, all) in [("queue", of_queue), ("cache", of_cache)] {
-            for figure in all.all() {
-                let name = format!("{service}_{}", figure.name);
-                figures.push(&name, figure.value, &figure.unit, figure.goal);
-            }
-        }
         for (to, way) in [(Release::This, "forward"), (Release::Earlier, "back")] {
             let gaps = self.gaps.iter().filter(|(release, _)| *release == to);
             let gaps: Vec<f64> = gaps.map(|(_, gap)| *gap).collect();

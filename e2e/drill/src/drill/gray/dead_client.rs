@@ -1,0 +1,100 @@
+//! A client that dies as a fault begins. It has a session at home in every shard, and each holds a lock in every shard.
+//!
+//! Invariant: nothing renews or closes its sessions, so only their expiry frees the locks.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::future::try_join_all;
+use lockstep_client::Client;
+use lockstep_harness::{cluster::Cluster, console::say, credentials::client_config, poll::until};
+use lockstep_model::{SessionId, ring::Ring};
+use lockstep_proto::{
+    lock::v1::{AcquireOperation, AcquireRequest, LockMode, LockSpec, NoWait, Wait, wait},
+    session::v1::{KeepAliveRequest, OpenSessionRequest, OpenSessionResponse},
+};
+use tokio::time::{Instant, sleep};
+
+use super::{HOLD, TICK};
+use crate::load::Arena;
+
+/// Of its sessions.
+pub(super) const TTL: Duration = Duration::from_secs(5);
+
+pub(super) struct DeadClient {
+    /// Looks at the locks.
+    witness: Client,
+    locks: Vec<String>,
+}
+
+impl DeadClient {
+    pub(super) async fn create(cluster: &Cluster, arena: &Arena) -> anyhow::Result<Self> {
+        let witness = Client::connect(client_config(cluster.endpoints())).await?;
+        let locks: Vec<String> = arena.quiet.values().map(|lock| lock.name.clone()).collect();
+        let (sessions, door) = (cluster.sessions(0)?, cluster.locks(0)?);
+        let shards = cluster.options().shards;
+        let (ring, mut homes) = (Ring::new(shards), BTreeMap::new());
+        let open = OpenSessionRequest {
+            ttl_ms: u64::try_from(TTL.as_millis())?,
+            ..OpenSessionRequest::default()
+        };
+        // Ids are random, and with them the homes.
+        while homes.len() < shards as usize {
+            let opened = sessions.clone().open_session(open.clone()).await?;
+            let opened = opened.into_inner();
+            homes.insert(ring.shard_of_session(SessionId(opened.session_id)), opened);
+        }
+        try_join_all(homes.values().map(|session| async {
+            for lock in &locks {
+                door.clone().acquire(share(session, lock)).await?;
+            }
+            anyhow::Ok(())
+        }))
+        .await?;
+        try_join_all(homes.values().map(|session| async {
+            let last = KeepAliveRequest {
+                session_id: session.session_id,
+                session_secret: session.session_secret.clone(),
+            };
+            sessions.clone().keep_alive(last).await
+        }))
+        .await?;
+        Ok(Self { witness, locks })
+    }
+
+    /// How long it takes until all its locks are free; none if the fault is over before.
+    pub(super) async fn expiry(&self) -> Option<Duration> {
+        let begin = Instant::now();
+        let free = until("a dead client's locks are free", HOLD, || async {
+            sleep(TICK).await;
+            let locks = try_join_all(self.locks.iter().map(|lock| self.witness.get_lock(lock)));
+            let locks = locks.await.map_err(|error| error.to_string())?;
+            let held = locks.iter().filter(|lock| !lock.holders.is_empty());
+            let held: Vec<_> = held.map(|lock| (lock.shard, lock.holders.len())).collect();
+            match held.is_empty() {
+                true => Ok(begin.elapsed()),
+                false => Err(format!("holders by shard: {held:?}")),
+            }
+        });
+        let free = free.await;
+        free.inspect_err(|late| say(format_args!("  {late}"))).ok()
+    }
+}
+
+fn share(session: &OpenSessionResponse, lock: &str) -> AcquireRequest {
+    AcquireRequest {
+        session_id: session.session_id,
+        session_secret: session.session_secret.clone(),
+        operation: Some(AcquireOperation {
+            locks: vec![LockSpec {
+                name: lock.to_owned(),
+                mode: LockMode::Shared.into(),
+                ..LockSpec::default()
+            }],
+            wait: Some(Wait {
+                wait: Some(wait::Wait::NoWait(NoWait {})),
+            }),
+            ..AcquireOperation::default()
+        }),
+        ..AcquireRequest::default()
+    }
+}
