@@ -63,7 +63,7 @@ NAME =
 # How long `make fuzz` goes on.
 SECONDS = 600
 # Short drills in `make e2e`: NAME:CYCLES or NAME:CYCLES:FAULT.
-E2E_DRILLS := model:3 queue:5 queue:3:power-loss sqs:3 topic:3 cache:3 cache-redis:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2 rotate:2 overload:5
+E2E_DRILLS := model:3 queue:5 queue:3:power-loss sqs:3 topic:3 cache:3 cache-redis:3 kill:5 partition:3 pause:3 clock:2 disk-full:2 roll:2 scale:1 lose-disk:1 driver-kill:2 removed-voter:1 recover:1 restore:1 deadlock:2 rotate:2 overload:5 gray:1:stalled-disk,cut bit-rot:5 backup-cut:3
 
 # Where benchmarks unpack the systems that they compare with.
 PEERS := $(CARGO_TARGET_DIR)/peers

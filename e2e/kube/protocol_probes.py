@@ -1,6 +1,6 @@
 """Redis and SQS clients that know only the Service: protocol_probes.py HOST ADDRESS CA-FILE TOKEN-FILE QUEUE DATABASES.
 
-As client libraries do, each keeps its connection until that breaks or times out, and retries on it after an error reply.
+As client libraries do, each keeps its connection until it breaks or times out, also after an error reply.
 They run until SIGTERM, and then print their longest waits and the violations as `figure` lines.
 """
 
@@ -36,6 +36,7 @@ class RefusedError(Exception):
 
 
 def connect(port: int) -> ssl.SSLSocket:
+    """Open a TLS connection to the Service."""
     return TLS.wrap_socket(socket.create_connection((ADDRESS, port), TIMEOUT), server_hostname=HOST)
 
 
@@ -43,9 +44,11 @@ class Redis:
     """Increments a counter of its own, which must never fall back."""
 
     def __init__(self, number: int) -> None:
+        """Connect at the first request."""
         self.number, self.count, self.stream = number, 0, None
 
     def call(self, *arguments: str) -> bytes:
+        """Send a command whose reply is one line."""
         encoded = "".join(f"${len(argument)}\r\n{argument}\r\n" for argument in arguments)
         self.stream.write(f"*{len(arguments)}\r\n{encoded}".encode())
         self.stream.flush()
@@ -57,6 +60,7 @@ class Redis:
         return reply[1:]
 
     def step(self) -> None:
+        """Increment the counter once."""
         if self.stream is None:
             self.stream = connect(6379).makefile("rwb")
             try:
@@ -74,9 +78,11 @@ class Sqs:
     """Sends a message, and deletes those that it receives."""
 
     def __init__(self, number: int) -> None:
+        """Connect at the first request."""
         self.number, self.count, self.stream = number, 0, None
 
     def call(self, action: str, **fields: Any) -> dict[str, Any]:
+        """Call an action on the queue."""
         if self.stream is None:
             self.stream = http.client.HTTPConnection(HOST, 9324)
             self.stream.auto_open = False
@@ -95,6 +101,7 @@ class Sqs:
         return json.loads(answer or "{}")
 
     def step(self) -> None:
+        """Send one message, and consume."""
         self.count += 1
         message = f"{self.number}-{self.count}"
         self.call("SendMessage", MessageBody=message)
@@ -102,12 +109,14 @@ class Sqs:
         self.consume()
 
     def consume(self) -> None:
+        """Receive and delete up to ten messages."""
         for message in self.call("ReceiveMessage", MaxNumberOfMessages=10, VisibilityTimeout=5).get("Messages", []):
             received.add(message["Body"])
             self.call("DeleteMessage", ReceiptHandle=message["ReceiptHandle"])
 
 
 def attempt(client: Redis | Sqs, request: Callable[[], None]) -> bool:
+    """Make a request, and return whether it succeeded."""
     try:
         request()
     except (OSError, http.client.HTTPException, RefusedError) as error:
@@ -131,6 +140,7 @@ def longest_wait(client: Redis | Sqs) -> float:
 
 
 def main() -> None:
+    """Run all clients until SIGTERM, and judge them."""
     signal.signal(signal.SIGTERM, lambda *_: stop.set())
     clients = {"redis": [Redis(at) for at in range(CLIENTS)], "sqs": [Sqs(at) for at in range(CLIENTS)]}
     with ThreadPoolExecutor(2 * CLIENTS) as pool:

@@ -76,6 +76,13 @@ CLUSTER = dashboard(
         _by_node("Free disk space", "bytes", "lockstep_disk_free_bytes"),
         _by_node("Memory used", "bytes", "lockstep_memory_used_bytes"),
     ],
+    heading("Health"),
+    [
+        _by_node("Problems", "short", "lockstep_node_health_problem"),
+        _by_node("Oldest unfinished write", "s", "lockstep_storage_oldest_write_seconds"),
+        _by_node("Damage found", "short", "increase(lockstep_damage_found_total[])"),
+        _by_node("Scrubbed", "Bps", "rate(lockstep_scrubbed_bytes_total[])"),
+    ],
 )
 
 SERVICES = dashboard(

@@ -17,7 +17,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cluster::{comparison, follow, formation::Lobby, health_monitor, leadership, placement, repair, router::Router},
+    cluster::{
+        comparison, follow, formation::Lobby, health_monitor, leadership, placement, repair,
+        router::Router,
+    },
     frontend::{
         grpc, http,
         peer::{MembersOnly, PeerServer, disconnect_removed},
@@ -342,14 +345,7 @@ async fn start(
     host.open_all().await;
     let mut components = JoinSet::new();
     components.spawn(component("the replica host", host.run()));
-    let lasting = outlast(Arc::clone(storage), stop.clone());
-    components.spawn(component("the storage", lasting));
-    let repairing = repair::run(Arc::clone(&router), Arc::clone(storage), stop.clone());
-    components.spawn(component("the repair of damage", repairing));
-    let scrubbing = Arc::clone(storage).scrub(config.scrub_bytes_per_second, stop.clone());
-    components.spawn(component("the scrub", scrubbing));
-    let watching = watch_space(storage.space(), stop.clone());
-    components.spawn(component("the watch over disk space", watching));
+    maintain_storage(&mut components, config, storage, &router, stop);
     let watching = share_memory(Arc::clone(&node), stop.clone());
     components.spawn(component("the watch over memory", watching));
     let monitor = health_monitor::Monitor::new(
@@ -374,6 +370,24 @@ async fn start(
     let driving = placement::drive(router, config.replace_lost_after, stop.clone());
     components.spawn(component("the driver of the placement", driving));
     (node, components)
+}
+
+/// Starts the components that look after the disk.
+fn maintain_storage(
+    components: &mut JoinSet<anyhow::Result<()>>,
+    config: &Config,
+    storage: &Arc<Storage>,
+    router: &Arc<Router>,
+    stop: &CancellationToken,
+) {
+    let lasting = outlast(Arc::clone(storage), stop.clone());
+    components.spawn(component("the storage", lasting));
+    let repairing = repair::run(Arc::clone(router), Arc::clone(storage), stop.clone());
+    components.spawn(component("the repair of damage", repairing));
+    let scrubbing = Arc::clone(storage).scrub(config.scrub_bytes_per_second, stop.clone());
+    components.spawn(component("the scrub", scrubbing));
+    let watching = watch_space(storage.space(), stop.clone());
+    components.spawn(component("the watch over disk space", watching));
 }
 
 /// Watches the node's memory, and has what only saves time give way, until cancelled.

@@ -50,7 +50,10 @@ use lockstep_envelope::{KeyId, Keyring};
 use lockstep_model::ShardId;
 
 pub use self::{
-    bodies::{body_store::{BodyStore, LastEntry}, pin::BodyPin},
+    bodies::{
+        body_store::{BodyStore, LastEntry},
+        pin::BodyPin,
+    },
     claim::AlreadyOpen,
     commit::{
         beat::Beat,

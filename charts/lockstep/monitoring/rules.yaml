@@ -27,6 +27,14 @@ groups:
           summary: "Node {{ $labels.instance }} of {{ $labels.job }} does not answer."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepnodedown
 
+      - alert: LockstepNodeUnhealthy
+        expr: lockstep_node_health_problem == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} of {{ $labels.job }} is unhealthy: {{ $labels.kind }}."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepnodeunhealthy
+
       - alert: LockstepShardUnavailable
         expr: |-
           max by (namespace, job, shard) (lockstep_raft_leads) == 0
@@ -57,6 +65,23 @@ groups:
           summary: "The replica of shard {{ $labels.shard }} on {{ $labels.instance }} has stopped."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepreplicastopped
 
+      - alert: LockstepDamageFound
+        expr: |-
+          # A node that finds damage as it starts has counted it before its first scrape.
+          increase(lockstep_damage_found_total[30m]) > 0
+          or (lockstep_damage_found_total > 0 unless lockstep_damage_found_total offset 30m)
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} of {{ $labels.job }} has found damaged data."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepdamagefound
+
+      - alert: LockstepReplicaDiverged
+        expr: max_over_time(lockstep_replica_diverged[30m]) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The state of shard {{ $labels.shard }} on {{ $labels.instance }} has differed from the other replicas'."
+          runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepreplicadiverged
+
       - alert: LockstepElectionsFrequent
         expr: changes(shard:lockstep_raft_term:max[15m]) >= 4
         for: 15m
@@ -82,11 +107,15 @@ groups:
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepdiskfilling
 
       - alert: LockstepDiskLow
-        expr: lockstep_disk_level > 0
+        expr: |-
+          # One of three or more steps aside, which LockstepNodeUnhealthy reports.
+          lockstep_disk_level > 0 and on (namespace, job) (
+            count by (namespace, job) (lockstep_disk_level > 0) > 1
+            or count by (namespace, job) (lockstep_disk_level) < 3)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Node {{ $labels.instance }} refuses writes for lack of disk space."
+          summary: "The disk of {{ $labels.instance }} is nearly full, and too few other nodes have room."
           runbook_url: https://github.com/lockstep-dev/lockstep/blob/main/docs/operate/monitoring.md#lockstepdisklow
 
       - alert: LockstepMemoryHigh

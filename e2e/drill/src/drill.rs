@@ -168,6 +168,17 @@ async fn compare_replicas(cluster: &mut Cluster, verdict: &mut Verdict) {
     }
 }
 
+/// Ends a cluster and adds its panics. Gives its directory, which is kept, if something was found so far.
+fn end_cluster(mut cluster: Cluster, verdict: &mut Verdict) -> Option<PathBuf> {
+    for panic in cluster.end() {
+        verdict.report(Violation::Panic(panic));
+    }
+    (!verdict.is_clean()).then(|| {
+        cluster.keep();
+        cluster.dir().to_owned()
+    })
+}
+
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for violation in &self.verdict.violations {

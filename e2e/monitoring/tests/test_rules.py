@@ -26,6 +26,7 @@ CASES = [
     ("ClusterDown", {"lockstep_disk_level": ("0x50 stale", "0x58 stale")}),
     ("NodeDown", {"up": ("1x50 0x9", "1x56 0x3"), 'lockstep_disk_level instance="2"': ("0x60", "0x60")}),
     ("NodeDown", {"up": ("0x60", "0x60"), 'lockstep_disk_level instance="2"': ("0x60", "_")}),
+    ("NodeUnhealthy", {'lockstep_node_health_problem kind="disk_slow"': ("0x50 1x9", "0x57 1x2")}),
     (
         "ShardUnavailable",
         {"lockstep_raft_leads": ("0x60", "0x60"), 'lockstep_raft_leads instance="2"': ("0x60", "1x60")},
@@ -34,6 +35,9 @@ CASES = [
     ("ReplicasMissing", replicas(2, 1, minutes=50)),
     ("ReplicasMissing", replicas(4, 1, minutes=15)),
     ("ReplicaStopped", {"lockstep_replica_stopped": ("0x50 1x9", "0x57 1x2")}),
+    ("DamageFound", {"lockstep_damage_found_total": ("0x50 2x9", "0x20 2x39")}),
+    ("DamageFound", {"lockstep_damage_found_total": ("_x50 2x9", "_x50 0x9")}),
+    ("ReplicaDiverged", {"lockstep_replica_diverged": ("0x50 1 0x8", "0x20 1 0x38")}),
     ("ElectionsFrequent", {"lockstep_raft_term": ("1+1x60", "1x44 2+1x5 7x9")}),
     (
         "SyncSlow",
@@ -44,6 +48,14 @@ CASES = [
     ),
     ("DiskFilling", {"lockstep_disk_free_bytes": ("250-1x60", "350-1x60")}),
     ("DiskLow", {"lockstep_disk_level": ("0x57 1 2 1", "0x59 1")}),
+    (
+        "DiskLow",
+        {
+            "lockstep_disk_level": ("1x60", "1x60"),
+            'lockstep_disk_level instance="2"': ("0x60", "0x60"),
+            'lockstep_disk_level instance="3"': ("_", "0x60"),
+        },
+    ),
     (
         "MemoryHigh",
         {"lockstep_memory_used_bytes": ("66x60", "64x60"), "lockstep_memory_limit_bytes": ("100x60", "100x60")},

@@ -138,6 +138,7 @@ impl Monitor {
         let directory = self.router.directory();
         let leaders = directory.shards();
         let voters = directory.data_shards();
+        let corruptions = self.storage.corruptions();
         Sample {
             elapsed,
             sync_latency,
@@ -146,15 +147,16 @@ impl Monitor {
             room: Room::of(&self.storage.space(), &self.memory),
             memory_short: self.memory.is_short() || self.memory.is_low(),
             memory_exhausted: self.memory.is_exhausted(),
-            damaged: self.damaged(),
+            damaged: self.damaged(&corruptions),
+            has_damaged_file: corruptions.iter().any(|it| it.shard().is_none()),
             leaders: leaders.filter_map(|it| directory.leader(it)).collect(),
             voters: voters.map(|shard| directory.replicas(shard)).collect(),
             peers: self.router.health.peers(),
         }
     }
 
-    fn damaged(&self) -> BTreeSet<ShardId> {
-        let (corruptions, replicas) = (self.storage.corruptions(), self.router.replicas());
+    fn damaged(&self, corruptions: &[CorruptRecord]) -> BTreeSet<ShardId> {
+        let replicas = self.router.replicas();
         let stopped = replicas.iter().filter(|it| it.stopped().is_some());
         let corrupt = corruptions.iter().filter_map(CorruptRecord::shard);
         corrupt

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a log entry, with its bodies | it is fetched from a peer (`entries`) |
 //! | the snapshot of an open replica | a new one is built from memory |
-//! | a replica that cannot be opened | it is emptied, and its leader sends it everything (`rebuild`) |
+//! | a replica that cannot be opened, or has diverged | it is emptied, and its leader sends it everything (`rebuild`) |
 //! | one of RocksDB's tables | it is written again, once what it hides has been fetched |
 //! | the end of the journal | a new segment is begun, and the database flushed |
 //!
@@ -33,7 +33,7 @@ pub use self::{
 use super::router::Router;
 use crate::{
     net::peer::PeerClient,
-    replica::{Replica, handover::hand_over},
+    replica::Replica,
     storage::{CorruptRecord, LocalReplicas, Problem, RecordId, Storage, TableError},
 };
 
@@ -54,7 +54,6 @@ pub async fn run(router: Arc<Router>, storage: Arc<Storage>, stop: CancellationT
         storage,
         tried: BTreeMap::new(),
         renewed: BTreeMap::new(),
-        handed_over: BTreeMap::new(),
         tables_due: Instant::now(),
         tables_in_use: 0,
         logged: BTreeMap::new(),
@@ -80,8 +79,6 @@ struct Repair {
     tried: BTreeMap<RecordId, Instant>,
     /// When a snapshot was last asked for.
     renewed: BTreeMap<ShardId, Instant>,
-    /// The term whose leadership was given up.
-    handed_over: BTreeMap<ShardId, u64>,
     tables_due: Instant,
     tables_in_use: u32,
     /// Why a shard's repair, or that of the node's files, has last failed. Each cause is logged once.
@@ -95,8 +92,6 @@ struct Needs {
     snapshot: bool,
     /// The log is to be purged up to here.
     purge: Option<u64>,
-    /// A body cannot be read here, and another replica may have it.
-    other_leader: bool,
 }
 
 impl Repair {
@@ -122,7 +117,7 @@ impl Repair {
         }
         for (shard, needs) in needs {
             match self.router.replica(shard) {
-                Some(replica) => self.relieve(replica, needs),
+                Some(replica) => self.relieve(&replica, needs),
                 None if needs.snapshot => {
                     let rebuilt = rebuild(&self.router, &self.storage, shard).await;
                     self.log(
@@ -176,29 +171,18 @@ impl Repair {
             }
             Fetched::Uncommitted => needs.snapshot |= replica.is_none(),
             Fetched::Lost => {}
-            Fetched::Failed(why) => {
-                needs.other_leader = true;
-                self.log(Some(shard), Err(why));
-            }
+            Fetched::Failed(why) => self.log(Some(shard), Err(why)),
         }
         false
     }
 
     /// Has an open replica do without what is damaged.
-    fn relieve(&mut self, replica: Arc<Replica>, needs: Needs) {
+    fn relieve(&mut self, replica: &Replica, needs: Needs) {
         let shard = replica.shard;
         let renewed = self.renewed.get(&shard);
         if needs.snapshot && renewed.is_none_or(|at| at.elapsed() >= SNAPSHOT_RETRY) {
             self.renewed.insert(shard, Instant::now());
             replica.keeper.renew(&replica.raft, needs.purge);
-        }
-        let term = replica.term();
-        if needs.other_leader
-            && replica.leads()
-            && self.handed_over.insert(shard, term) != Some(term)
-        {
-            tracing::warn!(%shard, "damage cannot be repaired at once: handing leadership over");
-            tokio::spawn(async move { hand_over(&[replica], None).await });
         }
     }
 

@@ -4,6 +4,7 @@
 //! replica that is here.
 
 mod append;
+mod election;
 pub mod execute;
 mod members_only;
 mod replicate;
@@ -13,7 +14,6 @@ use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 use futures::{Stream, StreamExt as _};
 use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, ShardId, cache::id::NamespaceId};
 use lockstep_proto::raft::v1::{self as pb, peer_service_server::PeerService};
-use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -32,9 +32,8 @@ use crate::{
     },
     error::fault::Fault,
     net::{peer::sender::Sender, request::RequestError, served::Served, transport::origin::Remote},
-    process::boot_time::BootTime,
     raft::{together::together, wire},
-    replica::{Replica, eligibility::Withheld, members},
+    replica::{Replica, members},
     service::{
         accounts::following,
         admin::{backup::frozen, cluster_version, nodes},
@@ -167,61 +166,14 @@ impl PeerService for PeerServer {
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteResponse>, Status> {
-        let sender = Sender::of(&request);
-        let mut request = request.into_inner();
-        let replica = self.replica(request.to.take())?;
-        self.admit(&sender, request.vote.as_ref())?;
-        let pre_vote = request.pre_vote;
-        let request = wire::to_vote_request(request).map_err(malformed)?;
-        if let Some(withheld) = replica.eligibility.refuses(&request, BootTime::now()) {
-            let (vote, mut last) = {
-                let metrics = replica.raft.metrics();
-                let metrics = metrics.borrow_watched();
-                (metrics.vote, metrics.last_applied)
-            };
-            tracing::info!(shard = %replica.shard, candidate = %request.vote, "no vote: {withheld}");
-            if let Withheld::Shorter(reach) = withheld {
-                last = Some(reach);
-            }
-            let refusal = openraft::raft::VoteResponse::new(vote, last, false);
-            return Ok(Response::new(wire::vote_response(&refusal)));
-        }
-        let term = request.vote.leader_id.term;
-        let response = if pre_vote {
-            replica.raft.pre_vote(request).await
-        } else {
-            replica.raft.vote(request).await
-        };
-        let response = response.map_err(|error| Status::unavailable(error.to_string()))?;
-        let mut response = wire::vote_response(&response);
-        if response.granted && !pre_vote {
-            response.leader_silence_ms = Some(replica.contact.report(term, BootTime::now()));
-        }
-        Ok(Response::new(response))
+        election::vote(self, request).await
     }
 
     async fn transfer_leader(
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
-        let sender = Sender::of(&request);
-        let mut request = request.into_inner();
-        let replica = self.replica(request.to.take())?;
-        self.admit(&sender, request.from.as_ref())?;
-        let request = wire::to_transfer(request).map_err(malformed)?;
-        if !replica.eligibility.may_take_over() {
-            return Ok(Response::new(pb::TransferLeaderResponse {
-                accepted: false,
-            }));
-        }
-        let result = replica
-            .raft
-            .handle_transfer_leader(request)
-            .await
-            .map_err(|fatal| Status::unavailable(fatal.to_string()))?;
-        Ok(Response::new(pb::TransferLeaderResponse {
-            accepted: result.is_ok(),
-        }))
+        election::take_over(self, request).await
     }
 
     async fn get_snapshot_offset(

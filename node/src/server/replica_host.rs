@@ -55,6 +55,9 @@ const OPENED_AT_A_TIME: usize = 4;
 /// replicas, and whoever starts after it takes leadership away.
 const BEGIN_ANYWAY: Duration = Duration::from_secs(5);
 
+/// Why a replica is closed until the repair has emptied it.
+const DIVERGED: &str = "its state differs from the majority's, so it is rebuilt from the leader's";
+
 /// Opens and closes replicas.
 pub struct ReplicaHost {
     opener: Arc<Opener>,
@@ -244,6 +247,7 @@ impl ReplicaHost {
         }
         for shard in &placed {
             if self.router.replica(*shard).is_none()
+                && !self.storage.has_diverged(*shard)
                 && let Some(replica) = self.opener.open(*shard).await
             {
                 tracing::info!(%shard, "replica opened");
@@ -255,6 +259,9 @@ impl ReplicaHost {
                 self.close(replica).await;
             } else if let Some(why) = replica.stopped() {
                 self.give_up(replica, &why).await;
+            } else if self.storage.has_diverged(replica.shard) && !replica.leads() {
+                // The repair empties only a closed replica. One that leads is handed over first, as damaged.
+                self.give_up(replica, DIVERGED).await;
             }
         }
         self.collect().await;

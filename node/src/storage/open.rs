@@ -199,16 +199,7 @@ impl Storage {
             segments: Arc::new(Segments::new(layout.journal.clone())),
             damage: Damage::new(&path),
         };
-        let (mut journal, high_water) = match replay(&records, dir, &layout.journal, &path) {
-            // A compaction has met a damaged table, and RocksDB takes no more writes.
-            Err(OpenError::Engine { source, .. }) if source.damaged_table().is_some() => {
-                records.damage.report_table(&source);
-                let reopened = records.engine.reopen(|_, _| Ok(()));
-                reopened.map_err(|source| OpenError::of_engine(&path, source))?;
-                replay(&records, dir, &layout.journal, &path)?
-            }
-            replayed => replayed?,
-        };
+        let (mut journal, high_water) = replay_past_damage(&records, dir, &layout.journal, &path)?;
         if let Some(cause) = records.engine.unchecked() {
             records.damage.report_table(&cause);
         }
@@ -294,6 +285,24 @@ impl Database for Replaying<'_> {
 
     fn flush(&mut self) -> Result<(), OpenError> {
         self.engine.flush().map_err(|source| self.failed(source))
+    }
+}
+
+/// As [`replay`], also if a compaction meets a damaged table meanwhile, after which RocksDB takes no more writes.
+fn replay_past_damage(
+    records: &Records,
+    dir: &Path,
+    journal: &Path,
+    database: &Path,
+) -> Result<(Journal, HighWater), OpenError> {
+    match replay(records, dir, journal, database) {
+        Err(OpenError::Engine { source, .. }) if source.damaged_table().is_some() => {
+            records.damage.report_table(&source);
+            let reopened = records.engine.reopen(|_, _| Ok(()));
+            reopened.map_err(|source| OpenError::of_engine(database, source))?;
+            replay(records, dir, journal, database)
+        }
+        replayed => replayed,
     }
 }
 

@@ -15,6 +15,7 @@ use super::{
     commit::journal::evict,
     database::{
         corrupt::RecordId,
+        engine::EngineError,
         family::Family,
         record::Problem,
         records::{ReadError, Records, shard_range},
@@ -67,7 +68,7 @@ impl Storage {
             match pass.await {
                 Ok(Ok(())) => drop(metrics::get().damage.scrub_passes.inc()),
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "the scrub has not read everything: it begins again")
+                    tracing::warn!(%error, "the scrub has not read everything: it begins again");
                 }
                 // It has panicked, and the node stops.
                 Err(_) => return,
@@ -158,7 +159,11 @@ fn placed_from(records: &Records, from: Vec<u8>) -> io::Result<Vec<Vec<u8>>> {
         keys.push(key.to_vec());
         places.next();
     }
-    places.status().map_err(io::Error::other)?;
+    match places.status().map_err(EngineError::from) {
+        // The entries behind the damage are read in the pass after its repair.
+        Err(error) if error.damaged_table().is_some() => records.damage.report_table(&error),
+        status => status?,
+    }
     Ok(keys)
 }
 

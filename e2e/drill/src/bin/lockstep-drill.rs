@@ -9,10 +9,10 @@ use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use lockstep_drill::drill::{
     CacheFault, CachePolicy, DrillOptions, EvictOptions, ForeignOptions, GrayFault, ModelOptions,
-    MostlyDead, Outcome, QueueFault, Service, backup_cut, bit_rot, cache, clock, deadlock, descriptors, disk_full,
-    driver_kill, evict, flood, gray, kill, load, lose_disk, model, overload, partition, pause,
-    queue, reclaim, recover, removed_voter, restore, roll, rotate, scale, topic, topic_rate,
-    upgrade,
+    MostlyDead, Outcome, QueueFault, Service, backup_cut, bit_rot, cache, clock, deadlock,
+    descriptors, disk_full, driver_kill, evict, flood, gray, kill, load, lose_disk, model,
+    overload, partition, pause, queue, reclaim, recover, removed_voter, restore, roll, rotate,
+    scale, topic, topic_rate, upgrade,
 };
 use lockstep_harness::{
     cluster::{ClusterOptions, Protection},

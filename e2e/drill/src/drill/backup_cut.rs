@@ -65,7 +65,9 @@ pub async fn backup_cut(options: DrillOptions, cluster: ClusterOptions) -> anyho
     let backups = Box::pin(saved)
         .await
         .map_err(|error| cluster.explain(error))?;
-    cluster.kill_all().await?;
+    super::compare_replicas(&mut cluster, &mut verdict).await;
+    // A process has one cluster at a time.
+    let kept = super::end_cluster(cluster, &mut verdict);
 
     let mut inconsistent = 0_u32;
     for (cycle, backup) in (1..).zip(&backups) {
@@ -95,7 +97,10 @@ pub async fn backup_cut(options: DrillOptions, cluster: ClusterOptions) -> anyho
         "count",
         Goal::exactly(0.0),
     );
-    Ok(Outcome::of_cluster(cluster, figures, verdict))
+    Ok(Outcome {
+        kept,
+        ..Outcome::new(figures, verdict)
+    })
 }
 
 async fn save_under_load(

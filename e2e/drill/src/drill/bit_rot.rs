@@ -242,7 +242,7 @@ pub async fn bit_rot(options: DrillOptions, cluster: ClusterOptions) -> anyhow::
     if let Some(what) = ran.map_err(|error| cluster.explain(error))? {
         verdict.report(Violation::Unmet { what });
     }
-    Ok(Outcome::of_cluster(cluster, figures, verdict))
+    Ok(Outcome::of_cluster(cluster, figures, verdict).await)
 }
 
 /// Gives the damage that was not repaired, if any.
@@ -290,7 +290,6 @@ async fn run(
     )?;
     let partitions = client.queues().get(NAME).await?.partitions;
     let dead: u64 = partitions.iter().map(|it| it.depth.dead).sum();
-    let longest_wait = delivered.longest_wait.max(values.seen.longest_wait);
 
     if flips.unrepaired.is_none() {
         cluster.kill_all().await?;
@@ -303,30 +302,37 @@ async fn run(
             values.read_all().await?;
         }
     }
+    judge(figures, options.cycles, &flips, &delivered, &values.seen);
+    figures.judge("dead_letters", dead as f64, "count", Goal::exactly(0.0));
+    Ok(flips.unrepaired)
+}
+
+fn judge(figures: &mut Figures, wanted: u32, flips: &Flips, delivered: &Seen, values: &Seen) {
     let none = Goal::exactly(0.0);
     figures.judge(
         "flips_repaired",
         flips.repaired.into(),
         "count",
-        Goal::at_least(options.cycles.into()),
+        Goal::at_least(wanted.into()),
     );
     figures.note("flips_in_unneeded_bytes", flips.unneeded.into(), "count");
     figures.note("longest_until_repaired", flips.longest.as_secs_f64(), "s");
     figures.note("messages_checked", delivered.read as f64, "count");
-    figures.note("values_checked", values.seen.read as f64, "count");
+    figures.note("values_checked", values.read as f64, "count");
     figures.judge(
         "wrong",
-        (delivered.wrong + values.seen.wrong) as f64,
+        (delivered.wrong + values.wrong) as f64,
         "count",
         none,
     );
     figures.judge("attempts_counted", delivered.attempts as f64, "count", none);
-    figures.judge("dead_letters", dead as f64, "count", none);
     figures.judge(
         "longest_wait",
-        longest_wait.as_secs_f64(),
+        delivered
+            .longest_wait
+            .max(values.longest_wait)
+            .as_secs_f64(),
         "s",
         Goal::seconds(10.0),
     );
-    Ok(flips.unrepaired)
 }

@@ -18,11 +18,7 @@ use super::{
     raise::{kill_home, raise_amid_kills},
     roll,
 };
-use crate::{
-    caches::CacheLoad,
-    checker::Expectations,
-    queues::QueueLoad,
-};
+use crate::{caches::CacheLoad, checker::Expectations, queues::QueueLoad};
 
 /// Few, so that each release writes snapshots that the other has to read.
 const SNAPSHOT_ENTRIES: u32 = 500;

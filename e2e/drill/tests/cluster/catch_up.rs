@@ -3,6 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context as _, ensure};
+use futures::future::try_join_all;
 use lockstep_client::{Cache, NamespaceSettings};
 use lockstep_drill::drill::disk_use;
 use lockstep_harness::{
@@ -183,18 +184,21 @@ async fn a_shard_that_fills_the_memory_is_not_held_twice() -> anyhow::Result<()>
         let away = (cluster.leader_of(SHARD).await.context("no leader")? + 1) % 3;
         let index = caught_up(cluster, away).await?;
         cluster.terminate(away).await?;
-        // So large a state is otherwise snapshotted only when the log has grown by half of it.
-        for at in (0..3).filter(|at| *at != away) {
-            cluster.terminate(at).await?;
-            cluster.spawn_with(at, &[("LOCKSTEP_SNAPSHOT_ENTRIES", "10")])?;
+        // So large a state is snapshotted only when the log has grown by half of it. The deletes make room for that.
+        for first in (0..2_000).step_by(200) {
+            try_join_all((first..first + 200).map(|nth| cache.delete(long(nth)))).await?;
         }
-        for at in (0..3).filter(|at| *at != away) {
-            cluster.wait_ready(at).await?;
+        let has_purged = async |at: usize| {
+            let purged = of_shard(cluster, at, "lockstep_raft_purged_index").await?;
+            anyhow::Ok(purged >= index + 3.0)
+        };
+        for round in 0.. {
+            if has_purged((away + 1) % 3).await? && has_purged((away + 2) % 3).await? {
+                break;
+            }
+            ensure!(round < 2 * MEMORY_MIB, "the log is not purged");
+            write(&cache, round, 0..16).await?;
         }
-        for nth in 0..40 {
-            cache.delete(long(nth)).await?;
-        }
-        purged_beyond(cluster, away, index).await?;
         cluster.spawn(away)?;
         caught_up(cluster, away).await?;
         let received = cluster

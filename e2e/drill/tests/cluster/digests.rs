@@ -86,7 +86,8 @@ async fn equal_replicas_agree_under_load_and_idle_ones_are_left_alone() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_planted_divergence_is_reported_by_the_cluster_itself() -> anyhow::Result<()> {
+async fn a_planted_divergence_is_reported_and_repaired_by_the_cluster_itself() -> anyhow::Result<()>
+{
     const PLANTED: usize = 1;
     let options = ClusterOptions::new("test-diverged")
         .with_shards(1)
@@ -111,6 +112,12 @@ async fn a_planted_divergence_is_reported_by_the_cluster_itself() -> anyhow::Res
             found.as_ref().is_err_and(|it| it.contains("diverged")),
             "a drill would end with {found:?}"
         );
+        let rebuilt = until("the replica is rebuilt", STEP, || async {
+            let compared = cluster.lockstepctl(&["shard", "compare"]).await;
+            compared.map_err(|error| format!("{error:#}"))
+        });
+        rebuilt.await?;
+        ensure!(cluster.said(PLANTED, "emptied a damaged replica")? == 1);
         Ok(())
     })
     .await

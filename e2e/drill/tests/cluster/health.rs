@@ -50,7 +50,8 @@ fn problems(node: &NodeStatus) -> Vec<Kind> {
 
 /// True if the nodes at these places lead all shards.
 fn lead_all(nodes: &[NodeStatus], places: &[usize]) -> bool {
-    places.iter().map(|at| nodes[*at].shards_led).sum::<u32>() == 3
+    let chosen = places.iter().filter_map(|at| nodes.get(*at));
+    chosen.map(|node| node.shards_led).sum::<u32>() == 3
 }
 
 async fn set(connection: &mut BufReader<TcpStream>) -> anyhow::Result<String> {

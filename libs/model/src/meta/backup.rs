@@ -110,8 +110,12 @@ impl Piece {
             return Err(DecodeError::UnknownVersion { version });
         }
         let piece = Self::decode_from(&mut input)?;
-        let bodies = piece.bodies().map(|body| input.take(body.length as usize));
-        let bodies = bodies.collect::<Result<_, _>>()?;
+        let mut bodies = Vec::new();
+        for body in piece.bodies() {
+            let start = bytes.len() - input.remaining();
+            let length = input.take(body.length as usize)?.len();
+            bodies.extend(bytes.get(start..start + length));
+        }
         input.finish()?;
         Ok((piece, bodies))
     }

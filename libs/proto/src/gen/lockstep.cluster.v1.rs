@@ -41,6 +41,38 @@ pub struct ClusterVersionRange {
     pub max: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareReplicasRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareReplicasResponse {
+    /// In ascending order, from the meta shard on.
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<ShardComparison>,
+}
+/// The states of a shard's replicas at one index of its log.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardComparison {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// Only the leader if it could not compare them; none if there is no leader.
+    #[prost(message, repeated, tag = "3")]
+    pub replicas: ::prost::alloc::vec::Vec<ReplicaComparison>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicaComparison {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(enumeration = "ReplicaVerdict", tag = "2")]
+    pub verdict: i32,
+    /// Of its state, as 32 hexadecimal digits; empty if it gave none.
+    #[prost(string, tag = "3")]
+    pub digest: ::prost::alloc::string::String,
+    /// Why it gave none.
+    #[prost(string, tag = "4")]
+    pub problem: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaiseClusterVersionRequest {
     /// 0: the highest that the asked node supports. A version that the cluster has reached already changes nothing.
     #[prost(uint32, tag = "1")]
@@ -339,6 +371,22 @@ pub struct RestoreResponse {
     /// For FinishRestore. Absent if complete, and before cluster version 3.
     #[prost(fixed64, optional, tag = "5")]
     pub backup_id: ::core::option::Option<u64>,
+    /// Absent for a backup without contents, and from nodes of release 0.2.0.
+    #[prost(message, optional, tag = "160")]
+    pub expired: ::core::option::Option<RestoreExpired>,
+}
+/// What ended between a backup and its restore.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreExpired {
+    /// Messages whose TTL or retention is over. They are dropped.
+    #[prost(uint64, tag = "1")]
+    pub messages: u64,
+    /// Cached values whose TTL is over. They are dropped.
+    #[prost(uint64, tag = "2")]
+    pub keys: u64,
+    /// Delayed messages that are ready now.
+    #[prost(uint64, tag = "3")]
+    pub delays: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinishRestoreRequest {
@@ -383,7 +431,7 @@ pub struct BackupHead {
     pub replication_factor: u32,
     #[prost(uint32, tag = "5")]
     pub ring_version: u32,
-    /// When it was begun: Unix time in milliseconds, by that node's clock.
+    /// When it was begun: Unix time in milliseconds, by the median of the nodes' clocks.
     #[prost(uint64, tag = "6")]
     pub taken_at_ms: u64,
     /// Absent if no contents follow the shards.
@@ -412,6 +460,9 @@ pub struct BackupContents {
     /// No message is older than this.
     #[prost(uint64, tag = "7")]
     pub history_ms: u64,
+    /// True if the contents are a consistent cut of all shards, as they are from cluster version 4 on.
+    #[prost(bool, tag = "160")]
+    pub consistent: bool,
 }
 /// Some bytes of the contents, which are a sequence of pieces.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -465,6 +516,47 @@ pub struct BackupEnd {
     pub messages: u64,
     #[prost(uint64, tag = "4")]
     pub keys: u64,
+}
+/// How a replica's state compares with the others'.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ReplicaVerdict {
+    /// It gave no digest.
+    Unspecified = 0,
+    /// It is that of a majority of the voters, or of all replicas that gave a digest.
+    Agrees = 1,
+    /// A majority of the voters has another.
+    Diverged = 2,
+    /// The states differ, and none has a majority.
+    Undecided = 3,
+    /// Its node runs a release without digests.
+    Unsupported = 4,
+}
+impl ReplicaVerdict {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REPLICA_VERDICT_UNSPECIFIED",
+            Self::Agrees => "REPLICA_VERDICT_AGREES",
+            Self::Diverged => "REPLICA_VERDICT_DIVERGED",
+            Self::Undecided => "REPLICA_VERDICT_UNDECIDED",
+            Self::Unsupported => "REPLICA_VERDICT_UNSUPPORTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REPLICA_VERDICT_UNSPECIFIED" => Some(Self::Unspecified),
+            "REPLICA_VERDICT_AGREES" => Some(Self::Agrees),
+            "REPLICA_VERDICT_DIVERGED" => Some(Self::Diverged),
+            "REPLICA_VERDICT_UNDECIDED" => Some(Self::Undecided),
+            "REPLICA_VERDICT_UNSUPPORTED" => Some(Self::Unsupported),
+            _ => None,
+        }
+    }
 }
 /// What is to become of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -872,6 +964,37 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Compares the states of each shard's replicas now, as their leaders do by themselves every few minutes. It takes as
+        /// long as the nodes need to hash their states.
+        pub async fn compare_replicas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompareReplicasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareReplicasResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.cluster.v1.ClusterService/CompareReplicas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "lockstep.cluster.v1.ClusterService",
+                        "CompareReplicas",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Finishes an upgrade: nodes may write the formats of the new version from now on, and releases that do not support
         /// it can no longer run in this cluster. It cannot be undone. Refused with reason NODE_TOO_OLD or NODE_UNREACHABLE
         /// unless every node, even a lost one, answers and supports the version.
@@ -1087,6 +1210,15 @@ pub mod cluster_service_server {
             request: tonic::Request<super::TransferLeadersRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TransferLeadersResponse>,
+            tonic::Status,
+        >;
+        /// Compares the states of each shard's replicas now, as their leaders do by themselves every few minutes. It takes as
+        /// long as the nodes need to hash their states.
+        async fn compare_replicas(
+            &self,
+            request: tonic::Request<super::CompareReplicasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareReplicasResponse>,
             tonic::Status,
         >;
         /// Finishes an upgrade: nodes may write the formats of the new version from now on, and releases that do not support
@@ -1563,6 +1695,52 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransferLeadersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.cluster.v1.ClusterService/CompareReplicas" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareReplicasSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::CompareReplicasRequest>
+                    for CompareReplicasSvc<T> {
+                        type Response = super::CompareReplicasResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareReplicasRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::compare_replicas(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareReplicasSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

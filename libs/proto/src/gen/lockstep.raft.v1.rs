@@ -72,6 +72,33 @@ pub struct Addressee {
     #[prost(uint32, tag = "3")]
     pub shard: u32,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadEntryRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadEntryResponse {
+    /// Possibly trimmed. Absent if it is purged and no body in it is alive.
+    #[prost(message, optional, tag = "1")]
+    pub entry: ::core::option::Option<Entry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareRebuildRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    /// The caller.
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareRebuildResponse {
+    /// A majority without the caller has the log up to here, which includes all that the caller helped to commit.
+    #[prost(message, optional, tag = "1")]
+    pub reach: ::core::option::Option<LogId>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendRequest {
     #[prost(message, optional, tag = "1")]
@@ -177,6 +204,9 @@ pub struct VoteResponse {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
+    /// With a granted vote: for how many milliseconds the voter has heard no leader of an earlier term. Release 0.2.0 omits it.
+    #[prost(uint64, optional, tag = "170")]
+    pub leader_silence_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderRequest {
@@ -269,6 +299,9 @@ pub struct GetKeptEntryResponse {
     /// 0 if there is none.
     #[prost(uint64, tag = "1")]
     pub index: u64,
+    /// The callee is short of room, and would first free the bodies that have died.
+    #[prost(bool, tag = "150")]
+    pub wants_live_bodies: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeepEntriesRequest {
@@ -277,9 +310,81 @@ pub struct KeepEntriesRequest {
     pub to: ::core::option::Option<Addressee>,
     #[prost(message, repeated, tag = "2")]
     pub entries: ::prost::alloc::vec::Vec<Entry>,
+    /// In the first message: the index that GetKeptEntry gave. Entries up to it are not sent.
+    #[prost(uint64, tag = "150")]
+    pub after: u64,
+    /// If they were asked for, before all entries: a piece of an encoded `lockstep_model::live_bodies::LiveBodies`.
+    #[prost(bytes = "bytes", tag = "151")]
+    pub live_bodies: ::prost::bytes::Bytes,
+    /// With the last piece: of the entries up to this one, all other bodies are dead in a committed state.
+    #[prost(uint64, optional, tag = "152")]
+    pub live_up_to: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepEntriesResponse {}
+/// What a leader has heard from a follower.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Acknowledged {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// The leader's.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// The last entry that the follower had on disk.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExchangeAcknowledgedRequest {
+    /// Its shard is the meta shard.
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    /// The caller.
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    /// By the callee.
+    #[prost(message, repeated, tag = "3")]
+    pub acknowledged: ::prost::alloc::vec::Vec<Acknowledged>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExchangeAcknowledgedResponse {
+    /// By the caller.
+    #[prost(message, repeated, tag = "1")]
+    pub acknowledged: ::prost::alloc::vec::Vec<Acknowledged>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareShardRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareShardResponse {
+    #[prost(message, optional, tag = "1")]
+    pub comparison: ::core::option::Option<super::super::cluster::v1::ShardComparison>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDigestRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    /// That of a batch without commands, or of the last entry of an idle shard.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDigestResponse {
+    /// 32 hexadecimal digits.
+    #[prost(string, tag = "1")]
+    pub digest: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportVerdictRequest {
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    #[prost(message, optional, tag = "2")]
+    pub comparison: ::core::option::Option<super::super::cluster::v1::ShardComparison>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportVerdictResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConsumePartitionRequest {
     #[prost(oneof = "consume_partition_request::Request", tags = "1, 2, 3, 45")]
@@ -551,7 +656,7 @@ pub struct CacheCredit {
     #[prost(bool, tag = "3")]
     pub is_contended: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CacheLease {
     #[prost(uint32, tag = "1")]
     pub shard: u32,
@@ -562,6 +667,9 @@ pub struct CacheLease {
     /// By the agent's clock, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub sent: u64,
+    /// With a new lease: keys whose writes the agent has acknowledged and not committed. It gets them before anybody else.
+    #[prost(message, repeated, tag = "170")]
+    pub claims: ::prost::alloc::vec::Vec<CacheUsedKey>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RenewCacheLeasesResponse {
@@ -1155,6 +1263,44 @@ pub struct ShardHead {
     #[prost(uint64, tag = "2")]
     pub total_bytes: u64,
 }
+/// The steps come in this order, and `query` any number of times.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FreezeShardRequest {
+    #[prost(oneof = "freeze_shard_request::Step", tags = "1, 2, 3, 4")]
+    pub step: ::core::option::Option<freeze_shard_request::Step>,
+}
+/// Nested message and enum types in `FreezeShardRequest`.
+pub mod freeze_shard_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Step {
+        /// Does all that may take time, before writers pause.
+        #[prost(message, tag = "1")]
+        Prepare(super::Addressee),
+        /// The callee proposes nothing more, until the next step or its own timeout.
+        #[prost(message, tag = "2")]
+        Pause(super::PauseWriters),
+        /// All shards are paused: the callee resumes, and keeps the state that its proposals so far lead to.
+        #[prost(message, tag = "3")]
+        Freeze(super::FreezeState),
+        /// An encoded `lockstep_model::Query`, to that state.
+        #[prost(bytes, tag = "4")]
+        Query(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseWriters {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FreezeState {}
+/// Empty, except for a query.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FreezeShardResponse {
+    /// An encoded `lockstep_model::Answer`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub answer: ::prost::bytes::Bytes,
+    /// The bodies that it refers to, in its order.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub bodies: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchShardRequest {
     #[prost(message, optional, tag = "1")]
@@ -1595,7 +1741,7 @@ pub mod peer_service_client {
                 );
             self.inner.client_streaming(req, path, codec).await
         }
-        /// The last log entry that the callee has of those that snapshots of a shard refer to.
+        /// Up to where the callee has the log entries that snapshots of a shard refer to.
         pub async fn get_kept_entry(
             &mut self,
             request: impl tonic::IntoRequest<super::GetKeptEntryRequest>,
@@ -1647,6 +1793,167 @@ pub mod peer_service_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "KeepEntries"));
             self.inner.client_streaming(req, path, codec).await
+        }
+        /// A committed log entry, for a caller whose own copy is damaged. DATA_LOSS if the callee's is damaged too.
+        pub async fn read_entry(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadEntryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadEntryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/ReadEntry",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "ReadEntry"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Asks a shard's leader whether the caller may delete its damaged replica, which it keeps closed meanwhile. The
+        /// leader then accepts that the replica's log begins anew.
+        pub async fn prepare_rebuild(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PrepareRebuildRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareRebuildResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/PrepareRebuild",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "PrepareRebuild"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Two nodes tell each other what the other has acknowledged to them as leaders. After its start, a node takes part in
+        /// Raft with another only when it has heard that. Release 0.2.0 lacks this call; its ReplicaStatus says as much.
+        pub async fn exchange_acknowledged(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExchangeAcknowledgedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExchangeAcknowledgedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/ExchangeAcknowledged",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "lockstep.raft.v1.PeerService",
+                        "ExchangeAcknowledged",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Has the callee, which leads a shard, compare the states of its replicas.
+        pub async fn compare_shard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompareShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareShardResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/CompareShard",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "CompareShard"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The digest of a replica's state at an index.
+        pub async fn get_digest(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetDigestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetDigestResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/GetDigest",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "GetDigest"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Tells a replica how its digest compared with the others'.
+        pub async fn report_verdict(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportVerdictRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportVerdictResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/ReportVerdict",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "ReportVerdict"),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Serves one consumer at one partition of a queue, in a shard that the callee leads.
         pub async fn consume_partition(
@@ -2197,6 +2504,34 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "ReadShard"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Freezes the state of a shard that the callee leads, and reads it for a backup. Each request gets one answer. The end
+        /// of the stream releases the shard. From cluster version 4 on.
+        pub async fn freeze_shard(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::FreezeShardRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::FreezeShardResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/FreezeShard",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "FreezeShard"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// The changes of a shard's holders, as a replica on the callee applies them.
         pub async fn watch_shard(
             &mut self,
@@ -2298,7 +2633,7 @@ pub mod peer_service_server {
             tonic::Response<super::InstallSnapshotResponse>,
             tonic::Status,
         >;
-        /// The last log entry that the callee has of those that snapshots of a shard refer to.
+        /// Up to where the callee has the log entries that snapshots of a shard refer to.
         async fn get_kept_entry(
             &self,
             request: tonic::Request<super::GetKeptEntryRequest>,
@@ -2313,6 +2648,56 @@ pub mod peer_service_server {
             request: tonic::Request<tonic::Streaming<super::KeepEntriesRequest>>,
         ) -> std::result::Result<
             tonic::Response<super::KeepEntriesResponse>,
+            tonic::Status,
+        >;
+        /// A committed log entry, for a caller whose own copy is damaged. DATA_LOSS if the callee's is damaged too.
+        async fn read_entry(
+            &self,
+            request: tonic::Request<super::ReadEntryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadEntryResponse>,
+            tonic::Status,
+        >;
+        /// Asks a shard's leader whether the caller may delete its damaged replica, which it keeps closed meanwhile. The
+        /// leader then accepts that the replica's log begins anew.
+        async fn prepare_rebuild(
+            &self,
+            request: tonic::Request<super::PrepareRebuildRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareRebuildResponse>,
+            tonic::Status,
+        >;
+        /// Two nodes tell each other what the other has acknowledged to them as leaders. After its start, a node takes part in
+        /// Raft with another only when it has heard that. Release 0.2.0 lacks this call; its ReplicaStatus says as much.
+        async fn exchange_acknowledged(
+            &self,
+            request: tonic::Request<super::ExchangeAcknowledgedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExchangeAcknowledgedResponse>,
+            tonic::Status,
+        >;
+        /// Has the callee, which leads a shard, compare the states of its replicas.
+        async fn compare_shard(
+            &self,
+            request: tonic::Request<super::CompareShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareShardResponse>,
+            tonic::Status,
+        >;
+        /// The digest of a replica's state at an index.
+        async fn get_digest(
+            &self,
+            request: tonic::Request<super::GetDigestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetDigestResponse>,
+            tonic::Status,
+        >;
+        /// Tells a replica how its digest compared with the others'.
+        async fn report_verdict(
+            &self,
+            request: tonic::Request<super::ReportVerdictRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportVerdictResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the ConsumePartition method.
@@ -2503,6 +2888,21 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<super::ReadShardRequest>,
         ) -> std::result::Result<tonic::Response<Self::ReadShardStream>, tonic::Status>;
+        /// Server streaming response type for the FreezeShard method.
+        type FreezeShardStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::FreezeShardResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Freezes the state of a shard that the callee leads, and reads it for a backup. Each request gets one answer. The end
+        /// of the stream releases the shard. From cluster version 4 on.
+        async fn freeze_shard(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::FreezeShardRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::FreezeShardStream>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the WatchShard method.
         type WatchShardStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::WatchShardResponse, tonic::Status>,
@@ -3001,6 +3401,277 @@ pub mod peer_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/ReadEntry" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadEntrySvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ReadEntryRequest>
+                    for ReadEntrySvc<T> {
+                        type Response = super::ReadEntryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadEntryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::read_entry(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadEntrySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/PrepareRebuild" => {
+                    #[allow(non_camel_case_types)]
+                    struct PrepareRebuildSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::PrepareRebuildRequest>
+                    for PrepareRebuildSvc<T> {
+                        type Response = super::PrepareRebuildResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PrepareRebuildRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::prepare_rebuild(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PrepareRebuildSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/ExchangeAcknowledged" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExchangeAcknowledgedSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ExchangeAcknowledgedRequest>
+                    for ExchangeAcknowledgedSvc<T> {
+                        type Response = super::ExchangeAcknowledgedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExchangeAcknowledgedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::exchange_acknowledged(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExchangeAcknowledgedSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/CompareShard" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareShardSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::CompareShardRequest>
+                    for CompareShardSvc<T> {
+                        type Response = super::CompareShardResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareShardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::compare_shard(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareShardSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/GetDigest" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetDigestSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::GetDigestRequest>
+                    for GetDigestSvc<T> {
+                        type Response = super::GetDigestResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetDigestRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::get_digest(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetDigestSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/ReportVerdict" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportVerdictSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ReportVerdictRequest>
+                    for ReportVerdictSvc<T> {
+                        type Response = super::ReportVerdictResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportVerdictRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::report_verdict(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportVerdictSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3957,6 +4628,54 @@ pub mod peer_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/FreezeShard" => {
+                    #[allow(non_camel_case_types)]
+                    struct FreezeShardSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::StreamingService<super::FreezeShardRequest>
+                    for FreezeShardSvc<T> {
+                        type Response = super::FreezeShardResponse;
+                        type ResponseStream = T::FreezeShardStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::FreezeShardRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::freeze_shard(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FreezeShardSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

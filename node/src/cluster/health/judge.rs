@@ -76,6 +76,8 @@ pub struct Sample {
     pub memory_exhausted: bool,
     /// The shards whose replicas are damaged or have stopped.
     pub damaged: BTreeSet<ShardId>,
+    /// True if a file is damaged that belongs to no single shard.
+    pub has_damaged_file: bool,
     /// The nodes that lead a shard.
     pub leaders: BTreeSet<NodeId>,
     /// The voters of each data shard.
@@ -197,7 +199,7 @@ impl Judge {
     }
 
     fn judge_damage(&mut self, sample: &Sample, elapsed: Duration, verdict: &mut Verdict) {
-        let is_damaged = !sample.damaged.is_empty();
+        let is_damaged = sample.has_damaged_file || !sample.damaged.is_empty();
         if is_damaged {
             let shards = sample.damaged.clone();
             verdict.problems.push(Problem::Damage(shards));

@@ -39,7 +39,7 @@ pub enum Problem {
     DiskLow,
     /// Its memory is nearly full.
     MemoryLow,
-    /// These replicas are damaged.
+    /// These replicas are damaged; if none, a file that all share.
     Damage(BTreeSet<ShardId>),
     /// It and these peers are cut off from each other, and others reach both.
     Cut(BTreeSet<NodeId>),
@@ -80,6 +80,9 @@ impl Problem {
             }
             Self::MemoryLow => {
                 "its memory is nearly used up: delete data, or add memory".to_owned()
+            }
+            Self::Damage(shards) if shards.is_empty() => {
+                "a file on its disk is damaged: see its log, and replace the node if this lasts".to_owned()
             }
             Self::Damage(shards) => {
                 problem.shards = shards.iter().map(|shard| shard.0).collect();

@@ -78,7 +78,7 @@ pub(super) async fn fetch(
             Err(status) if status.code() == Code::DataLoss || outcome == Fetched::Obsolete => {}
             Err(status) => {
                 outcome =
-                    Fetched::Failed(format!("node {node} gives no copy: {}", status.message()))
+                    Fetched::Failed(format!("node {node} gives no copy: {}", status.message()));
             }
         }
     }

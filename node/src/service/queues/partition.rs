@@ -419,7 +419,7 @@ pub fn moved_from(origin: &Origin) -> pb::MovedFrom {
 
 #[cfg(test)]
 mod tests {
-    use lockstep_model::{LogIndex, ShardTime, queue::id::Sequence};
+    use lockstep_model::{LogIndex, ShardTime, body::BodyRef, queue::id::Sequence};
 
     use super::*;
 

@@ -209,7 +209,9 @@ impl KeptEntries {
             _ if state.closed => false,
             Op::Put(_, key, _) => log_entry::index_of(key).is_ok_and(|index| {
                 // One beyond the snapshot has come for the next, and no snapshot has deleted it.
-                state.alive.contains(index) || Some(index) > state.covers || Some(index) <= state.pinned()
+                state.alive.contains(index)
+                    || Some(index) > state.covers
+                    || Some(index) <= state.pinned()
             }),
             Op::DeleteRange(..) => true,
         });

@@ -110,6 +110,13 @@ impl Sink for Hasher {
 }
 
 impl Storage {
+    /// True from the report of a divergence until the replica is emptied.
+    #[must_use]
+    pub fn has_diverged(&self, shard: ShardId) -> bool {
+        let damage = &self.shared.records.damage;
+        damage.contains(&RecordId::State { shard })
+    }
+
     /// Counts a replica as damaged, because its state at an index differs from the majority's.
     pub fn report_divergence(&self, shard: ShardId, index: u64) {
         let problem = Problem::Content(format!("at index {index} it differs from the majority's"));

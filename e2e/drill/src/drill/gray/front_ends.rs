@@ -79,6 +79,8 @@ impl SqsProbe {
         let name = |number| format!("sqs-{number}");
         let create = async |number: u32| {
             queues.create(&name(number), &settings).await?;
+            // A partition is listed from its first use on.
+            Self::new(address, name(number)).round().await?;
             let partitions = queues.get(&name(number)).await?.partitions;
             Ok(partitions.first().context("no partition")?.shard.0)
         };

@@ -327,10 +327,8 @@ impl Agent {
         under: Option<(ShardId, Term, LeaseNumber)>,
         event: LineEvent,
     ) {
-        let mut stray = Line::default();
         let slot = segment.get(hash, key.namespace(), key.name());
-        let shard = slot.map(|slot| slot.shard);
-        let shard = shard.or(under.map(|(shard, ..)| shard));
+        let shard = slot.map(|it| it.shard).or(under.map(|(shard, ..)| shard));
         let Some(lease) = shard.and_then(|shard| self.leases.get(&shard)) else {
             return;
         };
@@ -370,7 +368,7 @@ impl Agent {
                 }
                 effects
             }
-            None => stray.step(&mut access, event),
+            None => Line::default().step(&mut access, event),
         };
         segment.settle(hash, key, &self.room);
         for effect in effects {

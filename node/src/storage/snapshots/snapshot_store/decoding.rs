@@ -13,7 +13,6 @@ use tokio::task::spawn_blocking;
 
 use super::SnapshotStore;
 use crate::storage::{
-    OpenShardError,
     database::{
         corrupt::RecordId,
         family::Family,
@@ -82,7 +81,7 @@ impl SnapshotStore {
         &self,
         head: &SnapshotHead,
         decode: impl FnOnce(Reader<'static>) -> Result<T, DecodeError> + Send + 'static,
-    ) -> Result<Result<T, DecodeError>, OpenShardError> {
+    ) -> io::Result<Result<T, DecodeError>> {
         let chunks = Arc::new(Chunks {
             records: self.shared.records.clone(),
             shard: self.shard,

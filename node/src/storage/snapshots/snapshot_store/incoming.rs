@@ -166,7 +166,7 @@ impl Incoming {
                 io::ErrorKind::InvalidData,
                 UnreadableSnapshot { shard, error },
             ),
-            Err(error) => io::Error::other(error),
+            Err(error) => error,
         };
         Err(self.discard(error).await)
     }

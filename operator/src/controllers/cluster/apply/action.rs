@@ -118,13 +118,7 @@ pub async fn carry_out(
                 .restart_pod(*ordinal, uid, *node, budget, *is_healthy)
                 .await
         }
-        Action::GrowVolumes { ordinals, bytes } => {
-            let mut grown = Ok(());
-            for ordinal in ordinals {
-                grown = grown.and(hands.grow_volume(*ordinal, *bytes).await);
-            }
-            grown
-        }
+        Action::GrowVolumes { ordinals, bytes } => hands.grow_volumes(ordinals, *bytes).await,
         Action::RecreateSet => {
             let sets: Api<StatefulSet> = hands.api();
             let orphan = DeleteParams {
@@ -258,7 +252,7 @@ impl Hands<'_> {
                 Ok(()) => {}
                 Err(error) if is_healthy => return Err(error.into()),
                 Err(error) => {
-                    tracing::warn!(%error, node, "an unhealthy node restarts without a handover")
+                    tracing::warn!(%error, node, "an unhealthy node restarts without a handover");
                 }
             }
         }
@@ -312,6 +306,15 @@ impl Hands<'_> {
             Err(error) if is_gone(&error) => Ok(()),
             Err(error) => Err(refused("mark a volume")(error)),
         }
+    }
+
+    /// Tries all, and gives the first error.
+    async fn grow_volumes(&self, ordinals: &[u32], bytes: u64) -> Result<(), ActionError> {
+        let mut grown = Ok(());
+        for ordinal in ordinals {
+            grown = grown.and(self.grow_volume(*ordinal, bytes).await);
+        }
+        grown
     }
 
     async fn grow_volume(&self, ordinal: u32, bytes: u64) -> Result<(), ActionError> {

@@ -24,12 +24,7 @@ use tokio::{sync::oneshot, time::timeout};
 use super::{
     Agent, Asked, CALL_BYTES, CALL_TIMEOUT, CUT_OFF_TIMEOUT, CallError, Identity, PATIENCE,
 };
-use crate::service::cache::coherence::{
-    counts::Counts,
-    lease::Lease,
-    lines::Segment,
-    now,
-};
+use crate::service::cache::coherence::{counts::Counts, lease::Lease, lines::Segment, now};
 
 /// A call that has its place among those of its key.
 pub struct Pending {

@@ -5,7 +5,10 @@
 use std::fmt;
 
 use super::{Action, Refusal, Waiting};
-use crate::controllers::cluster::{build::CLUSTER_ID_ANNOTATION, identity::Stranger};
+use crate::controllers::cluster::{
+    build::CLUSTER_ID_ANNOTATION,
+    identity::{ClusterId, Stranger},
+};
 
 const SILENT: &str = "all pods are ready, but none answers the operator on port 7400: check the pods' logs and network policies";
 
@@ -86,20 +89,9 @@ impl fmt::Display for Refusal {
             Self::Paused => write!(out, "nothing changes while spec.state is Paused"),
             Self::Image(obstacle) => obstacle.fmt(out),
             Self::MembersSilent => out.write_str(SILENT),
-            Self::ForeignAnswer {
-                stranger: Stranger { ordinal, cluster },
-                pinned: Some(pinned),
-            } => write!(
-                out,
-                "the node of pod {ordinal} belongs to cluster {cluster}, not to this one ({pinned}), so the operator ignores what it says. If you have recovered the cluster under that id, set the annotation {CLUSTER_ID_ANNOTATION} of the SyncCluster to it. Otherwise the volume of pod {ordinal} is from another cluster, or was left out of a recovery: save what you need from it, then delete its claim and the pod"
-            ),
-            Self::ForeignAnswer {
-                stranger: Stranger { ordinal, cluster },
-                pinned: None,
-            } => write!(
-                out,
-                "the pods do not agree on which cluster this is: no id has a majority, and pod {ordinal} answers with {cluster}. Bring the other pods back, or set the annotation {CLUSTER_ID_ANNOTATION} of the SyncCluster to the right id"
-            ),
+            Self::ForeignAnswer { stranger, pinned } => {
+                foreign_answer(out, stranger, pinned.as_ref())
+            }
             Self::QuorumLost {
                 shards,
                 nodes,
@@ -157,6 +149,24 @@ impl fmt::Display for Refusal {
                 "{name} is away and cannot be replaced: without it shard {shard} would have no majority of up-to-date replicas"
             ),
         }
+    }
+}
+
+fn foreign_answer(
+    out: &mut fmt::Formatter<'_>,
+    stranger: &Stranger,
+    pinned: Option<&ClusterId>,
+) -> fmt::Result {
+    let Stranger { ordinal, cluster } = stranger;
+    match pinned {
+        Some(pinned) => write!(
+            out,
+            "the node of pod {ordinal} belongs to cluster {cluster}, not to this one ({pinned}), so the operator ignores what it says. If you have recovered the cluster under that id, set the annotation {CLUSTER_ID_ANNOTATION} of the SyncCluster to it. Otherwise the volume of pod {ordinal} is from another cluster, or was left out of a recovery: save what you need from it, then delete its claim and the pod"
+        ),
+        None => write!(
+            out,
+            "the pods do not agree on which cluster this is: no id has a majority, and pod {ordinal} answers with {cluster}. Bring the other pods back, or set the annotation {CLUSTER_ID_ANNOTATION} of the SyncCluster to the right id"
+        ),
     }
 }
 

@@ -1,0 +1,74 @@
+//! Answers a candidate's request for a vote, and a leader's offer of its leadership.
+//!
+//! Invariant: Raft sees neither unless the replica is [eligible](crate::replica::eligibility).
+
+use lockstep_proto::raft::v1 as pb;
+use openraft::async_runtime::WatchReceiver as _;
+use tonic::{Request, Response, Status};
+
+use super::{PeerServer, malformed};
+use crate::{
+    net::peer::sender::Sender, process::boot_time::BootTime, raft::wire,
+    replica::eligibility::Withheld,
+};
+
+pub(super) async fn vote(
+    server: &PeerServer,
+    request: Request<pb::VoteRequest>,
+) -> Result<Response<pb::VoteResponse>, Status> {
+    let sender = Sender::of(&request);
+    let mut request = request.into_inner();
+    let replica = server.replica(request.to.take())?;
+    server.admit(&sender, request.vote.as_ref())?;
+    let pre_vote = request.pre_vote;
+    let request = wire::to_vote_request(request).map_err(malformed)?;
+    if let Some(withheld) = replica.eligibility.refuses(&request, BootTime::now()) {
+        let (vote, mut last) = {
+            let metrics = replica.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.vote, metrics.last_applied)
+        };
+        tracing::info!(shard = %replica.shard, candidate = %request.vote, "no vote: {withheld}");
+        if let Withheld::Shorter(reach) = withheld {
+            last = Some(reach);
+        }
+        let refusal = openraft::raft::VoteResponse::new(vote, last, false);
+        return Ok(Response::new(wire::vote_response(&refusal)));
+    }
+    let term = request.vote.leader_id.term;
+    let response = if pre_vote {
+        replica.raft.pre_vote(request).await
+    } else {
+        replica.raft.vote(request).await
+    };
+    let response = response.map_err(|error| Status::unavailable(error.to_string()))?;
+    let mut response = wire::vote_response(&response);
+    if response.granted && !pre_vote {
+        response.leader_silence_ms = Some(replica.contact.report(term, BootTime::now()));
+    }
+    Ok(Response::new(response))
+}
+
+pub(super) async fn take_over(
+    server: &PeerServer,
+    request: Request<pb::TransferLeaderRequest>,
+) -> Result<Response<pb::TransferLeaderResponse>, Status> {
+    let sender = Sender::of(&request);
+    let mut request = request.into_inner();
+    let replica = server.replica(request.to.take())?;
+    server.admit(&sender, request.from.as_ref())?;
+    let request = wire::to_transfer(request).map_err(malformed)?;
+    if !replica.eligibility.may_take_over() {
+        return Ok(Response::new(pb::TransferLeaderResponse {
+            accepted: false,
+        }));
+    }
+    let result = replica
+        .raft
+        .handle_transfer_leader(request)
+        .await
+        .map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+    Ok(Response::new(pb::TransferLeaderResponse {
+        accepted: result.is_ok(),
+    }))
+}
