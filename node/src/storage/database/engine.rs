@@ -189,6 +189,8 @@ pub(crate) struct Engine {
     mirror: Mutex<Mirror>,
     /// The last group that was applied since it was opened.
     applied: AtomicU64,
+    /// A group from which the journal can be replayed, for when the table that has the last one is damaged.
+    flushed: Mutex<Option<Group>>,
     unlogged: WriteOptions,
     /// When a flush last found no room, and what it said.
     no_room: Mutex<Option<(Instant, EngineError)>>,
@@ -229,6 +231,7 @@ impl Engine {
         unlogged.set_no_slowdown(true);
         Ok(Self {
             mirror: Mutex::new(Mirror::of(&db)?),
+            flushed: Mutex::new(connection::flushed_group(&db).ok()),
             db: RwLock::new(Some(db)),
             changes: RwLock::default(),
             settings,
@@ -367,24 +370,24 @@ impl Engine {
         {
             return Err(error.clone());
         }
-        flush(&db.0).inspect_err(|error| {
+        self.flush_all(&db.0).inspect_err(|error| {
             *no_room = error.is_full().then(|| (Instant::now(), error.clone()));
         })
+    }
+
+    fn flush_all(&self, db: &DB) -> Result<(), EngineError> {
+        let families = Family::ALL.into_iter().map(|family| handle(db, family));
+        let families = families.collect::<Result<Vec<_>, _>>()?;
+        let families: Vec<_> = families.iter().collect();
+        db.flush_cfs_opt(&families, &FlushOptions::default())?;
+        self.note_flushed(db);
+        Ok(())
     }
 }
 
 fn handle(db: &DB, family: Family) -> Result<&ColumnFamily, EngineError> {
     db.cf_handle(family.name())
         .ok_or(EngineError::NoFamily(family.name()))
-}
-
-fn flush(db: &DB) -> Result<(), EngineError> {
-    let families = Family::ALL
-        .into_iter()
-        .map(|family| handle(db, family))
-        .collect::<Result<Vec<_>, _>>()?;
-    let families: Vec<_> = families.iter().collect();
-    Ok(db.flush_cfs_opt(&families, &FlushOptions::default())?)
 }
 
 fn batch<'o>(
@@ -459,9 +462,9 @@ impl Engine {
         options.set_move_files(true);
         let _changing = self.changes.read();
         let db = self.read()?;
-        Ok(db
-            .0
-            .ingest_external_file_cf_opts(handle(&db.0, family)?, &options, vec![path])?)
+        db.0.ingest_external_file_cf_opts(handle(&db.0, family)?, &options, vec![path])?;
+        self.note_flushed(&db.0);
+        Ok(())
     }
 
     /// Drops table files that lie wholly in a range. What is left of the range is for

@@ -20,7 +20,10 @@ use tokio_util::sync::CancellationToken;
 use super::{SHARD, all, append, batch, id, open, reopen::killed};
 use crate::{
     raft::types::{BatchBytes, Entry, Payload, Vote},
-    storage::{LocalReplicas, LogStore, RecordId, Storage, bodies::rewrite::rewrite},
+    storage::{
+        LocalReplicas, LogStore, RecordId, Storage, bodies::rewrite::rewrite,
+        database::family::Family,
+    },
 };
 
 fn random(seed: u64, length: usize) -> Vec<u8> {
@@ -153,7 +156,7 @@ async fn a_bit_in_any_table_is_found_by_the_scrub_and_the_table_replaced() {
 
 #[tokio::test]
 async fn writes_go_on_after_a_compaction_has_met_a_damaged_block_and_the_last_copy_stays() {
-    for damaged in [55, 155] {
+    for (damaged, is_group_lost) in [(55, false), (155, false), (155, true)] {
         let dir = tempfile::tempdir().unwrap();
         filled(dir.path()).await;
         let storage = open(dir.path());
@@ -169,6 +172,14 @@ async fn writes_go_on_after_a_compaction_has_met_a_damaged_block_and_the_last_co
         storage.put_meta("unflushed", b"1").await.unwrap();
         let engine = &storage.shared.records.engine;
         flip(&table, at);
+        if is_group_lost {
+            // The newest of these tables says from which group the journal is to be replayed.
+            let is_meta = |path: &PathBuf| {
+                let table = engine.table(path.file_name().unwrap().to_str().unwrap());
+                table.unwrap().is_some_and(|it| it.family == Family::Meta)
+            };
+            flip(&tables(dir.path()).into_iter().rfind(is_meta).unwrap(), 5);
+        }
         engine.forget_cached_blocks();
         engine.compact().unwrap();
         assert!(engine.flush().is_err(), "RocksDB has stopped");
@@ -182,6 +193,7 @@ async fn writes_go_on_after_a_compaction_has_met_a_damaged_block_and_the_last_co
             closed: vec![SHARD],
         };
         assert!(storage.replace_tables(replicas, false).await.is_err() && table.exists());
+        scrub(&storage);
         repair(&storage, &log).await;
         assert_whole(dir.path(), 220).await;
     }

@@ -8,12 +8,12 @@ use std::{collections::BTreeSet, path::PathBuf};
 use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
 use rocksdb::{
     Cache, ColumnFamilyDescriptor, DB, DBRawIterator, DEFAULT_COLUMN_FAMILY_NAME, Options,
-    ReadOptions,
+    ReadOptions, ReadTier,
 };
 
 use super::{
-    Engine, EngineError, SMALL_BUFFER_BYTES, batch, database_options, family_options, flush,
-    handle, rewrite,
+    Engine, EngineError, SMALL_BUFFER_BYTES, batch, database_options, family_options, handle,
+    rewrite,
 };
 use crate::storage::{
     commit::{high_water::Group, journal::Place},
@@ -85,6 +85,17 @@ impl Settings {
     }
 }
 
+/// The last group that is in the database's files.
+pub(super) fn flushed_group(db: &DB) -> Result<Group, EngineError> {
+    let (key, mut options) = (meta_record::GROUP.as_bytes(), ReadOptions::default());
+    options.set_read_tier(ReadTier::Persisted);
+    let Some(value) = db.get_cf_opt(handle(db, Family::Meta)?, key, &options)? else {
+        return Ok(Group::default());
+    };
+    let group = meta_record::decode_group(key, &value);
+    group.map_err(|problem| EngineError::Rewrite(problem.to_string()))
+}
+
 /// Keeps the database open for iterators.
 pub(crate) struct Reader<'e>(pub(super) MappedRwLockReadGuard<'e, DB>);
 
@@ -112,7 +123,7 @@ impl Engine {
     }
 
     /// Opens a database again that has stopped at a damaged table, with all compactions paused. What it had in memory
-    /// is lost: `replay` is told the last group in its files, and applies the later ones. After an error it is closed.
+    /// is lost: `replay` is told a group that its files have, and applies the later ones. After an error it is closed.
     pub(crate) fn reopen(
         &self,
         replay: impl FnOnce(Group, ApplyGroup<'_>) -> Result<(), EngineError>,
@@ -122,16 +133,19 @@ impl Engine {
         care.paused = Family::ALL.into();
         *slot = None;
         let db = self.settings.open(&mut care)?;
-        let key = meta_record::GROUP.as_bytes();
-        let flushed = db.get_cf(handle(&db, Family::Meta)?, key)?;
-        let flushed = flushed.map(|value| meta_record::decode_group(key, &value));
-        let flushed = flushed.transpose();
-        let flushed = flushed.map_err(|problem| EngineError::Rewrite(problem.to_string()))?;
-        replay(flushed.unwrap_or_default(), &|group, ops, places| {
+        let flushed = flushed_group(&db).or_else(|error| self.flushed.lock().ok_or(error))?;
+        replay(flushed, &|group, ops, places| {
             self.write(&db, || batch(&db, group, ops.iter(), places))
         })?;
         *slot = Some(db);
         Ok(())
+    }
+
+    /// Called after each flush that segments are released for, and each change that bypasses the journal. A flush that
+    /// RocksDB begins by itself is not noted: replaying its groups once more gives the same records.
+    pub(super) fn note_flushed(&self, db: &DB) {
+        let mut flushed = self.flushed.lock();
+        *flushed = flushed_group(db).ok();
     }
 
     /// Why the database runs without paranoid checks, if it does.
@@ -143,7 +157,7 @@ impl Engine {
     /// failed flushes. Blocks.
     pub(crate) fn resume_checks(&self) -> Result<(), EngineError> {
         let _alone = self.changes.write();
-        flush(&self.read()?.0)?;
+        self.flush_all(&self.read()?.0)?;
         let mut slot = self.db.write();
         *slot = None;
         *slot = Some(self.settings.open(&mut self.care.lock())?);

@@ -19,7 +19,7 @@ use rocksdb::{DB, IngestExternalFileOptions, SstFileWriter, WriteBatch};
 use super::{
     Engine, EngineError,
     connection::{Care, Settings},
-    flush, handle, table_file_options,
+    handle, table_file_options,
 };
 use crate::storage::database::{family::Family, records::ReadError};
 
@@ -88,7 +88,7 @@ impl Engine {
             return Err(EngineError::Rewrite(what).into());
         }
         // No change may be replayed from the journal onto the copy.
-        flush(&self.read()?.0)?;
+        self.flush_all(&self.read()?.0)?;
         if table.is_whole_family {
             self.replace_family(table.family, copy)
         } else {
@@ -126,7 +126,7 @@ impl Engine {
         })?;
         write(&from, &table.to, &records)?;
         // The new tables stay at level 0, which the deletion leaves alone. Its range includes its last key.
-        flush(&db.0)?;
+        self.flush_all(&db.0)?;
         let last = table.to.strip_suffix(&[0]).unwrap_or(&table.to);
         let deleted =
             db.0.delete_file_in_range_cf(family, table.from.as_slice(), last);
