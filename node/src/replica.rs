@@ -169,7 +169,17 @@ impl Replica {
         until.is_some_and(|until| BootTime::now() < until)
     }
 
-    /// Until when it leads in that sense, as far as is known now; none if it does not.
+    /// As [`Self::leads`], but a quorum may be late: followers answer only after their syncs, so on slow disks the lease
+    /// lapses with every commit. This is enough for whatever goes through the log.
+    #[must_use]
+    pub fn probably_leads(&self) -> bool {
+        /// How long after the end of its lease.
+        const TOLERANCE: Duration = Duration::from_secs(2);
+        let until = self.leads_until();
+        until.is_some_and(|until| BootTime::now() < until + TOLERANCE)
+    }
+
+    /// Until when it leads in the strict sense, as far as is known now; none if it does not.
     #[must_use]
     pub fn leads_until(&self) -> Option<BootTime> {
         let metrics = self.raft.metrics();

@@ -40,7 +40,7 @@ async fn look_after(replica: &Replica) {
         let timer = leads_since.and_then(|_| replica.next_timer());
         let until = timer.map_or(PERIOD, |due| replica.time.until(due));
         let _ = timeout(until.max(MIN_PAUSE), ticks.tick()).await;
-        if !replica.leads() {
+        if !replica.probably_leads() {
             if leads_since.take().is_some() {
                 replica.consumers.clear();
             }
@@ -76,7 +76,7 @@ async fn move_messages(replica: &Replica, router: &Router) {
             _ = ticks.tick() => {}
             () = replica.consumers.due.notified() => {}
         }
-        if replica.leads() {
+        if replica.probably_leads() {
             moves.carry_out(replica, router).await;
         }
     }

@@ -54,7 +54,7 @@ pub async fn serve(
     requests: impl Stream<Item = pb::ConsumePartitionRequest> + Send,
     answers: &Answers,
 ) -> Result<(), Status> {
-    if !replica.leads() {
+    if !replica.probably_leads() {
         return Err(moved());
     }
     replica.consumers.lead(replica.term());

@@ -256,19 +256,38 @@ async fn gather(
         } else {
             LINGER
         };
-        match timeout(left, consumer.next()).await {
-            Ok(News::Deliveries(more)) => {
+        let news = match timeout(left, consumer.next()).await {
+            Err(_) if all.is_empty() => under_way(consumer).await,
+            news => news.ok(),
+        };
+        match news {
+            Some(News::Deliveries(more)) => {
                 bytes += more.iter().map(pb::Delivery::encoded_len).sum::<usize>();
                 all.extend(more);
             }
-            Ok(News::Lost(lost)) => {
+            Some(News::Lost(lost)) => {
                 let lost: HashSet<_> = lost.iter().map(Receipt::encode).collect();
                 all.retain(|one| !lost.contains(&one.receipt));
                 bytes = all.iter().map(pb::Delivery::encoded_len).sum();
             }
-            Ok(News::Over(fault)) => return Err(fault),
-            Err(_) => break,
+            Some(News::Over(fault)) => return Err(fault),
+            None => break,
         }
     }
     Ok(all)
+}
+
+/// Takes a consumer's credit back, and waits for what it was spent on. If a lease took longer to commit than callers
+/// wait, every message would otherwise arrive too late and be given back, again and again.
+async fn under_way(consumer: &mut Consumer) -> Option<News> {
+    consumer.resize(0);
+    let recalled = async {
+        while consumer.has_credit() {
+            if let Some(news) = consumer.step().await {
+                return Some(news);
+            }
+        }
+        None
+    };
+    timeout(RECALL, recalled).await.ok().flatten()
 }
