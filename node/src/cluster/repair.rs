@@ -20,7 +20,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::future::join_all;
 use lockstep_model::{NodeId, ShardId};
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -41,6 +43,10 @@ use crate::{
 const RETRY: Duration = Duration::from_secs(1);
 /// The pause between two snapshots of a shard that are built for a repair: each encodes the whole state.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(5);
+/// The same while no replica has a good copy of a purged entry. Only a snapshot shows that its bodies were deleted.
+const LOST_RETRY: Duration = Duration::from_secs(30);
+/// Records that are repaired at once. One damaged block can hide thousands of entries, whose copies then share syncs.
+const RECORDS_AT_ONCE: usize = 32;
 /// After a failed attempt at tables, which reads much, the pause is so many times as long as the attempt.
 const TABLE_BACKOFF: u32 = 4;
 /// After so many attempts in a row at a table that RocksDB does not delete, its whole column family is replaced.
@@ -94,6 +100,23 @@ struct Needs {
     purge: Option<u64>,
 }
 
+impl Needs {
+    fn add(&mut self, more: Self) {
+        self.snapshot |= more.snapshot;
+        self.purge = self.purge.max(more.purge);
+    }
+}
+
+/// What came of one attempt at a record.
+struct Attempt {
+    shard: ShardId,
+    corrupt: CorruptRecord,
+    needs: Needs,
+    /// A good copy was written.
+    is_restored: bool,
+    failure: Option<String>,
+}
+
 impl Repair {
     async fn round(&mut self) {
         let mut found = self.storage.corruptions();
@@ -107,12 +130,26 @@ impl Repair {
         let mut needs = BTreeMap::<ShardId, Needs>::new();
         // A restored entry may have been in the segment that a restart would replay.
         let mut is_journal_suspect = listed.contains(&RecordId::Journal);
-        for corrupt in found {
-            if let Some(shard) = corrupt.shard() {
-                let needs = needs.entry(shard).or_default();
-                let is_restored = self.repair_record(shard, &corrupt, needs).await;
+        for some in found.chunks(RECORDS_AT_ONCE) {
+            let mut attempts = Vec::new();
+            for corrupt in some {
+                if let Some(shard) = corrupt.shard() {
+                    attempts.push(self.repair_record(shard, corrupt));
+                }
+            }
+            let attempts = join_all(attempts).await;
+            for Attempt {
+                shard,
+                corrupt,
+                needs: more,
+                is_restored,
+                failure,
+            } in attempts
+            {
+                needs.entry(shard).or_default().add(more);
                 is_journal_suspect |= is_restored && !matches!(corrupt.problem, Problem::Engine(_));
                 self.tried.insert(corrupt.record, Instant::now());
+                self.log(Some(shard), failure.map_or(Ok(()), Err));
             }
         }
         for (shard, needs) in needs {
@@ -137,50 +174,59 @@ impl Repair {
         }
     }
 
-    /// True if a good copy was written.
-    async fn repair_record(
-        &mut self,
-        shard: ShardId,
-        corrupt: &CorruptRecord,
-        needs: &mut Needs,
-    ) -> bool {
+    async fn repair_record(&self, shard: ShardId, corrupt: &CorruptRecord) -> Attempt {
+        let mut attempt = Attempt {
+            shard,
+            corrupt: corrupt.clone(),
+            needs: Needs::default(),
+            is_restored: false,
+            failure: None,
+        };
+        let needs = &mut attempt.needs;
         let replica = self.router.replica(shard);
         let bodies = replica.as_ref().map(|replica| replica.bodies.clone());
         // A closed replica cannot say what it needs of a damaged table.
         if replica.is_none() && matches!(corrupt.problem, Problem::Engine(_)) {
             needs.snapshot = true;
-            return false;
+            return attempt;
         }
         let record = &corrupt.record;
         if self.storage.recheck(record.clone(), bodies.clone()).await {
-            return false;
+            return attempt;
         }
         let RecordId::LogEntry { index, .. } = *record else {
             let is_content = matches!(
                 record,
                 RecordId::Snapshot { .. } | RecordId::SnapshotChunk { .. }
             );
-            needs.snapshot |= is_content || replica.is_none();
-            return false;
+            needs.snapshot = is_content || replica.is_none();
+            return attempt;
         };
         match entries::fetch(&self.router, &self.storage, shard, index).await {
-            Fetched::Restored => return self.storage.recheck(record.clone(), bodies).await,
-            Fetched::Obsolete => {
-                needs.snapshot = true;
-                needs.purge = needs.purge.max(Some(index));
+            Fetched::Restored => {
+                attempt.is_restored = self.storage.recheck(record.clone(), bodies).await;
             }
-            Fetched::Uncommitted => needs.snapshot |= replica.is_none(),
-            Fetched::Lost => {}
-            Fetched::Failed(why) => self.log(Some(shard), Err(why)),
+            Fetched::Obsolete => (needs.snapshot, needs.purge) = (true, Some(index)),
+            Fetched::Uncommitted => needs.snapshot = replica.is_none(),
+            // A restart could not apply it again, so the state in memory has to reach the disk without it.
+            Fetched::Lost => needs.purge = Some(index),
+            Fetched::Failed(why) => attempt.failure = Some(why),
         }
-        false
+        attempt
     }
 
     /// Has an open replica do without what is damaged.
     fn relieve(&mut self, replica: &Replica, needs: Needs) {
+        let pause = match (needs.snapshot, needs.purge) {
+            (true, _) => SNAPSHOT_RETRY,
+            // The log is purged only as far as an earlier snapshot reaches, so this takes two.
+            (false, Some(index)) if !is_purged(replica, index) => SNAPSHOT_RETRY,
+            (false, Some(_)) => LOST_RETRY,
+            (false, None) => return,
+        };
         let shard = replica.shard;
         let renewed = self.renewed.get(&shard);
-        if needs.snapshot && renewed.is_none_or(|at| at.elapsed() >= SNAPSHOT_RETRY) {
+        if renewed.is_none_or(|at| at.elapsed() >= pause) {
             self.renewed.insert(shard, Instant::now());
             replica.keeper.renew(&replica.raft, needs.purge);
         }
@@ -223,6 +269,12 @@ impl Repair {
             );
         }
     }
+}
+
+fn is_purged(replica: &Replica, index: u64) -> bool {
+    let metrics = replica.raft.metrics();
+    let purged = metrics.borrow_watched().purged;
+    purged.is_some_and(|purged| purged.index >= index)
 }
 
 /// The other nodes that hold a shard.

@@ -82,12 +82,12 @@ impl Problem {
                 "its memory is nearly used up: delete data, or add memory".to_owned()
             }
             Self::Damage(shards) if shards.is_empty() => {
-                "a file on its disk is damaged: see its log, and replace the node if this lasts".to_owned()
+                "a file on its disk is damaged: its log says what to do if this lasts".to_owned()
             }
             Self::Damage(shards) => {
                 problem.shards = shards.iter().map(|shard| shard.0).collect();
                 let shards = &problem.shards;
-                format!("its replicas of shards {shards:?} are damaged or have stopped: see its log, and replace the node if this lasts")
+                format!("its replicas of shards {shards:?} are damaged or have stopped: its log says what to do if this lasts")
             }
             Self::Cut(peers) => {
                 problem.peers = peers.iter().map(|node| node.0).collect();

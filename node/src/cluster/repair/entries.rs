@@ -84,7 +84,7 @@ pub(super) async fn fetch(
     }
     let is_lost = outcome == Fetched::Lost;
     if storage.set_lost(shard, index, is_lost) && is_lost {
-        tracing::error!(%shard, index, "no replica has a good copy of a log entry: delete the messages and keys that cannot be read, or restore a backup");
+        tracing::error!(%shard, index, "no replica has a good copy of a log entry: delete the queue or namespace that cannot be read, or restore a backup");
     }
     outcome
 }

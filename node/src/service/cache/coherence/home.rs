@@ -313,6 +313,7 @@ impl ShardHome {
         let Some(out) = self.downlinks.get(granted.agent) else {
             return;
         };
+        let mut is_logged = false;
         let (content, _turn) = loop {
             let found = match self.is_elsewhere(&key) {
                 true => self.load(term, &key, granted.grant).await,
@@ -322,7 +323,9 @@ impl ShardHome {
             match found {
                 Some(Loaded::Here) => match self.read(term, &key, &granted).await {
                     Ok(content) => break (content, turn),
+                    Err(_) if is_logged => {}
                     Err(error) => {
+                        is_logged = true;
                         tracing::error!(shard = %self.replica.shard, ?key, error, "a cached value cannot be read");
                     }
                 },
