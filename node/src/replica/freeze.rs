@@ -5,13 +5,14 @@
 //! whatever the caller does.
 
 use std::{
+    io,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use lockstep_model::{Answer, Batch, Query, snapshot::Point};
+use lockstep_model::{Answer, Batch, Query, body::BodyRef, snapshot::Point};
 use openraft::raft::ClientWriteResult;
 use tokio::{
     sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit, oneshot},
@@ -20,13 +21,12 @@ use tokio::{
 
 use super::Replica;
 use crate::{
-    net::request::RequestError,
     process::clock,
     raft::{
         responder::OnComplete,
         types::{BatchBytes, TypeConfig},
     },
-    storage::{BodyPin, Level, Storage},
+    storage::{BodyPin, LastEntry, Level, Storage},
     telemetry::metrics,
 };
 
@@ -40,6 +40,8 @@ const MAX_BACKUPS: usize = 2;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Bodies of a page that are read at once.
 const READS_AT_ONCE: usize = 64;
+/// Fewer bodies of an entry are read one by one: they may be all that is alive of it.
+const MIN_RUN: usize = 16;
 
 /// Why a state was not frozen, or not kept.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +68,9 @@ pub enum FreezeError {
     #[error("its replica was closed")]
     Closed,
     /// A body cannot be read.
-    #[error("a message or value is damaged there, and not repaired yet")]
+    #[error(
+        "a message or value is damaged there, and not repaired yet (the node's log says if no replica has a good copy)"
+    )]
     Damaged,
     /// A body is gone in spite of the pin.
     #[error("its replica fell behind, and dropped its old data to catch up")]
@@ -215,17 +219,36 @@ impl Frozen<'_> {
         let Answer::Backup(page) = &mut answer else {
             return Ok((answer, Vec::new()));
         };
+        let wanted: Vec<BodyRef> = page.found.bodies().into_iter().collect();
         let mut reads = Vec::new();
-        for body in page.found.bodies() {
-            reads.push(async move { self.replica.body(&body).await }.boxed());
+        for run in wanted.chunk_by(|one, next| one.index == next.index) {
+            let together = if is_most_of_entry(run) { run.len() } else { 1 };
+            for bodies in run.chunks(together) {
+                reads.push(self.read(bodies).boxed());
+            }
         }
         let reads = stream::iter(reads).buffered(READS_AT_ONCE);
-        let bodies: Result<Vec<Option<Bytes>>, RequestError> = reads.try_collect().await;
+        let bodies: io::Result<Vec<Vec<Option<Bytes>>>> = reads.try_collect().await;
         let bodies = bodies.map_err(|_| FreezeError::Damaged)?;
-        let bodies: Option<Vec<Bytes>> = bodies.into_iter().collect();
+        let bodies: Option<Vec<Bytes>> = bodies.into_iter().flatten().collect();
         // The caller pairs this with its wall clock when the answer arrives.
         page.now = self.replica.time.now();
         Ok((answer, bodies.ok_or(FreezeError::Replaced)?))
+    }
+
+    /// Reads one body alone, or several by reading their entry once.
+    async fn read(&self, bodies: &[BodyRef]) -> io::Result<Vec<Option<Bytes>>> {
+        let store = &self.replica.bodies;
+        if let [body] = bodies {
+            return Ok(vec![store.body(body).await?]);
+        }
+        let (mut entry, mut all) = (LastEntry::default(), Vec::with_capacity(bodies.len()));
+        for body in bodies {
+            // A slice would keep its whole entry in memory.
+            let slice = store.body_of_many(body, &mut entry).await?;
+            all.push(slice.map(|bytes| Bytes::copy_from_slice(&bytes)));
+        }
+        Ok(all)
     }
 
     /// Returns when the state has to be given up, and why.
@@ -246,6 +269,13 @@ impl Frozen<'_> {
         }
         FreezeError::TooOld
     }
+}
+
+/// True if these bodies of one entry are many, and most of those up to the last. The entry's size is known only once it is
+/// read; what follows them is then found among the recent entries by the next page.
+fn is_most_of_entry(bodies: &[BodyRef]) -> bool {
+    let last = bodies.iter().map(|body| body.ordinal).max();
+    bodies.len() >= MIN_RUN && last.is_some_and(|last| (last as usize) < 2 * bodies.len())
 }
 
 impl Drop for Frozen<'_> {

@@ -195,11 +195,76 @@ async fn the_only_replica_keeps_a_damaged_entry_and_serves_its_other_bodies() ->
     .await
 }
 
-/// Bytes that a node has read from files and connections.
-fn bytes_read(cluster: &Cluster) -> anyhow::Result<u64> {
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_replica_is_healthy_and_restarts_once_what_it_lost_is_deleted()
+-> anyhow::Result<()> {
+    let options = ClusterOptions {
+        nodes: 1,
+        founders: 1,
+        ..ClusterOptions::new("lost-in-log")
+            .with_shards(1)
+            .with_env("LOCKSTEP_SCRUB_MIB_PER_SECOND", 256)
+    };
+    with_cluster(options, LIMIT, async |cluster| {
+        let client = publish(cluster).await?;
+        client.cache(NAME).put("key", "kept").await?;
+        cluster.flip_bit_in(0, &content(77, 32))?;
+        let is_lost = until("the entry is lost", SOON, || async {
+            match cluster.said(0, "no replica has a good copy") {
+                Ok(1..) => Ok(()),
+                said => Err(format!("{said:?}")),
+            }
+        });
+        is_lost.await?;
+        client.queues().delete(NAME).await?;
+        repaired(cluster, 0).await?;
+        cluster.terminate(0).await?;
+        cluster.restart(0).await?;
+        ensure!(client.cache(NAME).get("key").await?.is_some());
+        Ok(())
+    })
+    .await
+}
+
+/// A counter of a node's reads from files and connections.
+fn io_counter(cluster: &Cluster, name: &str) -> anyhow::Result<u64> {
     let io = cluster.process_file(0, "io")?;
-    let read = io.lines().find_map(|line| line.strip_prefix("rchar: "));
-    Ok(read.context("no rchar")?.parse()?)
+    let value = io
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    Ok(value.context("no such counter")?.parse()?)
+}
+
+fn bytes_read(cluster: &Cluster) -> anyhow::Result<u64> {
+    io_counter(cluster, "rchar")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_reads_small_messages_by_the_entry() -> anyhow::Result<()> {
+    const SMALL: u64 = 20_000;
+    let options = ClusterOptions {
+        nodes: 1,
+        founders: 1,
+        ..ClusterOptions::new("backup-reads").with_shards(1)
+    };
+    with_cluster(options, LIMIT, async |cluster| {
+        let client = publish(cluster).await?;
+        let (producer, mut confirmations) = (client.queues().producer(NAME), Vec::new());
+        for nth in 0..SMALL {
+            confirmations.push(producer.send(content(nth, 100)).await?);
+        }
+        try_join_all(confirmations).await?;
+        cluster.terminate(0).await?;
+        cluster.restart(0).await?;
+        let (file, before) = (cluster.dir().join("backup"), io_counter(cluster, "syscr")?);
+        cluster
+            .lockstepctl(&["backup", "save", &file.to_string_lossy()])
+            .await?;
+        let reads = io_counter(cluster, "syscr")? - before;
+        ensure!(reads < SMALL / 2, "{reads} reads for {SMALL} messages");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
