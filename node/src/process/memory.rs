@@ -181,9 +181,9 @@ impl Memory {
             (false, true) => tracing::warn!(
                 used_mib,
                 limit_mib,
-                "memory short: the cache refuses writes, so that locks and queues go on"
+                "memory short: the cache refuses writes unless other nodes have room, so that locks and queues go on"
             ),
-            (true, false) => tracing::info!(used_mib, limit_mib, "the cache takes writes again"),
+            (true, false) => tracing::info!(used_mib, limit_mib, "memory is no longer short"),
             (false, false) | (true, true) => {}
         }
         match (was_low, is_low) {

@@ -35,7 +35,9 @@ pub(crate) async fn transfer(
                 "node {node} handed over {} of the {led} shards that it led\n",
                 transferred.len()
             );
-            if shard.is_none() {
+            // A node of release 0.2.0 does not.
+            let status = client.upgrade_status().await;
+            if status.is_ok_and(|status| status.avoiding_leadership.contains(&node)) {
                 text += &format!(
                     "it avoids leadership until `lockstepctl node activate {node}`, or its next restart\n"
                 );
@@ -47,7 +49,7 @@ pub(crate) async fn transfer(
         Ok(())
     } else {
         Err(Failure::Other(format!(
-            "no node took over shards {kept:?}: `status` shows which replicas lag"
+            "no node took over shards {kept:?}: `status` shows whether they have other replicas, and which lag"
         )))
     }
 }

@@ -6,11 +6,13 @@ use anyhow::{Context as _, ensure};
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Syncs, with_cluster},
     poll::until,
+    sqs::Sqs,
 };
 use lockstep_proto::{
     cluster::v1::{HealthProblemKind as Kind, NodeStatus},
     session::v1::OpenSessionRequest,
 };
+use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::TcpStream,
@@ -113,6 +115,9 @@ async fn sends_clients_away(
 async fn a_transfer_outlasts_the_driver_and_ends_with_an_activation() -> anyhow::Result<()> {
     with_cluster(options("transfer"), LIMIT, async |cluster| {
         cluster.make_driver(0).await?;
+        let to_itself = ["leader", "transfer", "node-1", "--to", "node-1"];
+        let refused = cluster.lockstepctl(&to_itself).await.err();
+        ensure!(refused.is_some_and(|error| format!("{error:#}").contains("another node")));
         let said = cluster
             .lockstepctl(&["leader", "transfer", "node-1"])
             .await?;
@@ -203,6 +208,34 @@ async fn writes_are_refused_only_when_no_majority_has_memory() -> anyhow::Result
         }
         occupy(1)?;
         redis_says(cluster, 2, "-OOM").await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_polls_get_messages_when_a_commit_takes_longer_than_they_wait() -> anyhow::Result<()>
+{
+    const MESSAGES: usize = 3;
+    let options = options("all-slow").with_shim();
+    with_cluster(options, LIMIT, async |cluster| {
+        let mut sqs = Sqs::new(cluster.addresses(0)?.sqs);
+        sqs.call::<Value>("CreateQueue", &json!({"QueueName": "q"}))
+            .await?;
+        let message = json!({"QueueUrl": "q", "MessageBody": "job"});
+        for _ in 0..MESSAGES {
+            sqs.call::<Value>("SendMessage", &message).await?;
+        }
+        for at in 0..cluster.size() {
+            cluster.set_syncs(at, Syncs::Slow(Duration::from_millis(600)))?;
+        }
+        let mut received = 0;
+        for _ in 0..10 * MESSAGES {
+            received += sqs.receive("q", 1, 0).await?.len();
+            if received == MESSAGES {
+                return Ok(());
+            }
+        }
+        anyhow::bail!("only {received} of {MESSAGES} messages came")
     })
     .await
 }

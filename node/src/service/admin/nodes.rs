@@ -85,6 +85,12 @@ pub async fn transfer(
     if let Some(to) = request.to_node_id {
         let to = node_id(to)?;
         router.directory().node(to).ok_or_else(|| unknown(to))?;
+        if to == node {
+            return Err(Fault::invalid(
+                "to_node_id",
+                "name another node than the one that hands over",
+            ));
+        }
     }
     if node == router.directory().me {
         let done = here(router, request.shard, request.to_node_id).await;
