@@ -103,13 +103,12 @@ impl Link {
         pre_vote: bool,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.router
-            .copy_check
-            .admits(self.node.0)
-            .map_err(unreachable)?;
         let mut client = self.peer()?.client();
         let asked = async {
+            // First, because it tells the owner of a peer that is too old.
             old_peers::check_voter(&mut client, request.last_log_id).await?;
+            let admitted = self.router.copy_check.admits(self.node.0);
+            admitted.map_err(tonic::Status::unavailable)?;
             client
                 .vote(wire::vote_request(self.to.clone(), request, pre_vote))
                 .await
