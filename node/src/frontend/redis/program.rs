@@ -385,8 +385,10 @@ impl Runner<'_> {
     fn call(&mut self, call: &Call, store: &mut Store<'_>) -> Result<Reply, Interrupted> {
         let args = arguments(&call.request);
         let first = args.first().map_or(&[][..], |first| first);
-        // Reading the clock is a system call, so plain commands share one.
-        if call.command.uses_lua() || self.position.is_multiple_of(COMMANDS_PER_TIME_CHECK) {
+        // Reading the clock is a system call, so plain commands share one. A stopped script has its own error.
+        let is_timed =
+            call.command.uses_lua() || self.position.is_multiple_of(COMMANDS_PER_TIME_CHECK);
+        if is_timed && !self.stopped.contains_key(&self.position) {
             let now = cpu_time();
             if now.saturating_sub(*self.timed_since.get_or_insert(now)) > MAX_CPU_TIME {
                 let limit = MAX_CPU_TIME.as_millis();
