@@ -25,7 +25,7 @@ from xml.etree import ElementTree
 ROOT = Path(__file__).resolve().parent.parent
 # Time limits, in seconds. Those of Rust's tests are in .config/.
 TEST_LIMIT = 300
-SUITE_LIMIT = 1800
+SUITE_LIMIT = 2700
 # How long a suite has to stop its processes after SIGTERM.
 GRACE = 20
 

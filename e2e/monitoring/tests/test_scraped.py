@@ -87,7 +87,7 @@ def test_the_chart_has_what_is_generated() -> None:
 
 def test_every_metric_exists(ask: Ask) -> None:
     known = {series["metric"]["__name__"] for series in ask('{__name__=~"lockstep_.+"}')}
-    # These need Kubernetes, a Redis or TLS to appear, so their names are read from the code that registers them.
+    # These need Kubernetes, a Redis, TLS or a minute to appear, so their names are read from the code.
     for file, prefix, names in (
         (
             "operator/src/metrics.rs",
@@ -95,6 +95,7 @@ def test_every_metric_exists(ask: Ask) -> None:
             ["leads", "reconciles_total", "actions_total", "refusals_total", "reconcile_duration_seconds_bucket"],
         ),
         ("operator/src/metrics.rs", "lockstep_operator_", ["schedules_failing"]),
+        ("node/src/telemetry/metrics/digests.rs", "lockstep_", ["replica_diverged"]),
         ("node/src/frontend/http/scrape/cache.rs", "lockstep_", ["cache_redis_up"]),
         ("node/src/telemetry/metrics.rs", "lockstep_", ["files_refused", "certificate_expires_at_seconds"]),
     ):

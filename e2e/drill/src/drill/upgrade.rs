@@ -98,10 +98,10 @@ impl Upgrade {
         for cycle in 1..=cycles {
             say(format_args!("cycle {cycle}/{cycles}"));
             for at in nodes.clone() {
-                if raises {
+                self.switch(at, Release::This).await?;
+                if raises && at + 1 < nodes.end {
                     self.cannot_finalize().await?;
                 }
-                self.switch(at, Release::This).await?;
             }
             for at in nodes.clone().rev() {
                 self.switch(at, Release::Earlier).await?;
@@ -208,8 +208,10 @@ impl Upgrade {
         let save = "lockstepctl backup save - | lockstepctl backup verify - | grep -E 'consistent cut +no'";
         let saved = cluster.script(save, cluster.dir()).await;
         saved.context("a backup beside an earlier node")?;
-        let finalized = self.exercise.cluster.lockstepctl(&["upgrade", "finalize"]);
-        match finalized.await {
+        let before = cluster.status(0).await?.cluster_version;
+        match cluster.lockstepctl(&["upgrade", "finalize"]).await {
+            // An earlier node has answered, which knows no newer version.
+            Ok(said) if said.contains(&format!("is at version {before}\n")) => Ok(()),
             Ok(said) => bail!("the upgrade was finalized beside an earlier node: {said}"),
             Err(error) if error.to_string().contains("upgrade every node first") => Ok(()),
             Err(error) => Err(error),

@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
-use lockstep_client::{Cache, NamespaceSettings};
+use lockstep_client::{Cache, NamespaceSettings, QueueSettings};
 use lockstep_drill::drill::disk_use;
 use lockstep_harness::{
     cluster::{Cluster, ClusterOptions, Medium, with_cluster},
@@ -174,6 +174,8 @@ async fn a_shard_that_fills_the_memory_is_not_held_twice() -> anyhow::Result<()>
             .namespaces()
             .create("n", &NamespaceSettings::default())
             .await?;
+        let settings = QueueSettings::default();
+        client.queues().create("filler", &settings).await?;
         let (cache, long) = (client.cache("n"), |nth: usize| format!("{nth:01000}"));
         let mut written = 0;
         let put =
@@ -184,10 +186,8 @@ async fn a_shard_that_fills_the_memory_is_not_held_twice() -> anyhow::Result<()>
         let away = (cluster.leader_of(SHARD).await.context("no leader")? + 1) % 3;
         let index = caught_up(cluster, away).await?;
         cluster.terminate(away).await?;
-        // So large a state is snapshotted only when the log has grown by half of it. The deletes make room for that.
-        for first in (0..2_000).step_by(200) {
-            try_join_all((first..first + 200).map(|nth| cache.delete(long(nth)))).await?;
-        }
+        // So large a state is snapshotted only when the log has grown by half of it. Queues still take writes.
+        let producer = client.queues().producer("filler");
         let has_purged = async |at: usize| {
             let purged = of_shard(cluster, at, "lockstep_raft_purged_index").await?;
             anyhow::Ok(purged >= index + 3.0)
@@ -196,8 +196,9 @@ async fn a_shard_that_fills_the_memory_is_not_held_twice() -> anyhow::Result<()>
             if has_purged((away + 1) % 3).await? && has_purged((away + 2) % 3).await? {
                 break;
             }
-            ensure!(round < 2 * MEMORY_MIB, "the log is not purged");
-            write(&cache, round, 0..16).await?;
+            ensure!(round < MEMORY_MIB, "the log is not purged");
+            try_join_all((0..32).map(|key| producer.publish(value(key, round)))).await?;
+            client.queues().purge("filler").await?;
         }
         cluster.spawn(away)?;
         caught_up(cluster, away).await?;

@@ -266,7 +266,9 @@ async fn a_watch_served_by_a_node_that_is_cut_off_ends() -> anyhow::Result<()> {
         let error = watcher.until(|_| false).await;
         let error = error.err().context("it cannot go on")?;
         let status = error.downcast::<tonic::Status>()?;
-        ensure!(status.code() == Code::Unavailable, "{status}");
+        // The node also closes its clients' connections, which may come first.
+        let is_closed = std::error::Error::source(&status).is_some();
+        ensure!(status.code() == Code::Unavailable || is_closed, "{status}");
         let positions = std::mem::take(&mut watcher.positions);
         let mut elsewhere = Watcher::open(cluster, 2, positions).await?;
         caller

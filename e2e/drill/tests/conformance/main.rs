@@ -59,9 +59,7 @@ async fn the_sdk_passes_every_case() -> anyhow::Result<()> {
 
 fn cases() -> anyhow::Result<BTreeMap<String, Vec<Step>>> {
     let mut cases = BTreeMap::new();
-    for file in
-        fs::read_dir(std::path::absolute("../../clients/conformance")?)?
-    {
+    for file in fs::read_dir(std::path::absolute("../../clients/conformance")?)? {
         let file = file?;
         if let Some(stem) = file.file_name().to_string_lossy().strip_suffix(".json") {
             let read: BTreeMap<String, _> = serde_json::from_slice(&fs::read(file.path())?)?;

@@ -25,7 +25,7 @@ const DATABASES: u32 = 64;
 /// Queues that are tried for each shard, to find one on each.
 const TRIES_PER_SHARD: u32 = 32;
 
-/// A client of a queue with one partition. The clients of one queue take each other's messages.
+/// A client of a queue with one partition. The queue is its own, or others would take its messages.
 pub(super) struct SqsProbe {
     address: SocketAddr,
     sqs: Sqs,
@@ -76,18 +76,21 @@ impl SqsProbe {
             visibility: VISIBILITY,
             ..QueueSettings::default()
         };
-        let name = |number| format!("sqs-{number}");
-        let create = async |number: u32| {
-            queues.create(&name(number), &settings).await?;
-            // A partition is listed from its first use on.
-            Self::new(address, name(number)).round().await?;
-            let partitions = queues.get(&name(number)).await?.partitions;
-            Ok(partitions.first().context("no partition")?.shard.0)
-        };
         let (shards, mut probes) = (cluster.options().shards, Vec::new());
-        for (shard, number) in one_per_shard(shards, 0..shards * TRIES_PER_SHARD, create).await? {
-            probes.extend((0..cluster.size()).map(|_| (shard, Self::new(address, name(number)))));
+        for nth in 0..cluster.size() {
+            let name = |number| format!("sqs-{nth}-{number}");
+            let create = async |number: u32| {
+                queues.create(&name(number), &settings).await?;
+                // A partition is listed from its first use on.
+                Self::new(address, name(number)).round().await?;
+                let partitions = queues.get(&name(number)).await?.partitions;
+                Ok(partitions.first().context("no partition")?.shard.0)
+            };
+            let found = one_per_shard(shards, 0..shards * TRIES_PER_SHARD, create).await?;
+            let probe = |(shard, number)| (shard, Self::new(address, name(number)));
+            probes.extend(found.into_iter().map(probe));
         }
+        probes.sort_by_key(|(shard, _)| *shard);
         Ok(probes)
     }
 
