@@ -110,9 +110,11 @@ fn scrub_tables(records: &Records, pace: &mut Pace) -> io::Result<()> {
     let (mut outcome, mut is_manifest_damaged) = (Ok(()), false);
     records.engine.scrub(
         |bytes| pace.read(bytes),
-        |error| {
-            if error.damaged_table().is_some() {
-                records.damage.report_table(&error);
+        |error, suspects| {
+            if !suspects.is_empty() {
+                for name in suspects {
+                    records.corrupt(RecordId::Table { name }, Problem::Engine(error.to_string()));
+                }
             } else if error.is_corruption() {
                 is_manifest_damaged = true;
                 records.corrupt(RecordId::Manifest, Problem::Engine(error.to_string()));
@@ -161,7 +163,7 @@ fn placed_from(records: &Records, from: Vec<u8>) -> io::Result<Vec<Vec<u8>>> {
     }
     match places.status().map_err(EngineError::from) {
         // The entries behind the damage are read in the pass after its repair.
-        Err(error) if error.damaged_table().is_some() => records.damage.report_table(&error),
+        Err(error) if error.is_corruption() => records.damage.report_table(&error),
         status => status?,
     }
     Ok(keys)

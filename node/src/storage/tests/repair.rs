@@ -134,9 +134,12 @@ async fn a_bit_in_any_table_is_found_by_the_scrub_and_the_table_replaced() {
         let size = fs::metadata(good.path().join("db").join(name))
             .unwrap()
             .len();
-        // A data block, the magic number at the end, and anywhere, which may be padding.
+        let bytes = fs::read(good.path().join("db").join(name)).unwrap();
+        let property = memchr::memmem::find(&bytes, b"lumn.family.id").unwrap() as u64;
+        // A data block, the name of a property, the magic number at the end, and anywhere, which may be padding.
         for (at, is_checked) in [
             (5, true),
+            (property, true),
             (size - 1, true),
             (rng.random_range(0..size), false),
         ] {
@@ -161,6 +164,8 @@ async fn writes_go_on_after_a_compaction_has_met_a_damaged_block_and_the_last_co
         filled(dir.path()).await;
         let storage = open(dir.path());
         let mut log = storage.log_store(SHARD).await.unwrap();
+        let engine = &storage.shared.records.engine;
+        engine.pause_compactions(&[Family::Meta].into()).unwrap();
         let (table, at) = find(dir.path(), damaged);
         // A table that overlaps the others has them merged, and not only moved.
         for index in [1, 199] {
@@ -170,7 +175,6 @@ async fn writes_go_on_after_a_compaction_has_met_a_damaged_block_and_the_last_co
         flush(&storage).await;
         // It is only in the memory that reopening the database loses: compacting the log flushes nothing now.
         storage.put_meta("unflushed", b"1").await.unwrap();
-        let engine = &storage.shared.records.engine;
         flip(&table, at);
         if is_group_lost {
             // The newest of these tables says from which group the journal is to be replayed.
@@ -192,8 +196,9 @@ async fn writes_go_on_after_a_compaction_has_met_a_damaged_block_and_the_last_co
             open: BTreeMap::new(),
             closed: vec![SHARD],
         };
-        assert!(storage.replace_tables(replicas, false).await.is_err() && table.exists());
+        assert_ne!(storage.corruptions(), []);
         scrub(&storage);
+        assert!(storage.replace_tables(replicas, false).await.is_err() && table.exists());
         repair(&storage, &log).await;
         assert_whole(dir.path(), 220).await;
     }

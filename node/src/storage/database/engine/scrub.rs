@@ -4,7 +4,7 @@
 //! files once more, read-only, without a cache, and with direct I/O where the file system has it. That needs the RocksDB
 //! that `Cargo.lock` names: in some earlier ones, closing a read-only instance deleted the other's new tables.
 //!
-//! Invariant: a table is blamed only if the database still has it.
+//! Invariant: a table is blamed only if the database still has it. Where RocksDB names none, all of the family are.
 
 use std::{
     ops::ControlFlow,
@@ -35,12 +35,12 @@ enum Walked {
 }
 
 impl Engine {
-    /// Reads all tables, and gives what is wrong: the first error of each family. `pace` is told the bytes of each
-    /// record. Blocks.
+    /// Reads all tables, and gives what is wrong: the first error of each family, and the tables that may have caused it.
+    /// `pace` is told the bytes of each record. Blocks.
     pub(crate) fn scrub(
         &self,
         mut pace: impl FnMut(usize) -> ControlFlow<()>,
-        mut failed: impl FnMut(EngineError),
+        mut failed: impl FnMut(EngineError, Vec<String>),
     ) {
         let mut instance: Option<(DB, Instant)> = None;
         for family in Family::ALL {
@@ -50,6 +50,7 @@ impl Engine {
                     Some((db, since)) if since.elapsed() < INSTANCE_LIFE => Ok((db, since)),
                     Some(_) | None => open(&self.settings.dir).map(|db| (db, Instant::now())),
                 };
+                let is_open = opened.is_ok();
                 let walked = opened.and_then(|(db, since)| {
                     let walked = walk(&db, since, family, &mut next, &mut pace)?;
                     instance = Some((db, since));
@@ -68,13 +69,27 @@ impl Engine {
                                 break;
                             }
                         } else if table.is_some() || failures >= ATTEMPTS {
-                            failed(error);
+                            let suspects = match table {
+                                None if is_open && error.is_corruption() => self.tables_of(family),
+                                named => named.into_iter().collect(),
+                            };
+                            failed(error, suspects);
                             break;
                         }
                     }
                 }
             }
         }
+    }
+
+    /// RocksDB parses a table's properties before it checks their checksum, and then names no file.
+    fn tables_of(&self, family: Family) -> Vec<String> {
+        let files = self.read().and_then(|db| Ok(db.0.live_files()?));
+        let files = files.unwrap_or_default().into_iter();
+        let files = files.filter(|file| file.column_family_name == family.name());
+        files
+            .map(|file| file.name.trim_start_matches('/').to_owned())
+            .collect()
     }
 }
 
