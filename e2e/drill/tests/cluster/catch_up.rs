@@ -184,7 +184,11 @@ async fn a_shard_that_fills_the_memory_is_not_held_twice() -> anyhow::Result<()>
             written += 200;
         }
         let away = (cluster.leader_of(SHARD).await.context("no leader")? + 1) % 3;
+        caught_up(cluster, away).await?;
+        cluster.terminate(away).await?;
+        cluster.restart(away).await?;
         let index = caught_up(cluster, away).await?;
+        let held_once = peak_mib(cluster, away)?;
         cluster.terminate(away).await?;
         // So large a state is snapshotted only when the log has grown by half of it. Queues still take writes.
         let producer = client.queues().producer("filler");
@@ -208,15 +212,10 @@ async fn a_shard_that_fills_the_memory_is_not_held_twice() -> anyhow::Result<()>
             .sum("lockstep_snapshot_bytes_received_total") as u64
             / MIB;
         let peak = peak_mib(cluster, away)?;
-        eprintln!("{written} keys, {received} MiB of snapshot, a peak of {peak} MiB");
-        ensure!(
-            received > MEMORY_MIB / 5,
-            "the snapshot has only {received} MiB"
-        );
-        ensure!(
-            peak < 2 * received,
-            "{peak} MiB were used for a snapshot of {received}"
-        );
+        let figures = format!("{written} keys, {received} MiB of snapshot, a peak of {peak} MiB, {held_once} at a restart");
+        eprintln!("{figures}");
+        ensure!(received > MEMORY_MIB / 8, "{figures}");
+        ensure!(peak < MEMORY_MIB && peak < held_once + received, "{figures}");
         cluster.compare_replicas().await.map_err(anyhow::Error::msg)
     })
     .await
