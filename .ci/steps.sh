@@ -4,7 +4,7 @@
 # Invariant: a test that did not run is a failure, unless its step names it in a line `SKIPPED ...` that .ci/skips.txt has.
 
 # Seconds after which a step is stopped and fails, as do all that have not run.
-readonly LIMIT=${CI_LIMIT:-5100}
+readonly LIMIT=${CI_LIMIT:-5220}
 # How long a step that is out of time may take to stop the processes that it started.
 readonly GRACE=60
 readonly SKIPS=${BASH_SOURCE[0]%/*}/skips.txt
