@@ -219,7 +219,7 @@ impl Frozen<'_> {
         let Answer::Backup(page) = &mut answer else {
             return Ok((answer, Vec::new()));
         };
-        let wanted: Vec<BodyRef> = page.found.bodies().into_iter().collect();
+        let wanted: Vec<BodyRef> = page.found.bodies().collect();
         let mut reads = Vec::new();
         for run in wanted.chunk_by(|one, next| one.index == next.index) {
             let together = if is_most_of_entry(run) { run.len() } else { 1 };
