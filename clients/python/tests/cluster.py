@@ -145,6 +145,11 @@ class Cluster:
         self._processes[at].kill()
         self._processes[at].wait()
 
+    def terminate(self, at: int) -> None:
+        """Stop a node gracefully, as a rolling restart does."""
+        self._processes[at].terminate()
+        self._processes[at].wait(READY_LIMIT)
+
     def restart(self, at: int) -> None:
         self.start(at)
         self.wait_ready()
@@ -212,10 +217,21 @@ def main() -> None:
     parser.add_argument("nodes", type=int)
     parser.add_argument("settings", nargs="*", metavar="SETTING=VALUE")
     asked = parser.parse_args()
+    settings = dict(setting.split("=", 1) for setting in asked.settings)
+    serve(lambda: Cluster(asked.directory, asked.nodes, settings, front_ends=asked.front_ends), lambda _: {})
+
+
+def serve(start: Callable[[], Cluster], describe: Callable[[Any], dict[str, object]]) -> None:
+    """Run a cluster for the parent process, as `main` says. `describe` adds to the line of JSON."""
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
-    settings = dict(setting.split("=", 1) for setting in asked.settings)
-    cluster = Cluster(asked.directory, asked.nodes, settings, front_ends=asked.front_ends)
+    try:
+        _run_commands(start(), describe)
+    except NodePanicError as panic:
+        sys.exit(str(panic))
+
+
+def _run_commands(cluster: Cluster, describe: Callable[[Any], dict[str, object]]) -> None:
     commands: dict[str, Callable[..., None]] = {
         "kill": cluster.kill,
         "start": cluster.start,
@@ -225,7 +241,7 @@ def main() -> None:
     }
     try:
         addresses = {"endpoints": cluster.endpoints, "http": cluster.http_addresses, "redis": cluster.redis_addresses}
-        print(json.dumps(addresses | {"pids": cluster.pids}), flush=True)
+        print(json.dumps(addresses | {"pids": cluster.pids} | describe(cluster)), flush=True)
         for line in sys.stdin:
             command, *nodes = line.split()
             commands[command](*map(int, nodes))
@@ -235,7 +251,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except NodePanicError as panic:
-        sys.exit(str(panic))
+    main()
