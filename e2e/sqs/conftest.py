@@ -1,4 +1,4 @@
-"""One node for the tests that need nothing special."""
+"""The clusters that tests share."""
 
 import os
 import uuid
@@ -8,29 +8,47 @@ from unittest import mock
 
 import pytest
 from cluster import Cluster
+from deployment import Deployment, User
 
 import sdk
 
 
 @pytest.fixture(scope="session")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Start a node with the default settings."""
-    cluster = Cluster(tmp_path_factory.mktemp("cluster"), 1, front_ends=True)
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+    """Start three nodes behind one address, with TLS and users."""
+    cluster = Deployment(tmp_path_factory.mktemp("cluster"))
     yield cluster
     cluster.stop()
 
 
+@pytest.fixture(scope="session")
+def plain(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Start a node without TLS and authentication."""
+    cluster = Cluster(tmp_path_factory.mktemp("plain"), 1, front_ends=True)
+    yield cluster
+    cluster.stop()
+
+
+@pytest.fixture(scope="session")
+def user(cluster: Deployment) -> User:
+    """Add a user who manages queues, and nothing else."""
+    return cluster.user("tests", "queue admin *")
+
+
 @pytest.fixture(scope="session", autouse=True)
-def environment(cluster: Cluster) -> Iterator[None]:
-    """Keep the user's AWS settings and credentials from all tests."""
-    with mock.patch.dict(os.environ, sdk.environment(cluster.sqs_addresses[0]), clear=True):
+def environment(user: User) -> Iterator[None]:
+    """Keep the developer's AWS settings and credentials from all tests."""
+    # The CA and token would also reach `lockstepctl` on other clusters.
+    native = {name for name in user.environment if name.startswith("LOCKSTEP_")}
+    variables = {name: value for name, value in sdk.environment(user).items() if name not in native}
+    with mock.patch.dict(os.environ, variables, clear=True):
         yield
 
 
 @pytest.fixture(scope="session")
-def sqs(cluster: Cluster) -> Any:
-    """Return a client of the node."""
-    return sdk.client(cluster.sqs_addresses[0])
+def sqs(cluster: Deployment, user: User) -> Any:
+    """Return that user's client."""
+    return sdk.connect(cluster, user)
 
 
 @pytest.fixture

@@ -1,7 +1,6 @@
 """What moto's suite does not ask: that these are Lockstep's queues, and what SQS does after a timeout."""
 
 import json
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -11,8 +10,10 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 from cluster import Cluster, until
+from deployment import Deployment
 
 import sdk
+from sdk import native
 
 EVERYTHING = {"AttributeNames": ["All"], "MessageAttributeNames": ["All"]}
 
@@ -37,14 +38,7 @@ def counts(sqs: Any, queue: str) -> list[int]:
     return [int(found[f"ApproximateNumberOfMessages{state}"]) for state in ("", "NotVisible", "Delayed")]
 
 
-def native(cluster: Cluster, method: str, **request: Any) -> Any:
-    url = f"http://{cluster.http_addresses[0]}/lockstep.queue.v1.QueueService/{method}"
-    call = urllib.request.Request(url, json.dumps(request).encode(), {"Content-Type": "application/json"})
-    with urllib.request.urlopen(call) as response:
-        return json.load(response)
-
-
-def test_a_name_with_a_slash_is_not_taken_for_its_last_part(cluster: Cluster, sqs: Any, name: str) -> None:
+def test_a_name_with_a_slash_is_not_taken_for_its_last_part(cluster: Deployment, sqs: Any, name: str) -> None:
     short = sqs.create_queue(QueueName=name)["QueueUrl"]
     cluster.ctl("queue", "create", f"team/{name}")
     url = sqs.get_queue_url(QueueName=f"team/{name}")["QueueUrl"]
@@ -54,7 +48,7 @@ def test_a_name_with_a_slash_is_not_taken_for_its_last_part(cluster: Cluster, sq
 
 
 def test_a_native_fifo_queue_with_several_partitions_deduplicates_by_group(
-    cluster: Cluster, sqs: Any, name: str
+    cluster: Deployment, sqs: Any, name: str
 ) -> None:
     queue = f"{name}.fifo"
     cluster.ctl("queue", "create", queue, "--partitions", "4")
@@ -64,7 +58,7 @@ def test_a_native_fifo_queue_with_several_partitions_deduplicates_by_group(
     assert (found["DeduplicationScope"], found["ApproximateNumberOfMessages"]) == ("messageGroup", "8")
 
 
-def test_messages_cross_between_the_protocols(cluster: Cluster, sqs: Any, name: str) -> None:
+def test_messages_cross_between_the_protocols(cluster: Deployment, sqs: Any, name: str) -> None:
     sqs.create_queue(QueueName=name)
     colour = {"colour": {"DataType": "String", "StringValue": "red"}}
     sqs.send_message(QueueUrl=name, MessageBody="abc", MessageAttributes=colour)
@@ -75,11 +69,12 @@ def test_messages_cross_between_the_protocols(cluster: Cluster, sqs: Any, name: 
     native(cluster, "Publish", queue=name, messages=[{"data": "YWJj", "headers": {"colour": "red"}}, {"data": "/w=="}])
     found = {message["Body"]: message["MessageAttributes"] for message in receive(sqs, name, 2)}
     assert found == {"abc": colour, "/w==": {"lockstep.encoding": {"DataType": "String", "StringValue": "base64"}}}
-    with urllib.request.urlopen(f"http://{cluster.http_addresses[0]}/metrics") as metrics:
-        assert 'lockstep_sqs_requests_total{action="SendMessage",code="OK"}' in metrics.read().decode()
+    assert 'lockstep_sqs_requests_total{action="SendMessage",code="OK"}' in sdk.metrics(cluster)
 
 
-def test_attributes_and_tags_come_back_as_set_also_after_native_changes(cluster: Cluster, sqs: Any, name: str) -> None:
+def test_attributes_and_tags_come_back_as_set_also_after_native_changes(
+    cluster: Deployment, sqs: Any, name: str
+) -> None:
     sqs.create_queue(QueueName=f"{name}-dead.fifo", Attributes={"FifoQueue": "true"})
     policy = {"deadLetterTargetArn": f"arn:aws:sqs:us-east-1:000000000000:{name}-dead.fifo", "maxReceiveCount": 4}
     given = {
@@ -97,7 +92,7 @@ def test_attributes_and_tags_come_back_as_set_also_after_native_changes(cluster:
     }
     name += ".fifo"
     url = sqs.create_queue(QueueName=name, Attributes=given, tags={"team": "a"})["QueueUrl"]
-    assert url == f"http://{cluster.sqs_addresses[0]}/000000000000/{name}"
+    assert url == f"https://{cluster.sqs_address}/000000000000/{name}"
     cluster.ctl("queue", "pause", name)
     cluster.ctl("queue", "create", name, "--dead-letter-queue", policy["deadLetterTargetArn"].split(":")[-1])
     assert sqs.get_queue_attributes(QueueUrl=url, AttributeNames=list(given))["Attributes"] == given
@@ -140,7 +135,7 @@ def test_a_late_delete_works_on_a_standard_queue_only(sqs: Any, name: str) -> No
         sqs.delete_message(QueueUrl=name, ReceiptHandle=current["ReceiptHandle"])
 
 
-def test_a_lone_caller_holds_more_messages_than_one_consumer_may(cluster: Cluster, sqs: Any, name: str) -> None:
+def test_a_lone_caller_holds_more_messages_than_one_consumer_may(cluster: Deployment, sqs: Any, name: str) -> None:
     cluster.ctl("queue", "create", name, "--partitions", "1", "--visibility", "1h")
     for _ in range(2):
         native(cluster, "Publish", queue=name, messages=[{"data": "YQ=="}] * 2_100)
@@ -149,9 +144,9 @@ def test_a_lone_caller_holds_more_messages_than_one_consumer_may(cluster: Cluste
     assert counts(sqs, name) == [0, 0, 0]
 
 
-def test_long_polls_beyond_those_that_ask_get_their_messages(cluster: Cluster, name: str) -> None:
+def test_long_polls_beyond_those_that_ask_get_their_messages(cluster: Deployment, name: str) -> None:
     polls = 40
-    sqs = sdk.client(cluster.sqs_addresses[0], config=Config(max_pool_connections=polls + 1))
+    sqs = sdk.connect(cluster, node=0, config=Config(max_pool_connections=polls + 1))
     sqs.create_queue(QueueName=name, Attributes={"VisibilityTimeout": "600"})
     with ThreadPoolExecutor(polls) as pool:
         waiting = [pool.submit(sqs.receive_message, QueueUrl=name, WaitTimeSeconds=20) for _ in range(polls)]
