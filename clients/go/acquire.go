@@ -150,7 +150,7 @@ func (s *Session) abandon(serial uint64, names []string) {
 
 // orCancelled returns the context's error if that is why there was no answer.
 func orCancelled(ctx context.Context, err error) error {
-	if ctx.Err() != nil && (errors.Is(err, ErrUnreachable) || reasonOf(err) == "LIMIT_EXCEEDED") {
+	if ctx.Err() != nil && (isOutage(err) || reasonOf(err) == "UNAUTHENTICATED") {
 		return ctx.Err()
 	}
 	return err

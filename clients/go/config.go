@@ -11,10 +11,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 )
 
 const (
 	defaultPort           = "7402"
+	defaultGRPCPort = "7400"
 	defaultRequestTimeout = 10 * time.Second
 )
 
@@ -31,16 +33,19 @@ type Config struct {
 	TokenFile string
 	// RequestTimeout limits one request with all its retries; 0 means 10 s. A wait for a lock gets it in addition.
 	RequestTimeout time.Duration
+	// Logf gets the failures that no call returns, such as an outage that Lead waits out; nil means log.Printf.
+	Logf func(format string, args ...any)
 }
 
-// ConfigFromEnv reads LOCKSTEP_HTTP_ENDPOINTS (separated by commas; default 127.0.0.1:7402), and lockstepctl's
-// LOCKSTEP_CA, LOCKSTEP_CERT, LOCKSTEP_KEY and LOCKSTEP_TOKEN_FILE.
+// ConfigFromEnv reads LOCKSTEP_HTTP_ENDPOINTS (separated by commas), and lockstepctl's LOCKSTEP_CA, LOCKSTEP_CERT,
+// LOCKSTEP_KEY and LOCKSTEP_TOKEN_FILE. Without the first it takes port 7402 of the hosts that LOCKSTEP_ENDPOINTS names
+// with port 7400, and without both, 127.0.0.1:7402.
 func ConfigFromEnv() (Config, error) {
 	env := func(name string) string { return strings.TrimSpace(os.Getenv("LOCKSTEP_" + name)) }
 	config := Config{TokenFile: env("TOKEN_FILE")}
-	config.Endpoints = strings.FieldsFunc(env("HTTP_ENDPOINTS"), func(r rune) bool { return r == ',' || r == ' ' })
+	config.Endpoints = splitList(env("HTTP_ENDPOINTS"))
 	if len(config.Endpoints) == 0 {
-		config.Endpoints = []string{"127.0.0.1"}
+		config.Endpoints = httpEndpoints(splitList(env("ENDPOINTS")))
 	}
 	if env("CA") == "" && env("CERT") == "" {
 		return config, nil
@@ -56,6 +61,25 @@ func ConfigFromEnv() (Config, error) {
 	var err error
 	config.TLS, err = LoadTLS(env("CA"), env("CERT"), key)
 	return config, err
+}
+
+func splitList(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+}
+
+// httpEndpoints derives HTTP endpoints from gRPC ones. Those with an unusual port are left out: port 7402 of their host
+// could belong to another cluster.
+func httpEndpoints(grpc []string) (endpoints []string) {
+	if len(grpc) == 0 {
+		return []string{"127.0.0.1"}
+	}
+	for _, endpoint := range grpc {
+		host := strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(endpoint, "http://"), "/"), ":"+defaultGRPCPort)
+		if !strings.Contains(host, ":") || strings.HasSuffix(host, "]") {
+			endpoints = append(endpoints, host)
+		}
+	}
+	return endpoints
 }
 
 // LoadTLS makes a TLS configuration of PEM files. certFile and keyFile may both be empty; otherwise they are read for

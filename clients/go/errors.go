@@ -78,3 +78,8 @@ func reasonOf(err error) string {
 	}
 	return ""
 }
+
+// isOutage reports whether a request ran out of time while the cluster was away or busy.
+func isOutage(err error) bool {
+	return errors.Is(err, ErrUnreachable) || reasonOf(err) == "LIMIT_EXCEEDED"
+}

@@ -3,16 +3,16 @@ package lockstep
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"net/http"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -36,6 +36,9 @@ type gateway struct {
 	urls     []string
 	http     *http.Client
 	longPoll time.Duration
+	outage outageLog
+	// wasAccepted says that a request has succeeded, so the credentials were right once.
+	wasAccepted atomic.Bool
 
 	mu      sync.Mutex
 	current *node
@@ -60,11 +63,14 @@ type call struct {
 	waits bool
 	// persists says that it is repeated while the token is refused: that may be about to be rotated.
 	persists bool
+	// onFailure, if set, hears of each attempt that failed.
+	onFailure func(error)
 }
 
 func newGateway(config Config) (*gateway, error) {
 	if len(config.Endpoints) == 0 {
-		return nil, errors.New("lockstep: no endpoint is given: name at least one node as host:port")
+		return nil, errors.New("lockstep: no endpoint is given: name a node's HTTP port as host:port, " +
+"in Config.Endpoints or LOCKSTEP_HTTP_ENDPOINTS")
 	}
 	if config.RequestTimeout < 0 {
 		return nil, errors.New("lockstep: RequestTimeout must not be negative")
@@ -74,7 +80,10 @@ func newGateway(config Config) (*gateway, error) {
 	if _, err := config.token(); err != nil {
 		return nil, err
 	}
-	g := &gateway{config: config, longPoll: defaultLongPoll}
+	if config.Logf == nil {
+config.Logf = log.Printf
+}
+	g := &gateway{config: config, longPoll: defaultLongPoll, outage: outageLog{logf: config.Logf}}
 	for _, endpoint := range config.Endpoints {
 		url, err := config.baseURL(endpoint)
 		if err != nil {
@@ -126,39 +135,77 @@ func (g *gateway) request(ctx context.Context, c call) error {
 }
 
 // repeat asks one node after another until one gives a final answer. When ctx ends it returns ErrUnreachable, or the
-// refusal of a node that is well and has only asked to slow down.
+// refusal of a node that is well and has asked to slow down or refuses the token.
 func (g *gateway) repeat(ctx context.Context, c call) error {
-	last := errors.New("no answer")
-	for failures := 0; ctx.Err() == nil; {
+	for {
+		isWaiting, err := g.retry(ctx, c)
+		if isWaiting || err == nil {
+			g.wasAccepted.Store(true)
+			g.outage.succeeded()
+		}
+		if !isWaiting {
+			return err
+		}
+	}
+}
+
+// retry is repeat up to the end of one long poll, which isWaiting reports.
+func (g *gateway) retry(ctx context.Context, c call) (isWaiting bool, err error) {
+	last, failures, isReported := errors.New("no answer"), 0, false
+	var firstFailure time.Time
+	for ctx.Err() == nil {
 		to, began := g.node(), time.Now()
 		err := g.attempt(ctx, to, c)
 		var refusal *Error
-		isRefusal := errors.As(err, &refusal)
-		if err == nil || isRefusal && !refusal.transient() && !(c.persists && refusal.Reason == "UNAUTHENTICATED") {
-			return err
+		if err == nil || errors.As(err, &refusal) && !g.isRetried(refusal, c) {
+			return false, err
 		}
 		if ctx.Err() != nil {
 			break
 		}
 		if c.waits && reasonOf(err) == "NO_ANSWER" && time.Since(began) >= g.longPoll/2 {
-			failures = 0
-			continue
+			return true, nil
+		}
+		// A wait that a node has kept open for a while was not failing meanwhile.
+		if failures == 0 || c.waits && time.Since(began) >= quietPeriod {
+			firstFailure = time.Now()
 		}
 		last, failures = err, failures+1
-		if reasonOf(err) != "LIMIT_EXCEEDED" {
-			g.leave(to)
+		if c.onFailure != nil {
+			c.onFailure(err)
+		}
+		if !isReported && time.Since(firstFailure) >= quietPeriod {
+			isReported = true
+			g.outage.begin(err)
+			defer g.outage.end()
 		}
 		// The first round through the nodes is quick.
 		pause := backoff(1 + (failures-1)/len(g.urls))
-		if reasonOf(err) == "LIMIT_EXCEEDED" && refusal.retryAfter > pause {
+		if reasonOf(err) != "LIMIT_EXCEEDED" {
+			g.leave(to)
+		} else if refusal.retryAfter > pause {
 			pause = refusal.retryAfter
 		}
 		sleep(ctx, pause)
 	}
-	if reasonOf(last) == "LIMIT_EXCEEDED" {
-		return last
+	// The caller may get only its context's error.
+	if !isReported && !c.waits && failures >= len(g.urls) {
+		g.outage.begin(last)
+		g.outage.end()
 	}
-	return fmt.Errorf("%w (%v)", ErrUnreachable, last)
+	if reason := reasonOf(last); reason == "LIMIT_EXCEEDED" || reason == "UNAUTHENTICATED" {
+		return false, last
+	}
+	return false, fmt.Errorf("%w (%v)", ErrUnreachable, last)
+}
+
+// isRetried reports whether a refusal may pass. A token file that has worked may be about to be renewed; one that never
+// has is a mistake, which the caller should hear of at once.
+func (g *gateway) isRetried(refusal *Error, c call) bool {
+	if refusal.Reason == "UNAUTHENTICATED" && (c.persists || g.config.TokenFile != "" && g.wasAccepted.Load()) {
+		return true
+	}
+	return refusal.transient()
 }
 
 // attempt asks one node once.
@@ -199,7 +246,7 @@ func (g *gateway) attempt(ctx context.Context, to *node, c call) error {
 	}
 	response, err := g.http.Do(request)
 	if err != nil {
-		return err
+		return withRemedy(err)
 	}
 	defer response.Body.Close()
 	return decode(response, c.answer)
@@ -228,47 +275,6 @@ func decode(response *http.Response, answer any) error {
 		refusal.retryAfter = time.Duration(seconds) * time.Second
 	}
 	return refusal
-}
-
-// backoff returns the pause after so many failures in a row: exponential, bounded, with jitter.
-func backoff(failures int) time.Duration {
-	pause := firstPause
-	for ; failures > 1 && pause < longestPause; failures-- {
-		pause *= 2
-	}
-	if pause > longestPause {
-		pause = longestPause
-	}
-	return pause/2 + time.Duration(random(int64(pause/2)))
-}
-
-// random returns a number below n. Before Go 1.20, math/rand gives every process the same ones.
-func random(n int64) int64 {
-	var bits [8]byte
-	// Without randomness clients merely spread less well.
-	_, _ = rand.Read(bits[:])
-	return int64(binary.LittleEndian.Uint64(bits[:]) % uint64(n))
-}
-
-// sleep reports whether the whole time has passed before ctx ended.
-func sleep(ctx context.Context, pause time.Duration) bool {
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// cancelOn cancels ctx when done is closed. It returns when ctx has ended.
-func cancelOn(ctx context.Context, done <-chan struct{}, cancel context.CancelFunc) {
-	select {
-	case <-done:
-		cancel()
-	case <-ctx.Done():
-	}
 }
 
 // fixed is the request of a call whose attempts are all the same.

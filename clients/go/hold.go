@@ -91,8 +91,8 @@ func (h *Hold) Renew(ctx context.Context) error {
 	})
 }
 
-// Release gives it back; a second call does nothing. If ctx ends first, or no node answers in time, the release goes on
-// in the background, so a context that is already cancelled is fine. ErrSessionLost says that it was lost before.
+// Release gives it back; a second call does nothing. It works with a context that is already cancelled, as after a
+// signal. If no node answers in time, it goes on in the background. ErrSessionLost says that it was lost before.
 func (h *Hold) Release(ctx context.Context) error {
 	h.mu.Lock()
 	again := h.released
@@ -106,9 +106,14 @@ func (h *Hold) Release(ctx context.Context) error {
 	go func() {
 		h.turn <- struct{}{}
 		defer func() { <-h.turn }()
-		done <- h.send("Release", h.ref(), nil)
+		err := h.send("Release", h.ref(), nil)
+		// A deferred call drops its error.
+		if err != nil && !errors.Is(err, ErrSessionLost) && !errors.Is(err, ErrNotHeld) {
+			h.session.gateway.config.Logf("lockstep: %q stays held until its session ends: %v", h.name, err)
+		}
+		done <- err
 	}()
-	limited, cancel := noWait().limit(ctx, h.session.gateway.config.RequestTimeout)
+	limited, cancel := cleanupContext(ctx, h.session.gateway.config.RequestTimeout)
 	defer cancel()
 	return await(ctx, limited, done)
 }
@@ -153,7 +158,7 @@ func (h *Hold) use(ctx context.Context, o options, work func(context.Context) er
 	return orCancelled(ctx, await(ctx, limited, done))
 }
 
-// await returns the outcome of an operation that goes on in the background. limited is a child of ctx.
+// await returns the outcome of an operation that goes on in the background. It waits until limited ends.
 func await(ctx, limited context.Context, done <-chan error) error {
 	select {
 	case err := <-done:

@@ -6,7 +6,7 @@ import (
 )
 
 // Lead runs work whenever this process leads an election, and campaigns again, in a new session, when the lead is lost.
-// It waits for a cluster that does not answer.
+// It waits for a cluster that does not answer, and says so through Config.Logf.
 //
 // The context of work is cancelled before anybody else can lead; work must then stop. If work returns while it still
 // leads, Lead resigns and returns its result. Otherwise it returns when ctx ends, or when the cluster refuses.
@@ -31,10 +31,10 @@ func (c *Client) leadOnce(
 ) (again bool, err error) {
 	session, err := c.NewSession(ctx, options)
 	if err != nil {
-		return errors.Is(err, ErrUnreachable) || reasonOf(err) == "LIMIT_EXCEEDED", err
+		return isOutage(err), err
 	}
-	// Also after ctx has ended, so that the next leader need not wait for the TTL. If it fails, the TTL does it.
-	defer func() { _ = session.Close(context.Background()) }()
+	// So that the next leader need not wait for the TTL. If it fails, the TTL does it.
+	defer func() { _ = session.Close(ctx) }()
 	leadership, err := session.Campaign(ctx, election, value)
 	if err != nil {
 		return errors.Is(err, ErrSessionLost), err
@@ -42,5 +42,9 @@ func (c *Client) leadOnce(
 	leading, cancel := leadership.Context(ctx)
 	defer cancel()
 	err = work(leading, leadership)
-	return session.Err() != nil, err
+	again = session.Err() != nil
+	if again && err != nil && !errors.Is(err, context.Canceled) {
+		c.gateway.config.Logf("lockstep: the work of %q failed after its lead was lost: %v", election, err)
+	}
+	return again, err
 }

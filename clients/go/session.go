@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -52,6 +53,7 @@ type Session struct {
 	ref          sessionRef
 	serials      serials
 	acquisitions chan struct{}
+	isClosed atomic.Bool
 	// ctx ends with the session.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -60,6 +62,8 @@ type Session struct {
 	ttl       time.Duration
 	confirmed instant
 	loss      error
+	// failure is why the last keep-alive failed, if it did.
+	failure error
 }
 
 // sessionRef names a session in requests, and proves the right to use it.
@@ -117,18 +121,23 @@ func (s *Session) Err() error {
 }
 
 // Close ends the session: its holds are lost at once, and the cluster releases them. After an error that happens
-// within the TTL.
+// within the TTL. It works with a context that is already cancelled, as after a signal.
 func (s *Session) Close(ctx context.Context) error {
+	s.isClosed.Store(true)
 	s.lose("it was closed")
+	cleanup, cancel := cleanupContext(ctx, s.gateway.config.RequestTimeout)
+	defer cancel()
 	request := fixed(struct {
 		sessionRef
 		AtOnce bool `json:"atOnce"`
 	}{s.ref, true})
-	err := s.gateway.request(ctx, call{method: sessionService + "CloseSession", request: request})
-	if errors.Is(err, ErrSessionLost) {
+	err := s.gateway.repeat(cleanup, call{method: sessionService + "CloseSession", request: request})
+	if err == nil || errors.Is(err, ErrSessionLost) {
 		return nil
 	}
-	return err
+	// A deferred call drops its error.
+	s.gateway.config.Logf("lockstep: session %v was not closed, and ends with its TTL: %v", s.ID(), err)
+	return orCancelled(ctx, err)
 }
 
 // remaining returns what is left of the lease, and ends the session if that is nothing.
@@ -141,7 +150,9 @@ func (s *Session) remaining() (time.Duration, error) {
 
 func (s *Session) remainingLocked() time.Duration {
 	left := s.ttl - s.ttl/rateMargin - s.confirmed.elapsed()
-	if left <= 0 {
+	if left <= 0 && s.failure != nil {
+		s.loseLocked(fmt.Sprintf("no keep-alive was confirmed within %v (%v)", s.ttl, s.failure))
+	} else if left <= 0 {
 		s.loseLocked(fmt.Sprintf("no keep-alive was confirmed within %v", s.ttl))
 	}
 	return left
@@ -165,7 +176,7 @@ func (s *Session) confirm(sent instant, ttl time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.remainingLocked() > 0 {
-		s.confirmed, s.ttl = sent, ttl
+		s.confirmed, s.ttl, s.failure = sent, ttl, nil
 	}
 }
 
@@ -173,8 +184,11 @@ func (s *Session) expire() {
 	for {
 		left, loss := s.remaining()
 		if loss != nil || !sleep(s.ctx, clamp(left, 0, clockInterval)) {
-			return
+			break
 		}
+	}
+	if !s.isClosed.Load() {
+		s.gateway.config.Logf("%v (session %v)", s.Err(), s.ID())
 	}
 }
 
@@ -190,6 +204,11 @@ func (s *Session) keepAlive(ttl time.Duration, sent instant) {
 			// Short enough to try several nodes within the TTL.
 			patience: clamp(ttl/6, leastPatience, mostPatience),
 			persists: true,
+onFailure: func(err error) {
+s.mu.Lock()
+defer s.mu.Unlock()
+s.failure = err
+},
 		})
 		if err != nil {
 			s.lose(err.Error())

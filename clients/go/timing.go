@@ -1,0 +1,69 @@
+package lockstep
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"time"
+)
+
+// backoff returns the pause after so many failures in a row: exponential, bounded, with jitter.
+func backoff(failures int) time.Duration {
+	pause := firstPause
+	for ; failures > 1 && pause < longestPause; failures-- {
+		pause *= 2
+	}
+	if pause > longestPause {
+		pause = longestPause
+	}
+	return pause/2 + time.Duration(random(int64(pause/2)))
+}
+
+// random returns a number below n. Before Go 1.20, math/rand gives every process the same ones.
+func random(n int64) int64 {
+	var bits [8]byte
+	// Without randomness clients merely spread less well.
+	_, _ = rand.Read(bits[:])
+	return int64(binary.LittleEndian.Uint64(bits[:]) % uint64(n))
+}
+
+// sleep reports whether the whole time has passed before ctx ended.
+func sleep(ctx context.Context, pause time.Duration) bool {
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// cancelOn cancels ctx when done is closed. It returns when ctx has ended.
+func cancelOn(ctx context.Context, done <-chan struct{}, cancel context.CancelFunc) {
+	select {
+	case <-done:
+		cancel()
+	case <-ctx.Done():
+	}
+}
+
+// cleanupContext returns the context for giving something back. That is usually deferred, and runs when a signal has
+// cancelled ctx and the process is about to exit. So it outlives ctx by half of limit, which is enough to get past a
+// silent node. A deadline that is still ahead is kept.
+func cleanupContext(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	grace := limit / 2
+	if deadline, ok := ctx.Deadline(); ok && ctx.Err() == nil {
+		limit = clamp(time.Until(deadline), 0, limit)
+	}
+	cleanup, cancel := context.WithTimeout(context.Background(), limit)
+	go func() {
+		select {
+		case <-ctx.Done():
+			sleep(cleanup, grace)
+			cancel()
+		case <-cleanup.Done():
+		}
+	}()
+	return cleanup, cancel
+}
