@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync"
 )
 
 const (
@@ -47,6 +48,10 @@ func (s *Session) RLock(ctx context.Context, name string, options ...Option) (*L
 
 // LockAll takes up to 64 locks, all or nothing, and returns them in order. Two such requests never deadlock.
 func (s *Session) LockAll(ctx context.Context, locks []LockSpec, options ...Option) ([]*Lock, error) {
+	return s.lockAll(ctx, locks, collect(options))
+}
+
+func (s *Session) lockAll(ctx context.Context, locks []LockSpec, o options) ([]*Lock, error) {
 	specs := make([]spec, len(locks))
 	for at, lock := range locks {
 		specs[at] = spec{Name: lock.Name, Mode: modeExclusive}
@@ -54,28 +59,28 @@ func (s *Session) LockAll(ctx context.Context, locks []LockSpec, options ...Opti
 			specs[at].Mode = modeShared
 		}
 	}
-	grants, err := s.acquire(ctx, specs, nil, collect(options))
+	holds, err := s.take(ctx, specs, nil, o)
 	if err != nil {
 		return nil, err
 	}
-	held := make([]*Lock, len(grants))
-	for at, grant := range grants {
-		held[at] = &Lock{Hold: s.newHold(grant), shared: locks[at].Shared}
+	held := make([]*Lock, len(holds))
+	for at, hold := range holds {
+		held[at] = &Lock{Hold: hold, shared: locks[at].Shared}
 	}
 	return held, nil
 }
 
-// Semaphore takes permits of a semaphore. Its size must be the same for everybody who uses the name.
+// Semaphore takes permits of a semaphore. All its users must name the same size, unless it was resized.
 func (s *Session) Semaphore(ctx context.Context, name string, size, permits int, options ...Option) (*Hold, error) {
+	return s.semaphore(ctx, name, size, permits, collect(options))
+}
+
+func (s *Session) semaphore(ctx context.Context, name string, size, permits int, o options) (*Hold, error) {
 	if permits < 1 || size < permits || size > math.MaxInt32 {
 		return nil, fmt.Errorf("lockstep: cannot take %d of %d permits: ask for 1 to the semaphore's size", permits, size)
 	}
 	wanted := spec{Name: name, Mode: modeSemaphore, Permits: permits, Size: size}
-	grant, err := first(s.acquire(ctx, []spec{wanted}, nil, collect(options)))
-	if err != nil {
-		return nil, err
-	}
-	return s.newHold(grant), nil
+	return first(s.take(ctx, []spec{wanted}, nil, o))
 }
 
 // Barrier waits until so many parties have arrived, and returns a number that all who pass together share.
@@ -86,11 +91,43 @@ func (s *Session) Barrier(ctx context.Context, name string, parties int, options
 
 // Campaign waits to lead an election, and publishes a value from that moment, such as an address: at most 4,096 bytes.
 func (s *Session) Campaign(ctx context.Context, election string, value []byte, options ...Option) (*Leadership, error) {
-	grant, err := first(s.acquire(ctx, []spec{{Name: election, Mode: modeLead}}, value, collect(options)))
+	hold, err := first(s.take(ctx, []spec{{Name: election, Mode: modeLead}}, value, collect(options)))
 	if err != nil {
 		return nil, err
 	}
-	return &Leadership{s.newHold(grant)}, nil
+	return &Leadership{hold}, nil
+}
+
+// take acquires holds, and sets their MaxHold.
+func (s *Session) take(ctx context.Context, specs []spec, value []byte, o options) ([]*Hold, error) {
+	if o.maxHold != nil {
+		if err := checkSpan("MaxHold", *o.maxHold); err != nil {
+			return nil, err
+		}
+	}
+	grants, err := s.acquire(ctx, specs, value, o)
+	holds := make([]*Hold, len(grants))
+	for at, grant := range grants {
+		holds[at] = s.newHold(grant)
+		if err == nil && o.maxHold != nil {
+			err = holds[at].limit(ctx, *o.maxHold)
+		}
+	}
+	if err != nil {
+		releaseAll(ctx, holds)
+		return nil, err
+	}
+	return holds, nil
+}
+
+// releaseAll gives back what a request that failed was granted. Release logs its own failures.
+func releaseAll[H interface{ Release(context.Context) error }](ctx context.Context, holds []H) {
+	var releases sync.WaitGroup
+	for _, hold := range holds {
+		releases.Add(1)
+		go func(hold H) { defer releases.Done(); _ = hold.Release(ctx) }(hold)
+	}
+	releases.Wait()
 }
 
 func (s *Session) acquire(ctx context.Context, specs []spec, value []byte, o options) ([]grant, error) {
@@ -103,15 +140,19 @@ func (s *Session) acquire(ctx context.Context, specs []spec, value []byte, o opt
 	}
 	limited, cancel := o.limit(ctx, s.gateway.config.RequestTimeout)
 	defer cancel()
+	room := s.acquisitions
+	if o.isNested {
+		room = s.nested
+	}
 	select {
-	case s.acquisitions <- struct{}{}:
+	case room <- struct{}{}:
 	case <-limited.Done():
 		return nil, orCancelled(ctx, fmt.Errorf("%w: the session has %d other requests", ErrUnreachable, maxAcquisitions))
 	case <-s.ctx.Done():
 		return nil, s.Err()
 	}
 	serial := s.serials.begin()
-	finish := func() { s.serials.finish(serial); <-s.acquisitions }
+	finish := func() { s.serials.finish(serial); <-room }
 	numbered := s.numbered(serial, map[string]any{"locks": specs, "owner": o.owner, "wait": o.wait(), "value": value})
 	attempts := 0
 	var answer struct{ Grants []grant }

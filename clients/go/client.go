@@ -3,6 +3,7 @@ package lockstep
 import (
 	"bytes"
 	"context"
+	"sync"
 	"time"
 )
 
@@ -12,6 +13,11 @@ const observeInterval = 250 * time.Millisecond
 // Client is a client of one cluster.
 type Client struct {
 	gateway *gateway
+
+	mu sync.Mutex
+	// opening is that of the session of Lock, Semaphore and Job; nil before their first use.
+	opening  *sessionOpening
+	isClosed bool
 }
 
 // NewClient checks the configuration. It does not connect before the first request.
@@ -20,11 +26,13 @@ func NewClient(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{gateway}, nil
+	return &Client{gateway: gateway}, nil
 }
 
-// Close closes idle connections. Close the sessions first.
+// Close releases what was taken with the client's Lock, Semaphore and Job, and closes idle connections. Close your own
+// sessions first.
 func (c *Client) Close() {
+	c.closeDefaultSession()
 	c.gateway.http.CloseIdleConnections()
 }
 

@@ -16,7 +16,7 @@ import (
 
 const (
 	defaultPort           = "7402"
-	defaultGRPCPort = "7400"
+	defaultGRPCPort       = "7400"
 	defaultRequestTimeout = 10 * time.Second
 )
 

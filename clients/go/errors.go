@@ -11,7 +11,8 @@ import (
 var (
 	// ErrSessionLost says that the session is over: somebody else may have what it held.
 	ErrSessionLost = errors.New("lockstep: the session is lost")
-	// ErrNotHeld says that the hold was released, or that the cluster does not know its token.
+	// ErrNotHeld says that the hold was released or has outlasted its MaxHold, or that the cluster
+	// does not know its token.
 	ErrNotHeld = errors.New("lockstep: the lock is not held")
 	// ErrLocked says that the lock was not free, with NoWait, or did not become free within the Timeout.
 	ErrLocked = errors.New("lockstep: the lock is not free")

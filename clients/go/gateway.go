@@ -36,7 +36,7 @@ type gateway struct {
 	urls     []string
 	http     *http.Client
 	longPoll time.Duration
-	outage outageLog
+	outage   outageLog
 	// wasAccepted says that a request has succeeded, so the credentials were right once.
 	wasAccepted atomic.Bool
 
@@ -70,7 +70,7 @@ type call struct {
 func newGateway(config Config) (*gateway, error) {
 	if len(config.Endpoints) == 0 {
 		return nil, errors.New("lockstep: no endpoint is given: name a node's HTTP port as host:port, " +
-"in Config.Endpoints or LOCKSTEP_HTTP_ENDPOINTS")
+			"in Config.Endpoints or LOCKSTEP_HTTP_ENDPOINTS")
 	}
 	if config.RequestTimeout < 0 {
 		return nil, errors.New("lockstep: RequestTimeout must not be negative")
@@ -81,8 +81,8 @@ func newGateway(config Config) (*gateway, error) {
 		return nil, err
 	}
 	if config.Logf == nil {
-config.Logf = log.Printf
-}
+		config.Logf = log.Printf
+	}
 	g := &gateway{config: config, longPoll: defaultLongPoll, outage: outageLog{logf: config.Logf}}
 	for _, endpoint := range config.Endpoints {
 		url, err := config.baseURL(endpoint)

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"sync"
+	"time"
 )
 
 // Hold is something that a session holds: a lock, permits of a semaphore, or the lead of an election.
@@ -19,10 +21,17 @@ type Hold struct {
 	cancel context.CancelFunc
 	// turn is taken by whatever uses the token: while a conversion has no answer, the token is unknown.
 	turn chan struct{}
+	// maxHold counts from since; 0 is no limit.
+	maxHold time.Duration
+	since   instant
+	// goroutine is set while the session's owners know the hold, and guarded by their mutex.
+	goroutine string
 
 	mu       sync.Mutex
 	token    uint64
 	released bool
+	// expiry is set if maxHold has ended it.
+	expiry error
 }
 
 // holdRef names a hold in requests.
@@ -57,16 +66,19 @@ func (h *Hold) Err() error {
 	if loss := h.session.Err(); loss != nil {
 		return loss
 	}
+	if err := h.overdue(); err != nil {
+		return err
+	}
 	if h.ctx.Err() != nil {
 		return ErrNotHeld
 	}
 	return nil
 }
 
-// Lost returns a channel that is closed before anybody else can get the lock: when the session is lost or closed, or at
-// Release.
+// Lost returns a channel that is closed before anybody else can get the lock: when the session is lost or closed, at
+// the end of MaxHold, or at Release.
 func (h *Hold) Lost() <-chan struct{} {
-	h.session.remaining()
+	_ = h.Err()
 	return h.ctx.Done()
 }
 
@@ -92,7 +104,8 @@ func (h *Hold) Renew(ctx context.Context) error {
 }
 
 // Release gives it back; a second call does nothing. It works with a context that is already cancelled, as after a
-// signal. If no node answers in time, it goes on in the background. ErrSessionLost says that it was lost before.
+// signal. If no node answers in time, it goes on in the background. ErrSessionLost and ErrNotHeld say that it was
+// lost before.
 func (h *Hold) Release(ctx context.Context) error {
 	h.mu.Lock()
 	again := h.released
@@ -101,6 +114,7 @@ func (h *Hold) Release(ctx context.Context) error {
 	if again {
 		return nil
 	}
+	expiry := h.overdue()
 	h.cancel()
 	done := make(chan error, 1)
 	go func() {
@@ -115,7 +129,20 @@ func (h *Hold) Release(ctx context.Context) error {
 	}()
 	limited, cancel := cleanupContext(ctx, h.session.gateway.config.RequestTimeout)
 	defer cancel()
-	return await(ctx, limited, done)
+	err := await(ctx, limited, done)
+	h.session.owners.remove(h, err == nil)
+	if expiry != nil {
+		return expiry
+	}
+	return err
+}
+
+// call makes a request under the hold's token that needs no serial, because repeating it is harmless.
+func (h *Hold) call(ctx context.Context, method string, fields map[string]any, answer any) error {
+	s := h.session
+	fields["sessionId"], fields["sessionSecret"] = strconv.FormatUint(uint64(s.ID()), 10), s.ref.Secret
+	fields["name"], fields["token"] = h.name, strconv.FormatUint(h.Token(), 10)
+	return s.repeat(ctx, call{method: lockService + method, request: fixed(fields), answer: answer})
 }
 
 func (h *Hold) ref() holdRef {

@@ -1,12 +1,16 @@
 package lockstep
 
-import "context"
+import (
+	"context"
+	"sync/atomic"
+)
 
 // Lock is a lock that is held, shared or exclusively.
 type Lock struct {
 	*Hold
 	// shared is guarded by the hold's mutex.
-	shared bool
+	shared      bool
+	isUpgrading atomic.Bool
 }
 
 // Shared reports whether others may hold the lock too.
@@ -23,6 +27,8 @@ func (l *Lock) Shared() bool {
 func (l *Lock) Upgrade(ctx context.Context, options ...Option) error {
 	o, s := collect(options), l.session
 	return l.use(ctx, o, func(wanted context.Context) error {
+		l.isUpgrading.Store(true)
+		defer l.isUpgrading.Store(false)
 		serial := s.serials.begin()
 		defer s.serials.finish(serial)
 		pending, answered := context.WithCancel(s.ctx)

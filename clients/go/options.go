@@ -14,9 +14,16 @@ const maxWait = 24 * time.Hour
 type Option func(*options)
 
 type options struct {
-	owner string
+	owner    string
+	hasOwner bool
 	// timeout is nil for no limit, and 0 for no wait.
 	timeout *time.Duration
+	// maxHold is nil for no limit.
+	maxHold *time.Duration
+	// isNested says that the caller holds other locks.
+	isNested bool
+	offset   time.Duration
+	catchUp  int
 }
 
 // NoWait fails with ErrLocked unless the request can be granted at once.
@@ -37,16 +44,24 @@ func Timeout(limit time.Duration) Option {
 }
 
 // Owner names a thread of control, which may take again what it holds. Deadlocks are found between owners, so give the
-// same one to all requests of a goroutine that takes several locks one after another. Without it, two requests of one
-// session exclude each other.
+// same one to all requests of a goroutine that takes several locks one after another. Client.Lock does that by itself,
+// unless it gets this option. Requests without an owner, or with "", exclude each other even in one session.
 func Owner(name string) Option {
-	return func(o *options) { o.owner = name }
+	return func(o *options) { o.owner, o.hasOwner = name, true }
 }
 
 func collect(given []Option) options {
-	var o options
+	o := options{catchUp: defaultCatchUp}
 	for _, option := range given {
 		option(&o)
+	}
+	return o
+}
+
+// after returns the options for what is left of the wait.
+func (o options) after(elapsed time.Duration) options {
+	if o.timeout != nil {
+		Timeout(*o.timeout - elapsed)(&o)
 	}
 	return o
 }

@@ -53,7 +53,10 @@ type Session struct {
 	ref          sessionRef
 	serials      serials
 	acquisitions chan struct{}
+	// nested bounds those of goroutines that hold a lock, which must not queue behind its waiters.
+	nested   chan struct{}
 	isClosed atomic.Bool
+	owners   owners
 	// ctx ends with the session.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -93,8 +96,10 @@ func (c *Client) NewSession(ctx context.Context, options SessionOptions) (*Sessi
 		gateway:      c.gateway,
 		ref:          opened.sessionRef,
 		acquisitions: make(chan struct{}, maxAcquisitions),
+		nested:       make(chan struct{}, maxAcquisitions),
 		ttl:          time.Duration(opened.TTL) * time.Millisecond,
 		confirmed:    sent,
+		owners:       owners{byGoroutine: map[string]*owner{}},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	go s.keepAlive(s.ttl, sent)
@@ -204,11 +209,11 @@ func (s *Session) keepAlive(ttl time.Duration, sent instant) {
 			// Short enough to try several nodes within the TTL.
 			patience: clamp(ttl/6, leastPatience, mostPatience),
 			persists: true,
-onFailure: func(err error) {
-s.mu.Lock()
-defer s.mu.Unlock()
-s.failure = err
-},
+			onFailure: func(err error) {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				s.failure = err
+			},
 		})
 		if err != nil {
 			s.lose(err.Error())

@@ -48,22 +48,27 @@ func cancelOn(ctx context.Context, done <-chan struct{}, cancel context.CancelFu
 	}
 }
 
-// cleanupContext returns the context for giving something back. That is usually deferred, and runs when a signal has
-// cancelled ctx and the process is about to exit. So it outlives ctx by half of limit, which is enough to get past a
-// silent node. A deadline that is still ahead is kept.
-func cleanupContext(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	grace := limit / 2
-	if deadline, ok := ctx.Deadline(); ok && ctx.Err() == nil {
-		limit = clamp(time.Until(deadline), 0, limit)
-	}
-	cleanup, cancel := context.WithTimeout(context.Background(), limit)
+// withGrace returns a context that outlives ctx by grace, but keeps a deadline that is still ahead.
+func withGrace(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+	wasLive := ctx.Err() == nil
+	longer, cancel := context.WithCancel(context.Background())
 	go func() {
 		select {
 		case <-ctx.Done():
-			sleep(cleanup, grace)
+			if !wasLive || ctx.Err() != context.DeadlineExceeded {
+				sleep(longer, grace)
+			}
 			cancel()
-		case <-cleanup.Done():
+		case <-longer.Done():
 		}
 	}()
-	return cleanup, cancel
+	return longer, cancel
+}
+
+// cleanupContext returns the context for giving something back within a limit. That is usually deferred, and runs when
+// a signal has cancelled ctx and the process is about to exit. Half the limit is enough to get past a silent node.
+func cleanupContext(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	longer, endGrace := withGrace(ctx, limit/2)
+	limited, cancel := context.WithTimeout(longer, limit)
+	return limited, func() { cancel(); endGrace() }
 }

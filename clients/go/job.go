@@ -1,0 +1,176 @@
+package lockstep
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	defaultCatchUp = 100
+	// The cluster is asked at least this often, because its clock may be set, and timers stop during a suspend.
+	longestJobSleep = time.Minute
+	// A run that failed is tried again after this, or after a period if that is shorter.
+	jobRetryPause = 5 * time.Second
+)
+
+// Job runs once for each period, across all processes that use its name. A period that was not completed is run
+// again, so the work should be safe to repeat; one that was completed never is.
+type Job struct {
+	client  *Client
+	name    string
+	every   time.Duration
+	options options
+}
+
+// Run is one period of a job, with the job's lock. Release leaves the period due.
+type Run struct {
+	*Hold
+	// Start is when the period began, by the cluster's clock.
+	Start time.Time
+	// Skipped counts the periods before it that were never completed, and were too old for CatchUp.
+	Skipped uint64
+
+	isCompleted atomic.Bool
+}
+
+// Offset shifts a job's periods, which otherwise start at multiples of their length since 1970, UTC.
+func Offset(offset time.Duration) Option {
+	return func(o *options) { o.offset = offset }
+}
+
+// CatchUp says how many missed periods a job still runs, oldest first; the default is 100.
+func CatchUp(periods int) Option {
+	return func(o *options) { o.catchUp = periods }
+}
+
+// Job names a job with a period of 100 ms to 366 days. Of the options, Offset, CatchUp and MaxHold apply.
+func (c *Client) Job(name string, every time.Duration, options ...Option) *Job {
+	return &Job{client: c, name: name, every: every, options: collect(options)}
+}
+
+// Run calls work for each period that falls to this process, and completes the period if that returns nil. A failure is
+// logged and tried again. The context of work ends with ctx, and before anybody else can run the job.
+//
+// It outlasts outages, and returns when ctx ends or the cluster refuses.
+func (j *Job) Run(ctx context.Context, work func(context.Context, *Run) error) error {
+	for ctx.Err() == nil {
+		run, err := j.Next(ctx)
+		if err != nil {
+			return err
+		}
+		if err := run.perform(ctx, work); err != nil {
+			j.client.gateway.config.Logf("lockstep: job %q failed for the period from %v: %v", j.name, run.Start, err)
+			sleep(ctx, clamp(j.every, 0, jobRetryPause))
+		}
+	}
+	return ctx.Err()
+}
+
+// Next waits until a period is due and falls to this process. Complete or release the run.
+func (j *Job) Next(ctx context.Context) (*Run, error) {
+	for {
+		run, wait, err := j.poll(ctx)
+		if run != nil || err != nil {
+			return run, err
+		}
+		if !sleep(ctx, clamp(wait, 0, longestJobSleep)) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// Due returns the oldest period that is due, or nil. It waits for a run of another process, which may yet fail.
+func (j *Job) Due(ctx context.Context) (*Run, error) {
+	run, _, err := j.poll(ctx)
+	return run, err
+}
+
+// poll returns a run, or the time until the next one.
+func (j *Job) poll(ctx context.Context) (*Run, time.Duration, error) {
+	if err := j.check(); err != nil {
+		return nil, 0, err
+	}
+	for failures := 1; ; failures++ {
+		run, wait, err := j.begin(ctx)
+		if !isOutage(err) && !errors.Is(err, ErrSessionLost) && !errors.Is(err, ErrNotHeld) {
+			return run, wait, err
+		}
+		if !sleep(ctx, backoff(failures)) {
+			return nil, 0, ctx.Err()
+		}
+	}
+}
+
+func (j *Job) check() error {
+	if err := checkSpan("a job's period", j.every); err != nil {
+		return err
+	}
+	if offset := j.options.offset; offset < 0 || offset >= j.every {
+		return fmt.Errorf("lockstep: Offset must be 0 or more and less than the period of %v, not %v", j.every, offset)
+	}
+	if catchUp := j.options.catchUp; catchUp < 0 {
+		return fmt.Errorf("lockstep: CatchUp must be 0 or more, not %d", catchUp)
+	}
+	return nil
+}
+
+func (j *Job) begin(ctx context.Context) (*Run, time.Duration, error) {
+	lock, err := j.client.Lock(ctx, j.name, Owner(""), func(o *options) { o.maxHold = j.options.maxHold })
+	if err != nil {
+		return nil, 0, err
+	}
+	var answer struct {
+		Start   int64  `json:"startMs,string"`
+		Wait    int64  `json:"waitMs,string"`
+		Skipped uint64 `json:"skipped,string"`
+	}
+	catchUp := int64(j.options.catchUp)
+	if catchUp > math.MaxUint32 {
+		catchUp = math.MaxUint32
+	}
+	schedule := map[string]any{"periodMs": millis(j.every), "offsetMs": j.options.offset.Milliseconds(), "catchUp": catchUp}
+	if err = lock.call(ctx, "BeginRun", schedule, &answer); err == nil {
+		err = lock.Err()
+	}
+	if err != nil || answer.Wait > 0 {
+		began := time.Now()
+		_ = lock.Release(ctx)
+		return nil, time.Duration(answer.Wait)*time.Millisecond - time.Since(began), err
+	}
+	if answer.Skipped > 0 {
+		j.client.gateway.config.Logf("lockstep: job %q skips %d periods that are too old for CatchUp", j.name, answer.Skipped)
+	}
+	return &Run{Hold: lock.Hold, Start: time.UnixMilli(answer.Start).UTC(), Skipped: answer.Skipped}, 0, nil
+}
+
+// Complete records that the period is done, and releases the job's lock. After an error the period may be run again.
+// It works with a context that is already cancelled, as after a signal.
+func (r *Run) Complete(ctx context.Context) error {
+	if r.isCompleted.Load() {
+		return nil
+	}
+	// Once the period is recorded, a failed release costs only time.
+	defer func() { _ = r.Release(ctx) }()
+	if err := r.Err(); err != nil {
+		return err
+	}
+	cleanup, cancel := withGrace(ctx, r.session.gateway.config.RequestTimeout/2)
+	defer cancel()
+	err := r.call(cleanup, "CompleteRun", map[string]any{"startMs": r.Start.UnixMilli()}, nil)
+	r.isCompleted.Store(err == nil)
+	return orCancelled(ctx, err)
+}
+
+func (r *Run) perform(ctx context.Context, work func(context.Context, *Run) error) error {
+	defer func() { _ = r.Release(ctx) }()
+	held, cancel := r.Context(ctx)
+	defer cancel()
+	if err := work(held, r); err != nil {
+		return err
+	}
+	return r.Complete(ctx)
+}
