@@ -11,6 +11,7 @@ from lockstep.client import Client, connect
 from lockstep.locks.acquire import Session
 from lockstep.locks.election import Candidate, Leader, Observer
 from lockstep.locks.hold import Hold, Leadership
+from lockstep.locks.job import Job, Run
 from lockstep.locks.lock import Lock
 from lockstep.locks.view import Deadlock, Holder, LockInfo, Page, SessionInfo, Waiter
 from lockstep.locks.watch import Watch
@@ -54,6 +55,7 @@ __all__ = [
     "Hold",
     "Holder",
     "Identity",
+    "Job",
     "KeyInfo",
     "Leader",
     "Leadership",
@@ -80,6 +82,7 @@ __all__ = [
     "RedisStatus",
     "Redriven",
     "Row",
+    "Run",
     "Session",
     "SessionInfo",
     "ShardStatus",

@@ -9,12 +9,14 @@ from pathlib import Path
 from threading import BoundedSemaphore
 from threading import Event as StopEvent
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from lockstep import aio, thread_worker
 from lockstep.arguments import as_bytes
 from lockstep.background import Face, begin, blocking, each, wait_for
-from lockstep.events import CacheEvent, Event, Position
+from lockstep.blocking_locks import Candidate, Hold, Job, Leadership, Lock, Observer, Run, Session, Watch, take
+from lockstep.closable import Closable
+from lockstep.events import CacheEvent, Position
 from lockstep.queues.worker import check_handler
 
 __all__ = [
@@ -26,179 +28,24 @@ __all__ = [
     "Consumer",
     "Delivery",
     "Hold",
+    "Job",
     "Leadership",
     "Lock",
     "Observer",
     "Producer",
     "Queue",
+    "Run",
     "Session",
     "Topic",
     "Watch",
     "connect",
 ]
 
-C = TypeVar(
-    "C", aio.Client, aio.Session, aio.Producer, aio.Consumer, aio.Watch, aio.Observer, aio.Candidate, aio.CacheWatch
-)
-H = TypeVar("H", bound=aio.Hold)
-
 # Most messages without an answer: a full request, and the next one.
 _MAX_SENT = 8_192
 
 
-class _Closable(Face[C]):
-    """Something that a `with` block closes."""
-
-    def close(self) -> None:
-        """Close it, and everything that was opened with it. What a fork has inherited is left to the parent."""
-        if not self._is_inherited:
-            wait_for(self.inner.close())
-
-    def __enter__(self) -> Self:
-        """Use it for a block."""
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        """Close it."""
-        self.close()
-
-
-class _Held(Face[H]):
-    """What a session holds. A `with` block gives it back, and raises `SessionLostError` if it was lost before."""
-
-    renew = blocking(aio.Hold.renew)
-    wait_lost = blocking(aio.Hold.wait_lost)
-
-    @property
-    def name(self) -> str:
-        """What is held; the first name if there are several."""
-        return self.inner.name
-
-    @property
-    def token(self) -> int:
-        """The fencing token of `name`: greater than that of every earlier grant. Send it with each write."""
-        return self.inner.token
-
-    @property
-    def tokens(self) -> Mapping[str, int]:
-        """The fencing token of each name."""
-        return self.inner.tokens
-
-    @property
-    def is_held(self) -> bool:
-        """False once it is released, or somebody else may have it. It looks at the clock, so a pause is no matter."""
-        return self.inner.is_held
-
-    def release(self) -> None:
-        """Give it back. That goes on in the background if no answer comes in time."""
-        wait_for(self.inner.release())
-
-    def __enter__(self) -> Self:
-        """Hold it for a block."""
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        """Give it back, or say that it was lost."""
-        wait_for(self.inner.leave(error))
-
-
-class Hold(_Held[aio.Hold]):
-    """Permits of a semaphore."""
-
-
-class Lock(_Held[aio.Lock]):
-    """One or several locks, each shared or exclusive."""
-
-    upgrade = blocking(aio.Lock.upgrade)
-    downgrade = blocking(aio.Lock.downgrade)
-
-    @property
-    def is_shared(self) -> bool:
-        """Whether others may hold `name` too."""
-        return self.inner.is_shared
-
-    def split(self) -> "list[Lock]":
-        """One lock for each name, to release or convert separately. They take the place of this one."""
-
-        async def on_the_loop() -> list[aio.Lock]:
-            return self.inner.split()
-
-        return [Lock(one) for one in wait_for(on_the_loop())]
-
-
-class Leadership(_Held[aio.Leadership]):
-    """The lead of an election."""
-
-    proclaim = blocking(aio.Leadership.proclaim)
-
-
-class Session(_Closable[aio.Session]):
-    """An open session; see `lockstep.aio.Session` for the options of its requests."""
-
-    barrier = blocking(aio.Session.barrier)
-    wait_lost = blocking(aio.Session.wait_lost)
-
-    @property
-    def id(self) -> str:
-        """Its id, as `lockstepctl session ls` shows it."""
-        return self.inner.id
-
-    @property
-    def is_alive(self) -> bool:
-        """False once somebody else may have what it held."""
-        return self.inner.is_alive
-
-    def lock(self, *names: str, shared: bool | Set[str] = False, timeout: float | None = None, owner: str = "") -> Lock:
-        """Take a lock, or several at once, all or nothing. A shared one excludes exclusive ones only."""
-        return Lock(wait_for(self.inner.lock(*names, shared=shared, timeout=timeout, owner=owner)))
-
-    def semaphore(
-        self, name: str, size: int, *, permits: int = 1, timeout: float | None = None, owner: str = ""
-    ) -> Hold:
-        """Take permits of a semaphore of `size`, which must be the same for everybody who uses the name."""
-        return Hold(wait_for(self.inner.semaphore(name, size, permits=permits, timeout=timeout, owner=owner)))
-
-    def lead(
-        self, election: str, value: bytes | str = b"", *, timeout: float | None = None, owner: str = ""
-    ) -> Leadership:
-        """Wait to lead an election, and publish a value from that moment, such as an address: at most 4,096 bytes."""
-        return Leadership(wait_for(self.inner.lead(election, value, timeout=timeout, owner=owner)))
-
-
-class Watch(_Closable[aio.Watch]):
-    """The holders of locks, and then every change of them: iterate over it."""
-
-    @property
-    def positions(self) -> list[Position]:
-        """How far you have read: another watch can go on `after` these."""
-        return self.inner.positions
-
-    def __iter__(self) -> Iterator[Event]:
-        """Take one event after another, until the watch is closed."""
-        return each(self.inner)
-
-
-class Observer(_Closable[aio.Observer]):
-    """Who leads now, and then each change of the leader or its value: iterate over it."""
-
-    def __iter__(self) -> Iterator[aio.Leader | None]:
-        """Take one leader after another, until the observer is closed. None says that nobody leads."""
-        return each(self.inner)
-
-
-class Candidate(_Closable[aio.Candidate]):
-    """Stands in an election, and opens a new session whenever it has lost one."""
-
-    def lead(self, value: bytes | str = b"") -> Leadership:
-        """Wait to lead, however long the cluster is away. Call it again when the leadership is over."""
-        return Leadership(wait_for(self.inner.lead(value)))
-
-
-class Producer(_Closable[aio.Producer]):
+class Producer(Closable[aio.Producer]):
     """Sends messages to one queue."""
 
     publish = blocking(aio.Producer.publish)
@@ -286,7 +133,7 @@ class Delivery(Face[aio.Delivery]):
         wait_for(self.inner.leave(error))
 
 
-class Consumer(_Closable[aio.Consumer]):
+class Consumer(Closable[aio.Consumer]):
     """Takes messages from one queue: iterate over it, or call `receive`. Several threads may share it."""
 
     drain = blocking(aio.Consumer.drain)
@@ -365,7 +212,7 @@ class Queue(Face[aio.Queue]):
         thread_worker.work(self.inner, lambda delivery: handler(Delivery(delivery)), concurrency, stop)
 
 
-class CacheWatch(_Closable[aio.CacheWatch]):
+class CacheWatch(Closable[aio.CacheWatch]):
     """The changes of a prefix: iterate over it."""
 
     def __iter__(self) -> Iterator[CacheEvent]:
@@ -490,11 +337,12 @@ class Admin(Face[aio.Admin]):
     revoke_token = blocking(aio.Admin.revoke_token)
 
 
-class Client(_Closable[aio.Client]):
+class Client(Closable[aio.Client]):
     """A client of one cluster, made by `connect`."""
 
     leader = blocking(aio.Client.leader)
     validate = blocking(aio.Client.validate)
+    resize_semaphore = blocking(aio.Client.resize_semaphore)
     get_lock = blocking(aio.Client.get_lock)
     list_topics = blocking(aio.Client.list_topics)
     list_locks = blocking(aio.Client.list_locks)
@@ -506,6 +354,38 @@ class Client(_Closable[aio.Client]):
     list_namespaces = blocking(aio.Client.list_namespaces)
     cache_activity = blocking(aio.Client.cache_activity)
     set_endpoints = blocking(aio.Client.set_endpoints)
+
+    def lock(
+        self,
+        *names: str,
+        shared: bool | Set[str] = False,
+        timeout: float | None = None,
+        owner: str | None = None,
+        max_hold: float | None = None,
+    ) -> Lock:
+        """Take a lock, or several at once, as this thread; see `lockstep.aio.Client.lock`."""
+        return Lock(take(self.inner.lock(*names, shared=shared, timeout=timeout, owner=owner, max_hold=max_hold)))
+
+    def semaphore(
+        self,
+        name: str,
+        size: int,
+        *,
+        permits: int = 1,
+        timeout: float | None = None,
+        owner: str = "",
+        max_hold: float | None = None,
+    ) -> Hold:
+        """Take permits of a semaphore, in the same session as `lock`."""
+        return Hold(
+            take(self.inner.semaphore(name, size, permits=permits, timeout=timeout, owner=owner, max_hold=max_hold))
+        )
+
+    def job(
+        self, name: str, *, every: float, offset: float = 0, catch_up: int = 100, max_hold: float | None = None
+    ) -> Job:
+        """A job that runs once for each period, across all processes; see `lockstep.aio.Client.job`."""
+        return Job(self.inner.job(name, every=every, offset=offset, catch_up=catch_up, max_hold=max_hold))
 
     def session(self, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0) -> Session:
         """Open a session, which holds locks; see `lockstep.aio.Client.session`."""

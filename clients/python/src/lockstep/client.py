@@ -10,13 +10,13 @@ import os
 import socket
 import sys
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
 from lockstep.admin import Admin
-from lockstep.arguments import millis
+from lockstep.arguments import integer, millis
 from lockstep.cache import Cache, Caller
 from lockstep.caches.entry import CacheActivity
 from lockstep.caches.load import Loads
@@ -29,7 +29,12 @@ from lockstep.connection.wire import CACHE, LOCKS, QUEUES, SESSIONS, lock, sessi
 from lockstep.errors import InvalidArgumentError
 from lockstep.events import Position
 from lockstep.locks.acquire import Session
+from lockstep.locks.default_session import DefaultSession
 from lockstep.locks.election import Candidate, Leader, Observer
+from lockstep.locks.hold import Hold
+from lockstep.locks.job import Job
+from lockstep.locks.lock import Lock
+from lockstep.locks.request import Request
 from lockstep.locks.session import SessionCore
 from lockstep.locks.view import Deadlock, LockInfo, Page, SessionInfo
 from lockstep.locks.watch import Watch
@@ -42,6 +47,9 @@ __all__ = ["Client", "connect"]
 
 _log = logging.getLogger("lockstep")
 
+_DEFAULT_TTL = 10
+# What the cluster takes as the size of a semaphore.
+_MAX_PERMITS = 65_536
 # What the cluster takes as labels of a session.
 _MAX_LABELS, _MAX_LABEL = 16, 256
 # What `lockstepctl` takes as false in a variable.
@@ -105,6 +113,52 @@ class Client:
         self._loads = Loads(self.session)
         self._users: weakref.WeakSet[Any] = weakref.WeakSet()
         """What has to be closed before the connections."""
+        self._default_session = DefaultSession(lambda: self._open_session(_DEFAULT_TTL, {}, 0))
+        self._users.add(self._default_session)
+
+    def lock(
+        self,
+        *names: str,
+        shared: bool | Set[str] = False,
+        timeout: float | None = None,
+        owner: str | None = None,
+        max_hold: float | None = None,
+    ) -> Opening[Lock]:
+        """Take a lock, or several at once, in a session that the client opens, and replaces when it is lost.
+
+        The deadlock detector knows which task or thread has taken it: one of two that take locks in opposite order gets
+        `DeadlockError`, and so does one that would wait for itself. Pass `owner=""` if you hand the lock to another.
+        See `Session` for the other options.
+        """
+        return self._default_session.lock(Request.locks(names, max_hold, shared=shared), timeout, owner)
+
+    def semaphore(
+        self,
+        name: str,
+        size: int,
+        *,
+        permits: int = 1,
+        timeout: float | None = None,
+        owner: str = "",
+        max_hold: float | None = None,
+    ) -> Opening[Hold]:
+        """Take permits of a semaphore, in the same session as `lock`."""
+        return Opening(self._default_session.semaphore(Request.permits(name, size, permits, max_hold), timeout, owner))
+
+    async def resize_semaphore(self, name: str, size: int) -> None:
+        """Store a semaphore's size, which from then on overrides the one that its users name. Holders keep permits."""
+        request = lock.ResizeSemaphoreRequest(name=name, size=integer("size", size, 1, _MAX_PERMITS))
+        await self._nodes.call(LOCKS.ResizeSemaphore, request)
+
+    def job(
+        self, name: str, *, every: float, offset: float = 0, catch_up: int = 100, max_hold: float | None = None
+    ) -> Job:
+        """A job that runs once for each period, across all processes that use its name.
+
+        Periods start `offset` seconds after the multiples of `every` seconds since 1970, UTC. Up to `catch_up` periods
+        that were missed are still run, oldest first. After `max_hold` seconds a run is given to another process.
+        """
+        return Job(self._default_session, name, every=every, offset=offset, catch_up=catch_up, max_hold=max_hold)
 
     def session(
         self, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0
@@ -114,7 +168,11 @@ class Client:
         It survives `ttl` seconds without contact to this client. `labels` are shown by `lockstepctl session ls`. A
         deadlock is broken by giving up the wait of the lowest `priority`.
         """
-        return Opening(self._open_session(ttl, labels or {}, priority))
+
+        async def opening() -> Session:
+            return Session(await self._open_session(ttl, labels or {}, priority))
+
+        return Opening(opening())
 
     def queue(self, name: str) -> Queue:
         """A message queue."""
@@ -253,7 +311,7 @@ class Client:
         """Close it."""
         await self.close()
 
-    async def _open_session(self, ttl: float, labels: Mapping[str, str], priority: int) -> Session:
+    async def _open_session(self, ttl: float, labels: Mapping[str, str], priority: int) -> SessionCore:
         ttl_ms = millis("ttl", ttl)
         request = sessions.OpenSessionRequest(ttl_ms=ttl_ms, labels=_with_origin(labels), priority=priority)
         tried_at = 0.0
@@ -266,7 +324,7 @@ class Client:
         opened = await self._nodes.call(SESSIONS.OpenSession, request, on_try=on_try)
         core = SessionCore(self._nodes, opened.session_id, opened.session_secret, opened.ttl_ms / 1000, tried_at)
         self._users.add(core)
-        return Session(core)
+        return core
 
 
 def _session_id(session: str) -> int:

@@ -3,16 +3,16 @@
 Invariant: a request that fails or is cancelled holds nothing.
 """
 
-from collections.abc import Callable, Set
+from collections.abc import Set
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Self, TypeVar
 
 from lockstep.arguments import as_bytes
 from lockstep.connection.wire import lock
 from lockstep.locks.hold import Hold, Leadership
 from lockstep.locks.lock import Lock
+from lockstep.locks.request import Request
 from lockstep.locks.session import SessionCore
-from lockstep.locks.wait import Wait
 from lockstep.opening import Opening
 
 __all__ = ["Session"]
@@ -26,6 +26,7 @@ class Session:
     Requests share these options. `timeout` is how long to wait, in seconds: None for ever, 0 not at all; then
     `LockTimeoutError` is raised. `owner` names a thread of control, which may take again what it holds. Give all
     requests of a task that takes several locks one after another the same owner, so that deadlocks can be found.
+    After `max_hold` seconds the cluster takes a hold away, in case its holder hangs.
     """
 
     def __init__(self, core: SessionCore) -> None:
@@ -43,25 +44,31 @@ class Session:
         return self._core.loss is None
 
     def lock(
-        self, *names: str, shared: bool | Set[str] = False, timeout: float | None = None, owner: str = ""
+        self,
+        *names: str,
+        shared: bool | Set[str] = False,
+        timeout: float | None = None,
+        owner: str = "",
+        max_hold: float | None = None,
     ) -> Opening[Lock]:
         """Take a lock, or several at once, all or nothing.
 
         A shared one excludes exclusive ones only. `shared` is for all of them, or the set of those to share.
         """
-        for name in names:
-            as_bytes("the name of a lock", name)
-        read = set(names) if shared is True else shared or set()
-        modes = ["LOCK_MODE_SHARED" if name in read else "LOCK_MODE_EXCLUSIVE" for name in names]
-        specs = [lock.LockSpec(name=name, mode=mode) for name, mode in zip(names, modes, strict=True)]
-        return Opening(self._take(Lock, specs, timeout, owner))
+        return Opening(self._take(Lock, Request.locks(names, max_hold, shared=shared), timeout, owner))
 
     def semaphore(
-        self, name: str, size: int, *, permits: int = 1, timeout: float | None = None, owner: str = ""
+        self,
+        name: str,
+        size: int,
+        *,
+        permits: int = 1,
+        timeout: float | None = None,
+        owner: str = "",
+        max_hold: float | None = None,
     ) -> Opening[Hold]:
-        """Take permits of a semaphore of `size`, which must be the same for everybody who uses the name."""
-        spec = lock.LockSpec(name=name, mode="LOCK_MODE_SEMAPHORE", permits=permits, size=size)
-        return Opening(self._take(Hold, [spec], timeout, owner))
+        """Take permits of a semaphore. All its users must name the same `size`, unless it was resized."""
+        return Opening(self._take(Hold, Request.permits(name, size, permits, max_hold), timeout, owner))
 
     def lead(
         self, election: str, value: bytes | str = b"", *, timeout: float | None = None, owner: str = ""
@@ -69,7 +76,7 @@ class Session:
         """Wait to lead an election, and publish a value from that moment, such as an address: at most 4,096 bytes."""
         spec = lock.LockSpec(name=election, mode="LOCK_MODE_LEAD")
         data = as_bytes("value", value)
-        return Opening(self._take(Leadership, [spec], timeout, owner, data))
+        return Opening(self._take(Leadership, Request([spec], value=data), timeout, owner))
 
     async def barrier(self, name: str, parties: int, *, timeout: float | None = None) -> int:
         """Wait until so many parties have arrived; the number must be the same for everybody who uses the name.
@@ -77,8 +84,8 @@ class Session:
         Return a number that all who pass together share.
         """
         spec = lock.LockSpec(name=name, mode="LOCK_MODE_BARRIER", size=parties)
-        granted = await self._acquire([spec], timeout)
-        return int(granted[0].token)
+        granted = await Request([spec]).acquire(self._core, timeout, "")
+        return granted[0].token
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the session is over. False if it still lives after `timeout`."""
@@ -98,19 +105,5 @@ class Session:
         """Close it."""
         await self.close()
 
-    async def _take(
-        self,
-        kind: Callable[[SessionCore, list[Any]], H],
-        specs: list[Any],
-        timeout: float | None,
-        owner: str,
-        value: bytes = b"",
-    ) -> H:
-        return kind(self._core, await self._acquire(specs, timeout, owner, value))
-
-    async def _acquire(self, specs: list[Any], timeout: float | None, owner: str = "", value: bytes = b"") -> list[Any]:
-        """Acquire locks, and return their grants."""
-        wait = Wait(timeout)
-        request = lock.AcquireOperation(locks=specs, owner=owner, wait=wait.to_wire(), value=value)
-        granted = await self._core.acquire(request, wait.patience(self._core.nodes.request_timeout))
-        return list(granted.grants)
+    async def _take(self, kind: type[H], request: Request, timeout: float | None, owner: str) -> H:
+        return kind(self._core, await request.acquire(self._core, timeout, owner))

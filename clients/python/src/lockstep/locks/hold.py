@@ -5,16 +5,24 @@ Invariant: it is released once: by `release`, at the end of its `async with` blo
 
 import asyncio
 import contextlib
+import logging
+import math
+import os
+import sys
 from collections.abc import Sequence
 from types import TracebackType
 from typing import Any, Self
 
 from lockstep.arguments import as_bytes
+from lockstep.connection import clock
 from lockstep.connection.wire import lock
-from lockstep.errors import RefusedError, SessionLostError, UnknownOutcomeError
+from lockstep.errors import LockstepError, RefusedError, SessionLostError, UnknownOutcomeError
+from lockstep.locks.grant import Grant
 from lockstep.locks.session import SessionCore
 
 __all__ = ["Hold", "Leadership"]
+
+_log = logging.getLogger("lockstep")
 
 
 class Hold:
@@ -22,12 +30,15 @@ class Hold:
 
     Send `token` with each write, so that the resource behind the lock can refuse a holder that was replaced without
     knowing it. An `async with` block is cancelled at its next `await` if the hold is lost, and ends with
-    `SessionLostError`.
+    `SessionLostError`; after its `max_hold`, with a `RefusedError` whose reason is `STALE_TOKEN`.
     """
 
-    def __init__(self, session: SessionCore, grants: Sequence[Any]) -> None:
+    def __init__(self, session: SessionCore, grants: Sequence[Grant]) -> None:
         """Take over what was granted."""
         self._session = session
+        self._grants = grants
+        self._ends = grants[0].ends
+        self._process = os.getpid()
         self._is_released = False
         self._is_stale = False
         self._block = asyncio.timeout(None)
@@ -35,6 +46,12 @@ class Hold:
         """The last change of its mode or value."""
         self.tokens: dict[str, int] = {grant.name: grant.token for grant in grants}
         """The fencing token of each name."""
+
+    def __del__(self) -> None:
+        """Warn, but do not release: the program may still be at the work that the lock protects."""
+        if sys is not None and not sys.is_finalizing() and self._process == os.getpid() and self.is_held:
+            names = ", ".join(map(repr, self.tokens))
+            _log.warning("%s was dropped without release(), and stays held until its session ends: use `with`", names)
 
     @property
     def name(self) -> str:
@@ -49,36 +66,62 @@ class Hold:
     @property
     def is_held(self) -> bool:
         """False once it is released, or somebody else may have it. It looks at the clock, so a pause is no matter."""
-        return not self._is_released and not self._is_stale and self._session.loss is None
+        return not self._is_released and not self._is_stale and self._loss is None
+
+    @property
+    def _loss(self) -> LockstepError | None:
+        return self._session.loss or self._expiry
+
+    @property
+    def _expiry(self) -> RefusedError | None:
+        if clock.now() < self._ends:
+            return None
+        return RefusedError(f"{self.name!r} was held for longer than its max_hold", reason="STALE_TOKEN")
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until it is lost, because its session is over. False if that still lives after `timeout`."""
-        return await self._session.wait_lost(timeout)
+        """Wait until it is lost, because its session or its `max_hold` is over. False if not within `timeout`."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                while self._loss is None:
+                    await self._session.wait_lost(None if self._ends == math.inf else self._ends - clock.now())
+        return self._loss is not None
 
     async def renew(self) -> None:
         """Confirm with the cluster that it is held under its token; raise an error if it is not."""
         await self._settle()
+        if (loss := self._loss) is not None:
+            raise loss
         renewals = [lock.RenewOperation(name=name, token=token) for name, token in self.tokens.items()]
         started = [self._session.start("renew", renewal) for renewal in renewals]
         await self._finished(started, self._session.nodes.request_timeout)
 
     async def release(self) -> None:
         """Give it back. That goes on in the background if no answer comes in time."""
+        expiry = self._expiry
         if started := self.release_soon():
-            await self._finished(started, self._session.nodes.request_timeout)
+            with contextlib.suppress(LockstepError) if expiry else contextlib.nullcontext():
+                await self._finished(started, self._session.nodes.request_timeout)
+            if expiry:
+                raise expiry
 
     def release_soon(self) -> list[asyncio.Task[None]]:
         """Begin to give it back, and return what does that in the background."""
         if self._is_released:
             return []
         self._is_released = True
-        return [self._session.spawn(self._release(name)) for name in self.tokens]
+        if self._block in self._session.blocks and self._loss is None and not self._block.expired():
+            self._block.reschedule(None)  # the rest of the block is not bound by `max_hold`
+        for grant in self._grants:
+            grant.state = "releasing"
+        return [self._session.spawn(self._release(grant)) for grant in self._grants]
 
     async def __aenter__(self) -> Self:
         """Hold it for a block."""
-        if (loss := self._session.loss) is not None:
+        if (loss := self._loss) is not None:
             raise loss
         await self._block.__aenter__()
+        if self._ends < math.inf:
+            self._block.reschedule(asyncio.get_running_loop().time() + self._ends - clock.now())
         self._session.blocks.add(self._block)
         return self
 
@@ -90,6 +133,9 @@ class Hold:
         try:
             await self._block.__aexit__(kind, error, trace)
         except TimeoutError:
+            # The loop's timer may be a little ahead of the clock, and a cancelled block must not look complete.
+            if self._loss is None:
+                self._ends = clock.now()
             error = None
         await self.leave(error)
 
@@ -101,13 +147,14 @@ class Hold:
             if error is None:
                 raise SessionLostError(f"{self.name!r} was lost before its block ended: {loss}") from None
             return
-        with contextlib.suppress(UnknownOutcomeError):
+        with contextlib.suppress(RefusedError if error is not None and self._expiry else UnknownOutcomeError):
             await self.release()
 
-    async def _release(self, name: str) -> None:
+    async def _release(self, grant: Grant) -> None:
         if self._changing is not None:
             await asyncio.wait([self._changing])  # it may bring another token
-        await self._session.carry_out("release", lock.ReleaseOperation(name=name, token=self.tokens[name]))
+        await self._session.carry_out("release", lock.ReleaseOperation(name=grant.name, token=self.tokens[grant.name]))
+        grant.state = "released"
 
     async def _settle(self) -> None:
         """Wait until no change is under way."""

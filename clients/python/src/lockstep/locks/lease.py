@@ -5,9 +5,9 @@ counts from when that arrived, so the client learns of a lost session before any
 twentieth is for clocks that run at different rates, and hundreds of times what real clocks do.
 """
 
-__all__ = ["Lease"]
+__all__ = ["RATE_MARGIN", "Lease"]
 
-_RATE_MARGIN = 1 / 20
+RATE_MARGIN = 1 / 20
 # A silent node is noticed within it, however long the TTL.
 _LONGEST_INTERVAL = 10.0
 # With less patience a pause of the scheduler would look like a dead node.
@@ -30,7 +30,7 @@ class Lease:
     @property
     def ends(self) -> float:
         """When the session is lost unless confirmed before."""
-        return self._confirmed + self._ttl * (1 - _RATE_MARGIN)
+        return self._confirmed + self._ttl * (1 - RATE_MARGIN)
 
     @property
     def interval(self) -> float:

@@ -10,9 +10,9 @@ from typing import Any, Self
 
 from lockstep.connection.wire import lock
 from lockstep.errors import InvalidArgumentError
+from lockstep.locks.grant import Grant
 from lockstep.locks.hold import Hold
 from lockstep.locks.session import SessionCore
-from lockstep.locks.view import constant
 from lockstep.locks.wait import Wait
 
 __all__ = ["Lock"]
@@ -21,12 +21,11 @@ __all__ = ["Lock"]
 class Lock(Hold):
     """One or several locks, each shared or exclusive."""
 
-    def __init__(self, session: SessionCore, grants: Sequence[Any]) -> None:
+    def __init__(self, session: SessionCore, grants: Sequence[Grant]) -> None:
         """Take over what was granted."""
         super().__init__(session, grants)
-        self._grants = grants
         self._given_up = asyncio.Event()
-        self.is_shared: bool = constant(grants[0], "mode") == "shared"
+        self.is_shared: bool = grants[0].is_shared
         """Whether others may hold `name` too."""
 
     def split(self) -> list[Self]:
@@ -63,8 +62,13 @@ class Lock(Hold):
         given_up = self._given_up = asyncio.Event()
 
         async def convert() -> None:
-            answer = await self._session.carry_out(kind, request, given_up)
-            self.is_shared = kind == "downgrade"
+            (grant,) = self._grants
+            grant.is_upgrading = kind == "upgrade"
+            try:
+                answer = await self._session.carry_out(kind, request, given_up)
+            finally:
+                grant.is_upgrading = False
+            self.is_shared = grant.is_shared = kind == "downgrade"
             self.tokens[self.name] = answer.token if self.is_shared else answer.grants[0].token
 
         self._changing = self._session.spawn(convert())

@@ -36,6 +36,8 @@ class Operation:
     """False as long as no node can know of it."""
     is_abandoned: bool = False
     failures: int = 0
+    room: asyncio.Semaphore | None = None
+    """The bound that it counts against."""
 
 
 class Operations:

@@ -14,7 +14,7 @@ from typing import Any
 from lockstep.connection import backoff, clock
 from lockstep.connection.link import Link, keep_linked
 from lockstep.connection.nodes import Nodes
-from lockstep.connection.wire import LOCKS, SESSIONS, lock, sessions
+from lockstep.connection.wire import LOCKS, SESSIONS, Method, lock, sessions
 from lockstep.errors import RefusedError, SessionLostError, UnreachableError, refusal
 from lockstep.locks.lease import Lease
 from lockstep.locks.operations import Operation, Operations
@@ -25,8 +25,12 @@ _log = logging.getLogger("lockstep")
 
 # Half of the 4,096 unanswered requests that a node accepts on one stream.
 _MAX_IN_FLIGHT = 2_000
+# Beside those acquisitions: so many waits of callers that hold a lock, and so many operations that never wait. With one
+# bound for all, waiters could keep the holder that they wait for from going on, or from releasing.
+_RESERVED = 500
 # Failures in a row of an operation at one node before another is tried: an election often gives the same node back.
 _FAILURES_BEFORE_DETOUR = 3
+_CLOSED = "it was closed"
 
 
 class SessionCore:
@@ -40,6 +44,7 @@ class SessionCore:
         self._lease = Lease(ttl, opened)
         self._operations = Operations()
         self._room = asyncio.Semaphore(_MAX_IN_FLIGHT)
+        self._nested_room, self._release_room = asyncio.Semaphore(_RESERVED), asyncio.Semaphore(_RESERVED)
         self._link: Link | None = None
         self._was_attached = False
         self._nonce, self._sent = 0, opened
@@ -67,18 +72,28 @@ class SessionCore:
                 await self._lost.wait()
         return self.loss is not None
 
-    async def acquire(self, request: Any, patience: float | None) -> Any:
+    async def acquire(self, request: Any, patience: float | None, *, is_nested: bool = False) -> Any:
         """Acquire something, and return the grants. Whoever goes before they come holds nothing.
 
         `patience` is how long they are awaited; None: as long as the session lives.
         """
         try:
             async with asyncio.timeout(patience):
-                return await self.carry_out("acquire", request)
+                return await self.carry_out("acquire", request, is_nested=is_nested)
         except TimeoutError as error:
             if isinstance(error, RefusedError):
                 raise
             raise UnreachableError(f"no answer within {patience:g} s: gave up") from None
+
+    async def call(self, method: Method, **fields: Any) -> Any:
+        """Make a request that needs no serial, because repeating it is harmless."""
+        request = method.request(session_id=self.id, session_secret=self._secret, **fields)
+        try:
+            return await self.nodes.call(method, request)
+        except RefusedError as error:
+            if error.ends_session:
+                self._lose(str(error))
+            raise self.loss or error from None
 
     def start(self, kind: str, request: Any) -> asyncio.Task[Any]:
         """Carry out an operation, whether or not anybody waits for it."""
@@ -94,7 +109,7 @@ class SessionCore:
     async def close(self) -> None:
         """End the session, and release everything that it holds."""
         was_lost = self.loss is not None
-        self._lose("it was closed")
+        self._lose(_CLOSED)
         await asyncio.gather(*self._tasks, return_exceptions=True)
         if was_lost:
             return
@@ -113,13 +128,19 @@ class SessionCore:
         if not task.cancelled() and (error := task.exception()) is not None:
             _log.debug("session %016x: %s", self.id, error)
 
-    async def carry_out(self, kind: str, request: Any, given_up: asyncio.Event | None = None) -> Any:
+    async def carry_out(
+        self, kind: str, request: Any, given_up: asyncio.Event | None = None, *, is_nested: bool = False
+    ) -> Any:
         """Carry out an operation. Once `given_up` is set, the cluster is asked to end its wait."""
-        await self._room.acquire()
+        room = self._room if kind == "acquire" else self._release_room
+        if is_nested or kind == "upgrade":
+            room = self._nested_room
+        await room.acquire()
         if (loss := self.loss) is not None:
-            self._room.release()
+            room.release()
             raise loss
         operation = self._operations.add(kind, request)
+        operation.room = room
         self._send(operation)
         if given_up is not None:
             self.spawn(self._cancel(operation, given_up))
@@ -128,7 +149,7 @@ class SessionCore:
             result = await answer
         except asyncio.CancelledError:
             if answer.done() and not answer.cancelled() and answer.exception() is None:
-                self._give_back(answer.result())
+                self.give_back(answer.result())
             elif operation in self._operations and kind == "acquire":
                 self._abandon(operation)
             raise
@@ -147,7 +168,7 @@ class SessionCore:
             times += 1
             await asyncio.sleep(backoff.pause(times))
 
-    def _give_back(self, result: Any) -> None:
+    def give_back(self, result: Any) -> None:
         """Release what was granted to a caller that has gone."""
         for grant in getattr(result, "grants", ()):
             if grant.holds:
@@ -168,13 +189,16 @@ class SessionCore:
     def _finish(self, operation: Operation) -> None:
         if operation in self._operations:
             self._operations.remove(operation)
-            self._room.release()
+            if operation.room is not None:
+                operation.room.release()
 
     def _lose(self, loss: str) -> None:
         if self._loss is not None:
             return
         self._loss = loss
         self._lost.set()
+        if loss != _CLOSED:
+            _log.warning("session %016x is lost: %s", self.id, loss)
         for block in self.blocks:
             if not block.expired():
                 block.reschedule(0)
@@ -273,7 +297,7 @@ class SessionCore:
             operation.answer.set_result(getattr(result, result.WhichOneof("result")))
         elif operation.kind == "acquire" and not operation.is_abandoned:
             # Its caller was cancelled, and has not run since.
-            self._give_back(result.granted)
+            self.give_back(result.granted)
 
     def _retry(self, link: Link, operation: Operation, error: RefusedError) -> None:
         operation.failures += 1

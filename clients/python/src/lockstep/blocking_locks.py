@@ -1,0 +1,264 @@
+"""The blocking client's sessions, locks, elections and jobs.
+
+Invariant: nothing is decided here. Any thread may use any of these objects.
+"""
+
+import asyncio
+import inspect
+import threading
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
+from contextlib import nullcontext
+from datetime import datetime
+from types import TracebackType
+from typing import Self, TypeVar
+
+from lockstep import aio
+from lockstep.arguments import WrongTypeError
+from lockstep.background import Face, begin, blocking, each, wait_for
+from lockstep.closable import Closable
+from lockstep.events import Event, Position
+from lockstep.locks.job import log_failure
+from lockstep.queues.worker import check_handler, on_shutdown
+
+__all__ = ["Candidate", "Hold", "Job", "Leadership", "Lock", "Observer", "Run", "Session", "Watch", "take"]
+
+H = TypeVar("H", bound=aio.Hold)
+T = TypeVar("T", bound=aio.Hold | None)
+
+# How soon a job notices a stop, in seconds. A `threading.Event` cannot be awaited.
+_POLL = 0.05
+
+
+def take(request: Awaitable[T]) -> T:
+    """Wait for a hold. It is given back if an interrupt, such as a task's time limit, comes just after the grant."""
+    taken: list[T] = []
+
+    async def keep() -> None:
+        taken.append(await request)
+
+    async def give_back() -> None:
+        if taken and (hold := taken.pop()) is not None:
+            hold.release_soon()
+
+    try:
+        wait_for(keep())
+        return taken.pop()
+    except BaseException:
+        begin(give_back())
+        raise
+
+
+class _Held(Face[H]):
+    """What a session holds. A `with` block gives it back, and raises `SessionLostError` if it was lost before."""
+
+    renew = blocking(aio.Hold.renew)
+    wait_lost = blocking(aio.Hold.wait_lost)
+
+    @property
+    def name(self) -> str:
+        """What is held; the first name if there are several."""
+        return self.inner.name
+
+    @property
+    def token(self) -> int:
+        """The fencing token of `name`: greater than that of every earlier grant. Send it with each write."""
+        return self.inner.token
+
+    @property
+    def tokens(self) -> Mapping[str, int]:
+        """The fencing token of each name."""
+        return self.inner.tokens
+
+    @property
+    def is_held(self) -> bool:
+        """False once it is released, or somebody else may have it. It looks at the clock, so a pause is no matter."""
+        return self.inner.is_held
+
+    def release(self) -> None:
+        """Give it back. That goes on in the background if no answer comes in time."""
+        wait_for(self.inner.release())
+
+    def __enter__(self) -> Self:
+        """Hold it for a block."""
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Give it back, or say that it was lost."""
+        wait_for(self.inner.leave(error))
+
+
+class Hold(_Held[aio.Hold]):
+    """Permits of a semaphore."""
+
+
+class Lock(_Held[aio.Lock]):
+    """One or several locks, each shared or exclusive."""
+
+    upgrade = blocking(aio.Lock.upgrade)
+    downgrade = blocking(aio.Lock.downgrade)
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether others may hold `name` too."""
+        return self.inner.is_shared
+
+    def split(self) -> "list[Lock]":
+        """One lock for each name, to release or convert separately. They take the place of this one."""
+
+        async def on_the_loop() -> list[aio.Lock]:
+            return self.inner.split()
+
+        return [Lock(one) for one in wait_for(on_the_loop())]
+
+
+class Leadership(_Held[aio.Leadership]):
+    """The lead of an election."""
+
+    proclaim = blocking(aio.Leadership.proclaim)
+
+
+class Session(Closable[aio.Session]):
+    """An open session; see `lockstep.aio.Session` for the options of its requests."""
+
+    barrier = blocking(aio.Session.barrier)
+    wait_lost = blocking(aio.Session.wait_lost)
+
+    @property
+    def id(self) -> str:
+        """Its id, as `lockstepctl session ls` shows it."""
+        return self.inner.id
+
+    @property
+    def is_alive(self) -> bool:
+        """False once somebody else may have what it held."""
+        return self.inner.is_alive
+
+    def lock(
+        self,
+        *names: str,
+        shared: bool | Set[str] = False,
+        timeout: float | None = None,
+        owner: str = "",
+        max_hold: float | None = None,
+    ) -> Lock:
+        """Take a lock, or several at once, all or nothing. A shared one excludes exclusive ones only."""
+        return Lock(take(self.inner.lock(*names, shared=shared, timeout=timeout, owner=owner, max_hold=max_hold)))
+
+    def semaphore(
+        self,
+        name: str,
+        size: int,
+        *,
+        permits: int = 1,
+        timeout: float | None = None,
+        owner: str = "",
+        max_hold: float | None = None,
+    ) -> Hold:
+        """Take permits of a semaphore. All its users must name the same `size`, unless it was resized."""
+        return Hold(
+            take(self.inner.semaphore(name, size, permits=permits, timeout=timeout, owner=owner, max_hold=max_hold))
+        )
+
+    def lead(
+        self, election: str, value: bytes | str = b"", *, timeout: float | None = None, owner: str = ""
+    ) -> Leadership:
+        """Wait to lead an election, and publish a value from that moment, such as an address: at most 4,096 bytes."""
+        return Leadership(take(self.inner.lead(election, value, timeout=timeout, owner=owner)))
+
+
+class Watch(Closable[aio.Watch]):
+    """The holders of locks, and then every change of them: iterate over it."""
+
+    @property
+    def positions(self) -> list[Position]:
+        """How far you have read: another watch can go on `after` these."""
+        return self.inner.positions
+
+    def __iter__(self) -> Iterator[Event]:
+        """Take one event after another, until the watch is closed."""
+        return each(self.inner)
+
+
+class Observer(Closable[aio.Observer]):
+    """Who leads now, and then each change of the leader or its value: iterate over it."""
+
+    def __iter__(self) -> Iterator[aio.Leader | None]:
+        """Take one leader after another, until the observer is closed. None says that nobody leads."""
+        return each(self.inner)
+
+
+class Candidate(Closable[aio.Candidate]):
+    """Stands in an election, and opens a new session whenever it has lost one."""
+
+    def lead(self, value: bytes | str = b"") -> Leadership:
+        """Wait to lead, however long the cluster is away. Call it again when the leadership is over."""
+        return Leadership(take(self.inner.lead(value)))
+
+
+class Run(_Held[aio.Run]):
+    """One period of a job, with the job's lock. A block completes it; an exception or `release` leaves it due."""
+
+    complete = blocking(aio.Run.complete)
+
+    @property
+    def start(self) -> datetime:
+        """When the period began, by the cluster's clock."""
+        return self.inner.start
+
+    @property
+    def skipped(self) -> int:
+        """How many periods before it were never completed, and were too old for `catch_up`."""
+        return self.inner.skipped
+
+    @property
+    def is_completed(self) -> bool:
+        """Whether the cluster has confirmed `complete`."""
+        return self.inner.is_completed
+
+
+class Job(Face[aio.Job]):
+    """A job. A period whose run was cut short is run again, so the work should be safe to repeat."""
+
+    @property
+    def name(self) -> str:
+        """Its name, and that of its lock."""
+        return self.inner.name
+
+    def due(self) -> Run | None:
+        """The oldest period that is due, if any. It waits for a run of another process, which may yet fail."""
+        run = take(self.inner.due())
+        return None if run is None else Run(run)
+
+    def next(self) -> Run:
+        """Wait until a period is due and falls to this process, however long the cluster is away."""
+        return Run(take(self.inner.next()))
+
+    def run(self, handler: Callable[[Run], object], *, stop: threading.Event | None = None) -> None:
+        """Run `handler` for each period that falls to this process, until SIGTERM or SIGINT; or until `stop` is set.
+
+        A period is completed when its handler returns. After an exception it is logged, and tried again. The handler
+        runs in this thread, and is finished before the job stops.
+        """
+        check_handler(handler, is_blocking=True)
+        signalled: list[bool] = []
+
+        async def stopped() -> None:
+            while not signalled and not (stop is not None and stop.is_set()):  # noqa: ASYNC110 - see _POLL
+                await asyncio.sleep(_POLL)
+
+        run = None
+        with on_shutdown(lambda: signalled.append(True)) if stop is None else nullcontext():
+            while (run := take(self.inner._next_unless(stopped, run))) is not None:
+                try:
+                    _perform(handler, Run(run))
+                except Exception:
+                    log_failure(run)
+
+
+def _perform(handler: Callable[[Run], object], run: Run) -> None:
+    with run:
+        if inspect.iscoroutine(result := handler(run)):
+            result.close()
+            raise WrongTypeError("the blocking client cannot await a handler: use lockstep.aio")

@@ -1,0 +1,142 @@
+"""The session behind `client.lock`, `client.semaphore` and `client.job`.
+
+Invariant: a wait moves on to a new session when its own is lost. What was held is lost, and never taken again silently.
+"""
+
+import asyncio
+import logging
+import math
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from lockstep.connection import backoff, clock
+from lockstep.errors import LockstepError, RefusedError, SessionLostError, UnreachableError
+from lockstep.locks.grant import Grant
+from lockstep.locks.hold import Hold
+from lockstep.locks.lock import Lock
+from lockstep.locks.owner import Owner, Owners
+from lockstep.locks.request import Request
+from lockstep.locks.session import SessionCore
+from lockstep.locks.wait import Wait
+from lockstep.opening import Opening
+
+__all__ = ["DefaultSession", "is_outage"]
+
+_log = logging.getLogger("lockstep")
+
+T = TypeVar("T")
+
+
+def is_outage(error: BaseException) -> bool:
+    """Whether a request ran out of time while the cluster was away or busy."""
+    return isinstance(error, UnreachableError) or (isinstance(error, RefusedError) and error.is_transient)
+
+
+class DefaultSession:
+    """Opens a session at first use, and another whenever that is lost."""
+
+    def __init__(self, open_session: Callable[[], Awaitable[SessionCore]]) -> None:
+        """Nothing is opened yet."""
+        self._open_session = open_session
+        self._session: SessionCore | None = None
+        self._opening: asyncio.Task[SessionCore | Exception] | None = None
+        self._has_warned = False
+        self._owners = Owners()
+        self.closed = asyncio.Event()
+
+    def lock(self, request: Request, timeout: float | None, owner: str | None) -> Opening[Lock]:
+        """Take locks; without an `owner`, as the thread or task that calls this."""
+
+        async def as_named(name: str) -> Lock:
+            grants = await self.acquire(request, timeout, name)
+            return Lock(grants[0].session, grants)
+
+        def as_caller(caller: Owner) -> Awaitable[Lock]:
+            return self._retry(lambda session, left: caller.lock(session, request, left), timeout, caller)
+
+        return _OwnedOpening(self._owners, as_caller) if owner is None else Opening(as_named(owner))
+
+    async def semaphore(self, request: Request, timeout: float | None, owner: str) -> Hold:
+        """Take permits."""
+        grants = await self.acquire(request, timeout, owner)
+        return Hold(grants[0].session, grants)
+
+    async def acquire(self, request: Request, timeout: float | None, owner: str) -> list[Grant]:
+        """Wait for grants."""
+        return await self._retry(lambda session, left: request.acquire(session, left, owner), timeout)
+
+    async def _retry(
+        self,
+        take: Callable[[SessionCore, float | None], Awaitable[T]],
+        timeout: float | None,
+        caller: Owner | None = None,
+    ) -> T:
+        """Call `take` with one session after another and the time that is left, for as long as they are lost."""
+        limit = Wait(timeout).patience(0)
+        deadline, failures = math.inf if limit is None else clock.now() + limit, 0
+        while True:
+            failures += 1
+            session = await self._current()
+            if isinstance(session, Exception):
+                if not is_outage(session) or clock.now() >= deadline:
+                    raise session
+            else:
+                try:
+                    return await take(session, None if limit is None else max(0, deadline - clock.now()))
+                except SessionLostError:
+                    # The caller must not go on as if it still held its other locks. Otherwise a session that turns out
+                    # to be over is replaced at least once, even without time to wait.
+                    if (caller and caller.holds_any(session)) or (clock.now() >= deadline and failures > 1):
+                        raise
+            await asyncio.sleep(backoff.pause(failures))
+
+    async def close(self) -> None:
+        """Release what it holds, and end its waits."""
+        self.closed.set()
+        if self._opening is not None:
+            self._opening.cancel()
+        if self._session is not None:
+            await self._session.close()
+
+    async def _current(self) -> SessionCore | Exception:
+        """A session, or why there is none. All who wait for one attempt share its result."""
+        if not self.closed.is_set():
+            if self._session is not None and self._session.loss is None:
+                return self._session
+            if self._opening is None or self._opening.done():
+                self._opening = asyncio.create_task(self._open())
+            opening = self._opening
+            await asyncio.wait([opening])
+            if not opening.cancelled():
+                return opening.result()
+        return LockstepError("the client is closed")
+
+    async def _open(self) -> SessionCore | Exception:
+        try:
+            self._session = await self._open_session()
+        except Exception as error:
+            if is_outage(error) and not self._has_warned:
+                self._has_warned = True
+                _log.warning("cannot open a session: %s", error)
+            return error
+        if self._has_warned:
+            self._has_warned = False
+            _log.info("a session is open again")
+        return self._session
+
+
+class _OwnedOpening(Opening[Lock]):
+    """Belongs to the task that enters it, or else to the one that made it: `wait_for` awaits it in another."""
+
+    def __init__(self, owners: Owners, take: Callable[[Owner], Awaitable[Lock]]) -> None:
+        self._owners = owners
+        self._caller = owners.current()
+
+        async def opening() -> Lock:
+            return await take(self._caller)
+
+        super().__init__(opening())
+
+    async def __aenter__(self) -> Lock:
+        self._caller = self._owners.current()
+        return await super().__aenter__()

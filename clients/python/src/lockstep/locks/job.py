@@ -1,0 +1,178 @@
+"""Jobs, which run once for each period across all processes.
+
+Invariant: the cluster says which period is due, and takes its completion only from the holder of the job's lock. So a
+period that was completed is never run again, and one that was not is.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from lockstep.arguments import integer, millis
+from lockstep.connection import backoff, clock
+from lockstep.connection.wire import LOCKS
+from lockstep.errors import InvalidArgumentError, LockstepError, RefusedError, SessionLostError, UnknownOutcomeError
+from lockstep.locks.default_session import DefaultSession, is_outage
+from lockstep.locks.grant import Grant, span_millis
+from lockstep.locks.hold import Hold
+from lockstep.locks.request import Request
+from lockstep.opening import Opening
+from lockstep.queues.worker import check_handler, on_shutdown
+
+__all__ = ["Job", "Run", "log_failure"]
+
+_log = logging.getLogger("lockstep")
+
+# The cluster is asked at least this often, in seconds: its clock may be set, and timers stop during a suspend.
+_LONGEST_SLEEP = 60.0
+# A run that failed is tried again after so many seconds, or after a period if that is shorter.
+_RETRY_PAUSE = 5.0
+_EPOCH = datetime.fromtimestamp(0, UTC)
+
+
+class Run(Hold):
+    """One period of a job, with the job's lock. A block completes it; an exception or `release` leaves it due."""
+
+    def __init__(self, grants: Sequence[Grant], begun: Any) -> None:
+        """Take over the lock."""
+        super().__init__(grants[0].session, grants)
+        self._start_ms = begun.start_ms
+        self.start: datetime = _EPOCH + timedelta(milliseconds=begun.start_ms)
+        """When the period began, by the cluster's clock."""
+        self.skipped: int = begun.skipped
+        """How many periods before it were never completed, and were too old for `catch_up`."""
+        self.is_completed: bool = False
+        """Whether the cluster has confirmed `complete`."""
+
+    async def complete(self) -> None:
+        """Record that the period is done, and release the lock. After an error the period may be run again."""
+        try:
+            while not self.is_completed:
+                await self._try_to_complete()
+        finally:
+            with contextlib.suppress(LockstepError):
+                await self.release()
+
+    async def leave(self, error: BaseException | None) -> None:
+        """Complete it at the end of a block, unless that failed."""
+        if error is None and not self._is_released:
+            await self.complete()
+        await super().leave(error)
+
+    async def _try_to_complete(self) -> None:
+        if (loss := self._loss) is not None:
+            raise loss
+        try:
+            await self._session.call(LOCKS.CompleteRun, name=self.name, token=self.token, start_ms=self._start_ms)
+            self.is_completed = True
+        except LockstepError as error:
+            if not is_outage(error):
+                raise
+            await asyncio.sleep(backoff.pause(1))
+
+
+class Job:
+    """A job. A period whose run was cut short is run again, so the work should be safe to repeat."""
+
+    def __init__(
+        self, session: DefaultSession, name: str, *, every: float, offset: float, catch_up: int, max_hold: float | None
+    ) -> None:
+        """Nothing happens before a run is asked for."""
+        period_ms, offset_ms = span_millis("every", every), millis("offset", offset)
+        if offset_ms >= period_ms:
+            raise InvalidArgumentError(f"offset must be less than every ({every}), not {offset}")
+        catch_up = integer("catch_up", catch_up, 0, 2**32 - 1)
+        self.name = name
+        self._session = session
+        self._request = Request.locks([name], max_hold)
+        self._schedule = {"period_ms": period_ms, "offset_ms": offset_ms, "catch_up": catch_up}
+        self._retry_pause = min(period_ms / 1000, _RETRY_PAUSE)
+
+    async def due(self) -> Run | None:
+        """The oldest period that is due, if any. It waits for a run of another process, which may yet fail."""
+        found = await self._poll()
+        return found if isinstance(found, Run) else None
+
+    def next(self) -> Opening[Run]:
+        """Wait until a period is due and falls to this process, however long the cluster is away."""
+        return Opening(self._next(0))
+
+    async def run(self, handler: Callable[[Run], Awaitable[object]], *, stop: asyncio.Event | None = None) -> None:
+        """Run `handler` for each period that falls to this process, until SIGTERM or SIGINT; or until `stop` is set.
+
+        A period is completed when its handler returns. After an exception it is logged, and tried again. A handler is
+        cancelled if its lock is lost, and awaited when the job stops.
+        """
+        check_handler(handler, is_blocking=False)
+        stopping, loop, run = stop or asyncio.Event(), asyncio.get_running_loop(), None
+        signals = on_shutdown(lambda: loop.call_soon_threadsafe(stopping.set))
+        with signals if stop is None else contextlib.nullcontext():
+            while (run := await self._next_unless(stopping.wait, run)) is not None:
+                try:
+                    async with run:
+                        await handler(run)
+                except Exception:
+                    log_failure(run)
+
+    async def _next_unless(self, stopped: Callable[[], Awaitable[object]], last: Run | None) -> Run | None:
+        """The run after `last`; None once `stopped` has returned."""
+        coming = asyncio.create_task(self._next(0 if last is None or last.is_completed else self._retry_pause))
+        stopping, run = asyncio.ensure_future(stopped()), None
+        try:
+            await asyncio.wait([coming, stopping], return_when=asyncio.FIRST_COMPLETED)
+            if not stopping.done():
+                run = coming.result()
+            return run
+        finally:
+            stopping.cancel()
+            if run is None and not coming.cancel() and not coming.cancelled() and coming.exception() is None:
+                coming.result().release_soon()
+
+    async def _next(self, pause: float) -> Run:
+        found: Run | float = pause
+        while not isinstance(found, Run):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(found, _LONGEST_SLEEP)):
+                    await self._session.closed.wait()
+            found = await self._poll()
+        return found
+
+    async def _poll(self) -> Run | float:
+        """A run, or the seconds until the next one."""
+        failures = 0
+        while True:
+            try:
+                return await self._begin()
+            except LockstepError as error:
+                is_stale = isinstance(error, RefusedError) and error.reason == "STALE_TOKEN"
+                if not (is_stale or is_outage(error) or isinstance(error, SessionLostError)):
+                    raise
+                if not failures and not self._session.closed.is_set():
+                    _log.warning("job %r cannot begin a run, and keeps trying: %s", self.name, error)
+            failures += 1
+            await asyncio.sleep(backoff.pause(failures))
+
+    async def _begin(self) -> Run | float:
+        grants = await self._session.acquire(self._request, None, "")
+        session = grants[0].session
+        try:
+            begun = await session.call(LOCKS.BeginRun, name=self.name, token=grants[0].token, **self._schedule)
+        except BaseException:
+            Hold(session, grants).release_soon()
+            raise
+        run, due = Run(grants, begun), clock.now() + begun.wait_ms / 1000
+        if begun.wait_ms or not run.is_held:
+            with contextlib.suppress(UnknownOutcomeError):
+                await run.release()  # raises if it was lost
+            return float(due - clock.now())
+        if run.skipped:
+            _log.warning("job %r skips %d periods that are too old for catch_up", self.name, run.skipped)
+        return run
+
+
+def log_failure(run: Run) -> None:
+    """Log the exception that is being handled."""
+    _log.exception("job %r failed for the period from %s", run.name, run.start)
