@@ -365,7 +365,7 @@ impl Replica {
             let confirmed = async {
                 let read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
                 read.ok()?;
-                // openraft may have counted an answer for a message that was sent after the answered one.
+                // openraft only infers which message an answer is for: see `raft::confirmations`.
                 let voters = {
                     let metrics = self.raft.metrics();
                     let metrics = metrics.borrow_watched();

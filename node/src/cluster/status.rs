@@ -125,7 +125,7 @@ fn describe(replica: &Arc<Replica>) -> raft_pb::Replica {
         committed_index,
         applied_index: index(&metrics.last_applied),
         voters: newest_voters(members).into_iter().collect(),
-        learners: members.learner_ids().collect(),
+        learners: members.non_write_voter_ids().collect(),
         progress,
         joint: members.get_joint_config().len() > 1,
         members_index,

@@ -1,8 +1,8 @@
 //! When followers last confirmed this leader. Its lease is counted from there, and reads wait for it.
 //!
 //! Invariant: an answer confirms the leader as of sending the very message that it answers. openraft keeps such times
-//! too, but 0.10.0-alpha.37 lets an answer confirm whatever was sent up to the same place in the log, even news of
-//! commits that were sent later and never arrived. Once it does not, its `last_quorum_acked` can replace this.
+//! too, but infers the message from its place in the log; only the transport knows which requests it merged, and which get
+//! no answer.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -21,6 +21,8 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type R = Outcomes;
     type NodeId = u64;
     type Node = PeerAddress;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, PeerAddress>;
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
@@ -45,17 +47,17 @@ pub type LogId = openraft::LogId<LeaderId>;
 /// Whom a replica has voted for, and whether that one has won.
 pub type Vote = openraft::Vote<LeaderId>;
 /// What an entry carries.
-pub type Payload = openraft::EntryPayload<BatchBytes, u64, PeerAddress>;
+pub type Payload = openraft::EntryPayload<BatchBytes, Membership>;
 /// A log entry.
 pub type Entry = openraft::Entry<LeaderId, Payload>;
 /// Voters and learners of a group.
 pub type Membership = openraft::Membership<u64, PeerAddress>;
 /// A membership, with the place in the log where it was decided.
-pub type StoredMembership = openraft::StoredMembership<LeaderId, u64, PeerAddress>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 /// What a snapshot covers.
-pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, PeerAddress>;
+pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 /// A snapshot: what it covers, and the encoded state machine.
-pub type Snapshot = openraft::Snapshot<LeaderId, u64, PeerAddress, SnapshotContent>;
+pub type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotContent>;
 /// The first and last place in a log.
 pub type LogState = openraft::LogState<TypeConfig>;
 /// How Raft is told that an append is durable.

@@ -146,7 +146,9 @@ impl Eligibility {
         let candidate = request.vote.leader_id.node_id;
         let promised = self
             .promise_at(now)
-            .filter(|promise| promise.leader != candidate && !request.leadership_transfer)
+            .filter(|promise| {
+                promise.leader != candidate && request.leadership_transfer_from.is_none()
+            })
             .map(|promise| Withheld::Promised(promise.leader));
         promised.or_else(|| {
             let reach = self
@@ -177,7 +179,7 @@ mod tests {
         VoteRequest {
             vote: Vote::new(9, node),
             last_log_id,
-            leadership_transfer: false,
+            leadership_transfer_from: None,
         }
     }
 
@@ -225,7 +227,7 @@ mod tests {
             "the leader itself"
         );
         let mut handed_over = asks(3, None);
-        handed_over.leadership_transfer = true;
+        handed_over.leadership_transfer_from = Some(Vote::new_committed(8, 2));
         assert_eq!(bound.refuses(&handed_over, before), None);
 
         assert_eq!(bound.refuses(&asks(3, None), after), None);

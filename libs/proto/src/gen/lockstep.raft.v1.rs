@@ -195,6 +195,9 @@ pub struct VoteRequest {
     pub leadership_transfer: bool,
     #[prost(bool, tag = "5")]
     pub pre_vote: bool,
+    /// The vote of the leader that hands over. Release 0.2.0 omits it.
+    #[prost(message, optional, tag = "6")]
+    pub transfer_from: ::core::option::Option<RaftVote>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {

@@ -7,7 +7,7 @@ pub mod append_stream;
 
 use std::{future::Future, sync::Arc};
 
-use futures::Stream;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use lockstep_model::{NodeId, ShardId};
 use lockstep_proto::raft::v1 as pb;
 use openraft::{
@@ -16,11 +16,11 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::snapshot_send;
 use crate::{
@@ -74,6 +74,14 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             address: node.0.clone(),
             floor: self.floor.watch(),
             confirmations: Arc::clone(&self.confirmations),
+            sends_heartbeats: false,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &PeerAddress) -> Link {
+        Link {
+            sends_heartbeats: true,
+            ..self.new_client(target, node).await
         }
     }
 }
@@ -87,6 +95,7 @@ pub struct Link {
     address: String,
     floor: Watched,
     confirmations: Arc<Confirmations>,
+    sends_heartbeats: bool,
 }
 
 impl Link {
@@ -136,23 +145,23 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let peer = self.peer()?;
         let answer = append_stream::beat(&peer, &self.to, request, &self.confirmations);
         let answer = timeout(option.soft_ttl(), answer).await;
         answer
             .map_err(|_| unreachable("no answer in time"))?
-            .map(Into::into)
+            .map(|result| result.map_err(Into::into))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
+            BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>,
             RPCError<TypeConfig>,
         >,
     >
@@ -164,7 +173,15 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let floor = self.floor.clone();
             let confirmations = Arc::clone(&self.confirmations);
             let peer = self.peer()?;
-            Ok(append_stream::open(peer, to, input, floor, confirmations))
+            let answers = append_stream::open(peer, to, input, floor, confirmations)
+                .map_ok(|result| result.map_err(Into::into));
+            Ok(if self.sends_heartbeats {
+                // Raft sends the next heartbeat only when this one has ended, and the answer waits for the follower's
+                // disk. Without a timeout, one slow sync would let the follower's election timer run out.
+                answers.take_until(sleep(option.hard_ttl())).boxed()
+            } else {
+                answers.boxed()
+            })
         })
     }
 

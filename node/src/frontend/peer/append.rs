@@ -3,7 +3,6 @@
 //! Invariant: it is answered, in words if no replica could take it.
 
 use lockstep_proto::raft::v1 as pb;
-use openraft::raft::AppendEntriesResponse;
 use tonic::Status;
 
 use super::PeerServer;
@@ -33,16 +32,11 @@ pub(super) fn append(
             Ok(request) => request,
             Err(missing) => return wire::unavailable(&missing.to_string()),
         };
-        let prev = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         // Before Raft takes it, so that a vote that Raft grants afterwards reports it.
         let term = request.vote.leader_id.term;
         replica.contact.note(term, BootTime::now());
         match replica.raft.append_entries(request).await {
-            Ok(AppendEntriesResponse::Conflict) if prev.is_none() => {
-                wire::unavailable("a conflict without a position")
-            }
-            Ok(response) => wire::append_result(&response.into_stream_result(prev, last)),
+            Ok(result) => wire::append_result(&result.map_err(Into::into)),
             Err(error) => wire::unavailable(&error.to_string()),
         }
     }

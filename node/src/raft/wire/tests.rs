@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use lockstep_proto::raft::v1 as pb;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest};
 
 use super::{
     BatchBytes, Entry, LeaderId, LogId, Membership, Missing, Payload, PeerAddress, Vote, append,
-    append_result, to_append, to_append_result, to_transfer, transfer, unavailable,
+    append_result, to_append, to_append_result, to_transfer, to_vote_request, transfer,
+    unavailable, vote_request,
 };
 
 fn at(index: u64) -> LogId {
@@ -122,4 +123,25 @@ fn a_hand_over_names_the_successor() {
         let heard = to_transfer(sent).map(|heard| *heard.to_node_id());
         assert_eq!(heard, Ok(2));
     }
+}
+
+#[test]
+fn a_vote_request_names_the_leader_that_hands_over() {
+    let (leader, own_vote) = (Vote::new_committed(7, 1), Vote::new_committed(7, 3));
+    let decoded = |request| {
+        to_vote_request(request, own_vote)
+            .unwrap()
+            .leadership_transfer_from
+    };
+    let mut request = VoteRequest::new(Vote::new(8, 2), Some(at(4)));
+    assert_eq!(
+        decoded(vote_request(pb::Addressee::default(), &request, false)),
+        None
+    );
+
+    request.leadership_transfer_from = Some(leader);
+    let mut sent = vote_request(pb::Addressee::default(), &request, false);
+    assert_eq!(decoded(sent.clone()), Some(leader));
+    sent.transfer_from = None;
+    assert_eq!(decoded(sent), Some(own_vote), "as release 0.2.0 sends it");
 }
