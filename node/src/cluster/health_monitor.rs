@@ -27,7 +27,7 @@ use crate::{
         leadership::Evacuation,
         router::Router,
     },
-    process::{config::Timing, memory::Memory},
+    process::{config::Timing, crash, memory::Memory},
     replica::room::Room,
     storage::{CorruptRecord, Level, Storage, StorageCounts},
 };
@@ -63,8 +63,9 @@ impl Monitor {
         timing: &Timing,
     ) -> Self {
         let peer_timeout = PEER_TIMEOUT.max(timing.election_timeout);
+        let cut_timeout = crash::cut_timeout().unwrap_or(peer_timeout);
         Self {
-            judge: Judge::new(router.directory().me, peer_timeout),
+            judge: Judge::new(router.directory().me, cut_timeout),
             synced: (storage.stats().read(), Instant::now(), Duration::ZERO),
             router,
             storage,

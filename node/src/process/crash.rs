@@ -152,6 +152,16 @@ pub fn diverges(shard: ShardId) -> bool {
 /// `LOCKSTEP_COMPARE_EVERY_MS`.
 #[must_use]
 pub fn comparison_pause() -> Option<Duration> {
-    let millis = std::env::var("LOCKSTEP_COMPARE_EVERY_MS").ok()?;
+    millis_in("LOCKSTEP_COMPARE_EVERY_MS")
+}
+
+/// How long a cut link goes unnoticed, if a test that needs leaders to stay behind one has set `LOCKSTEP_NOTICE_CUTS_AFTER_MS`.
+#[must_use]
+pub fn cut_timeout() -> Option<Duration> {
+    millis_in("LOCKSTEP_NOTICE_CUTS_AFTER_MS")
+}
+
+fn millis_in(variable: &str) -> Option<Duration> {
+    let millis = std::env::var(variable).ok()?;
     millis.parse().ok().map(Duration::from_millis)
 }

@@ -85,6 +85,8 @@ pub async fn removed_voter(
         shards: 1,
         ..options
     };
+    // A leader that noticed its cut links would hand the shard to a node that can fill the removed voter's replica.
+    let cluster = cluster.with_env("LOCKSTEP_NOTICE_CUTS_AFTER_MS", 3_600_000);
     let cluster = ClusterOptions {
         nodes: NODES,
         founders: NODES,

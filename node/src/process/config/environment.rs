@@ -22,6 +22,7 @@ const OTHERS: &[&str] = &[
     "CERT",
     "CERT_KEY",
     "COMPARE_EVERY_MS",
+    "NOTICE_CUTS_AFTER_MS",
     "CONFIG",
     "CRASH_AT",
     "DIVERGE",
