@@ -44,7 +44,7 @@ use crate::{
         accounts::following,
         cache::{coherence::Cache, renewal, uplink},
         context::{EntryPoint, NodeContext},
-        locks::chase,
+        locks::{chase, hold_timer},
         propagate::keep_telling,
     },
     storage::{Storage, identity::Identity, recover::mark::Mark, watch_space},
@@ -361,6 +361,8 @@ async fn start(
     components.spawn(component("the comparison of replicas", comparing));
     let chasing = chase::chase(Arc::clone(&router), stop.clone());
     components.spawn(component("the search for deadlocks", chasing));
+    let timing = hold_timer::run(Arc::clone(&router), stop.clone());
+    components.spawn(component("the timer of hold limits", timing));
     let telling = keep_telling::<Untold>(Arc::clone(&router), stop.clone());
     components.spawn(component("the spreading of queues' definitions", telling));
     let telling = keep_telling::<UntoldNamespace>(Arc::clone(&router), stop.clone());

@@ -16,6 +16,8 @@ pub mod change;
 pub mod command;
 mod conversion;
 pub mod deadlock;
+pub mod hold_limit;
+mod job;
 pub mod lock;
 mod meet;
 pub mod mode;
@@ -23,9 +25,13 @@ mod note;
 mod once;
 mod proclaim;
 pub mod query;
+pub mod record;
+mod record_table;
 mod release;
 pub mod reply;
+mod resize;
 mod restore;
+pub mod schedule;
 mod settle;
 mod succeed;
 mod view;
@@ -41,13 +47,17 @@ use self::{
     change::Change,
     command::LockCommand,
     deadlock::Deadlock,
+    hold_limit::HoldLimits,
     lock::Lock,
+    record::LockRecord,
     reply::{Kernel, Outcome, Refusal, Reply},
     wait::{Goal, WaitKey, WaitingRequest},
 };
 use crate::{
     collections::{cow_map::CowMap, rows::Rows},
-    types::id::{FencingToken, LockName, Owner, Revision, Serial, SessionId, ShardTime, WaitEpoch},
+    types::id::{
+        FencingToken, LockName, Owner, Revision, Serial, SessionId, ShardTime, Timestamp, WaitEpoch,
+    },
 };
 
 /// What a session holds in a shard, by lock and owner.
@@ -67,6 +77,8 @@ pub(crate) struct Locks {
     last_wait: WaitEpoch,
     /// All waits, in the order in which they began.
     waiting: BTreeMap<WaitEpoch, WaitKey>,
+    limits: HoldLimits,
+    records: CowMap<LockName, LockRecord>,
     /// Revision of the last holder change.
     revision: Revision,
     /// Deadlocks broken here.
@@ -112,6 +124,8 @@ impl Locks {
             deadlines: BTreeSet::new(),
             last_wait: WaitEpoch(0),
             waiting: BTreeMap::new(),
+            limits: HoldLimits::new(),
+            records: CowMap::new(),
             revision: Revision(0),
             deadlock_count: 0,
             deadlocks: VecDeque::new(),
@@ -120,14 +134,20 @@ impl Locks {
         }
     }
 
-    /// Carries out a command, and grants what it has freed.
-    pub(crate) fn apply(&mut self, kernel: &mut Kernel, command: LockCommand) -> Outcome {
-        let outcome = self.execute(kernel, command);
+    /// Carries out a command, and grants what it has freed. `now` is the cluster's time, for jobs.
+    pub(crate) fn apply(
+        &mut self,
+        kernel: &mut Kernel,
+        command: LockCommand,
+        now: Timestamp,
+    ) -> Outcome {
+        let outcome = self.execute(kernel, command, now);
         self.settle(kernel);
         outcome
     }
 
-    fn execute(&mut self, kernel: &mut Kernel, command: LockCommand) -> Outcome {
+    fn execute(&mut self, kernel: &mut Kernel, command: LockCommand, now: Timestamp) -> Outcome {
+        let reply = |result: Result<Reply, Refusal>| result.unwrap_or_else(Reply::Refused);
         let reply = match command {
             LockCommand::Acquire {
                 request,
@@ -176,6 +196,12 @@ impl Locks {
                 refusal,
             } => self.undo_acquire(kernel, session, serial, &grants, refusal),
             LockCommand::RaiseTokens { above } => self.raise_tokens(kernel, above),
+            LockCommand::LimitHold { hold, max_hold } => reply(self.limit_hold(hold, max_hold)),
+            LockCommand::ExpireHold { limit } => self.expire_hold(kernel, limit),
+            LockCommand::BeginRun { hold, schedule } => reply(self.begin_run(&hold, schedule, now)),
+            LockCommand::CompleteRun { hold, start } => reply(self.complete_run(&hold, start)),
+            LockCommand::Resize { name, size } => reply(self.resize(kernel, &name, size)),
+            LockCommand::DeleteRecord { name } => reply(self.delete_record(&name)),
         };
         Outcome::Done(reply)
     }
@@ -232,6 +258,8 @@ impl Locks {
             table: self.table.freeze(),
             waits: self.waits.freeze(),
             last_wait: self.last_wait,
+            limits: self.limits.point(),
+            records: self.records.freeze(),
             revision: self.revision,
             deadlock_count: self.deadlock_count,
             deadlocks: self.deadlocks.clone(),

@@ -127,7 +127,10 @@ impl Shard {
         match command {
             Command::Restore(command) => Outcome::Done(self.apply_restore(index, command)),
             Command::Session(command) => Outcome::Done(self.apply_to_sessions(command)),
-            Command::Lock(command) => locks.apply(kernel, command).map(Reply::from),
+            Command::Lock(command) => {
+                let now = clock.unix_time(at).unwrap_or_else(|| kernel.wall());
+                locks.apply(kernel, command, now).map(Reply::from)
+            }
             Command::Queue(command) => Outcome::Done(
                 queues
                     .execute(command)
@@ -258,12 +261,14 @@ impl Shard {
         queues.encode_failures(out);
         sections::encode(RESTORE_SECTION, restore, out);
         queues.encode_id_sequences(out);
+        locks.encode_limits(out);
+        locks.encode_records(out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
     pub(crate) fn decode_links(links: &mut [Reader<'_>]) -> Result<Self, DecodeError> {
         let kernel = Kernel::decode_from(links)?;
-        let locks = Locks::decode_from(&kernel, links)?;
+        let mut locks = Locks::decode_from(&kernel, links)?;
         let input = last(links)?;
         if kernel.pending_count() != locks.pending_count() {
             return Err(DecodeError::Inconsistent {
@@ -277,6 +282,8 @@ impl Shard {
         queues.decode_failures(input)?;
         let restore = sections::decode(RESTORE_SECTION, input)?;
         queues.decode_id_sequences(input)?;
+        locks.decode_limits(input)?;
+        locks.decode_records(input)?;
         Ok(Self {
             kernel,
             locks,

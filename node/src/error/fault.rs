@@ -290,7 +290,8 @@ impl From<LockRefusal> for Fault {
                     .with("lock", name)
                     .with("cycle", cycle)
             }
-            LockRefusal::OtherUsage { name, present } => Self::failed(Reason::OtherUsage, words)
+            LockRefusal::OtherUsage { name, present }
+            | LockRefusal::OtherRecord { name, present } => Self::failed(Reason::OtherUsage, words)
                 .with("lock", name)
                 .with("present", present),
             LockRefusal::OtherPermits { name } => {
@@ -316,6 +317,17 @@ impl From<LockRefusal> for Fault {
                     .with("lock", name)
                     .with("limit", limit)
             }
+            LockRefusal::LimitedReentry { name } => {
+                Self::failed(Reason::HeldAgain, words).with("lock", name)
+            }
+            LockRefusal::TooFewPermits { name, .. } => {
+                Self::failed(Reason::OtherUsage, words).with("lock", name)
+            }
+            LockRefusal::TooManyRecords { limit } => {
+                Self::new(Code::ResourceExhausted, Reason::TooManyLockRecords, words)
+                    .with("limit", limit)
+            }
+            LockRefusal::RunNotBegun { .. } => Self::invalid("start_ms", words),
             LockRefusal::NotEmpty { shard } => {
                 Self::failed(Reason::NotEmpty, words).with("shard", shard)
             }

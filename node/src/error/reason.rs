@@ -73,6 +73,7 @@ reasons! {
     WatchCompacted = "WATCH_COMPACTED",
     TooManyWaiters = "TOO_MANY_WAITERS",
     TooManyHolds = "TOO_MANY_HOLDS",
+    TooManyLockRecords = "TOO_MANY_LOCK_RECORDS",
     TooManyInFlight = "TOO_MANY_IN_FLIGHT",
     SerialReused = "SERIAL_REUSED",
     SerialForgotten = "SERIAL_FORGOTTEN",

@@ -12,6 +12,7 @@ pub mod convert;
 mod cycle;
 pub mod detached;
 pub mod entry;
+pub mod hold_timer;
 pub mod lanes;
 pub mod legacy;
 mod legacy_sessions;
@@ -22,6 +23,7 @@ pub mod look;
 )]
 pub mod operation;
 pub mod owner;
+mod records;
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "a command has its kinds of reply; every other one is a peer's mistake"

@@ -92,6 +92,8 @@ reasons! {
     UpgradePending = "UPGRADE_PENDING" => Final,
     /// The owner holds the lock too often.
     TooManyHolds = "TOO_MANY_HOLDS" => Final,
+    /// The shard has as many records of jobs and resized semaphores as it can.
+    TooManyLockRecords = "TOO_MANY_LOCK_RECORDS" => Final,
     /// The node speaks TLS, and the client does not.
     TlsRequired = "TLS_REQUIRED" => Final,
     /// The cluster does not know who calls.

@@ -301,7 +301,14 @@ fn told_of_locks(command: &LockCommand) -> String {
         LockCommand::UndoAcquire {
             session, serial, ..
         } => format!("session {} #{serial} is undone", session.0),
-        other @ (LockCommand::Proclaim { .. } | LockCommand::RaiseTokens { .. }) => {
+        other @ (LockCommand::Proclaim { .. }
+        | LockCommand::RaiseTokens { .. }
+        | LockCommand::LimitHold { .. }
+        | LockCommand::ExpireHold { .. }
+        | LockCommand::BeginRun { .. }
+        | LockCommand::CompleteRun { .. }
+        | LockCommand::Resize { .. }
+        | LockCommand::DeleteRecord { .. }) => {
             format!("{other:?}")
         }
     }

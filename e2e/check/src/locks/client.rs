@@ -345,7 +345,8 @@ impl Thread {
                 }
                 self.step += 1;
             }
-            Reply::Lock(LockReply::Released { .. }) | Reply::Lock(LockReply::Downgraded { .. }) => {
+            Reply::Lock(LockReply::Released { .. })
+            | Reply::Lock(LockReply::Downgraded { .. } | LockReply::NextRun { .. }) => {
                 if !self.backs_off {
                     self.step += 1;
                 }

@@ -217,7 +217,13 @@ impl Cluster {
             | Command::Lock(
                 LockCommand::CancelWait { .. }
                 | LockCommand::Proclaim { .. }
-                | LockCommand::RaiseTokens { .. },
+                | LockCommand::RaiseTokens { .. }
+                | LockCommand::LimitHold { .. }
+                | LockCommand::ExpireHold { .. }
+                | LockCommand::BeginRun { .. }
+                | LockCommand::CompleteRun { .. }
+                | LockCommand::Resize { .. }
+                | LockCommand::DeleteRecord { .. },
             )
             | Command::Expire
             | Command::Queue(_)

@@ -20,7 +20,7 @@ const VICTIM: usize = 2;
 const BALLAST: usize = 8 << 20;
 
 /// A node does not go on without one of these: whoever supervises it starts it anew.
-const ENDING: [&str; 15] = [
+const ENDING: [&str; 16] = [
     "the storage",
     "the listener for peers",
     "the listener for clients",
@@ -32,6 +32,7 @@ const ENDING: [&str; 15] = [
     "the watch over memory",
     "the follower of the tables",
     "the search for deadlocks",
+    "the timer of hold limits",
     "the driver of the placement",
     "the spreading of queues' definitions",
     "the spreading of namespaces",

@@ -20,10 +20,10 @@ use lockstep_harness::{
 };
 use lockstep_proto::{
     lock::v1::{
-        AbandonRequest, AcquireOperation, AcquireRequest, AttachStream, CancelRequest,
-        DowngradeRequest, LockMode, LockSpec, ProclaimRequest, ReleaseRequest, RenewRequest,
-        SessionRequest, UpgradeRequest, lock_service_client::LockServiceClient,
-        session_request::Request as Say,
+        AbandonRequest, AcquireOperation, AcquireRequest, AttachStream, BeginRunRequest,
+        CancelRequest, CompleteRunRequest, DowngradeRequest, LimitHoldRequest, LockMode, LockSpec,
+        ProclaimRequest, ReleaseRequest, RenewRequest, SessionRequest, UpgradeRequest,
+        lock_service_client::LockServiceClient, session_request::Request as Say,
     },
     session::v1::{
         CloseSessionRequest, KeepAliveRequest, ListSessionsRequest, OpenSessionRequest,
@@ -369,7 +369,7 @@ async fn take_over(
     (client, sessions): &mut Known,
     session_id: u64,
     secret: &[u8],
-) -> [Option<Status>; 11] {
+) -> [Option<Status>; 14] {
     let locks = vec![LockSpec {
         name: "theirs".to_owned(),
         mode: LockMode::Exclusive.into(),
@@ -415,10 +415,11 @@ async fn take_over(
         name: "theirs".to_owned(),
     };
     macro_rules! bare {
-        ($request:ident) => {
+        ($request:ident $(, $name:ident)?) => {
             $request {
                 session_id,
                 session_secret: secret.to_vec(),
+                $($name: "theirs".to_owned(),)?
                 ..$request::default()
             }
         };
@@ -439,6 +440,12 @@ async fn take_over(
         client.upgrade(bare!(UpgradeRequest)).await.err(),
         client.downgrade(bare!(DowngradeRequest)).await.err(),
         client.proclaim(bare!(ProclaimRequest)).await.err(),
+        client.limit_hold(bare!(LimitHoldRequest, name)).await.err(),
+        client.begin_run(bare!(BeginRunRequest, name)).await.err(),
+        client
+            .complete_run(bare!(CompleteRunRequest, name))
+            .await
+            .err(),
     ]
 }
 

@@ -301,7 +301,15 @@ const fn asker(command: &Command) -> Option<SessionId> {
         | Command::Lock(LockCommand::UndoAcquire { .. })
         | Command::Lock(LockCommand::Downgrade { .. })
         | Command::Expire
-        | Command::Lock(LockCommand::RaiseTokens { .. })
+        | Command::Lock(
+            LockCommand::RaiseTokens { .. }
+            | LockCommand::LimitHold { .. }
+            | LockCommand::ExpireHold { .. }
+            | LockCommand::BeginRun { .. }
+            | LockCommand::CompleteRun { .. }
+            | LockCommand::Resize { .. }
+            | LockCommand::DeleteRecord { .. },
+        )
         | Command::Queue(_)
         | Command::Cache(_)
         | Command::Clock(_)

@@ -51,6 +51,7 @@ impl ReentryError {
                 name,
                 limit: MAX_HOLDS,
             }),
+            Self::Limited => Refusal::Lock(LockRefusal::LimitedReentry { name }),
             Self::OtherPermits => Refusal::Lock(LockRefusal::OtherPermits { name }),
             Self::Upgrading => Refusal::Lock(LockRefusal::UpgradePending { name }),
         }
@@ -113,6 +114,10 @@ impl Locks {
         let none = Holdings::new();
         let holdings = self.holdings.get(&session).unwrap_or(&none);
         acquisition.in_order().find_map(|LockSpec { name, mode }| {
+            let mode = &match self.resized(name, *mode) {
+                Ok(mode) => mode,
+                Err(refusal) => return Some(refusal),
+            };
             let Some(lock) = self.table.get(name) else {
                 return waits_alone(*mode).then(|| unavailable(name));
             };
@@ -123,6 +128,9 @@ impl Locks {
                 return (!lock.is_met_by_one_more(*parties)).then(|| unavailable(name));
             }
             match holdings.get(&(name.clone(), acquisition.owner.clone())) {
+                Some(token) if self.limits.is_limited(*token) => {
+                    Some(ReentryError::Limited.of(name))
+                }
                 Some(token) => lock
                     .check_reentry(*token, *mode)
                     .err()
@@ -143,14 +151,22 @@ impl Locks {
         mut turn: Turn,
     ) -> Step {
         while let Some(spec) = acquisition.next() {
-            let present = self.table.get(&spec.name);
-            let refusal = present.and_then(|lock| other_usage(lock, &spec.name, spec.mode));
-            if let (None, Mode::Meet { parties }) = (&refusal, spec.mode) {
+            let name = &spec.name;
+            let mode = match self.resized(name, spec.mode) {
+                Ok(mode) => mode,
+                Err(refusal) => {
+                    self.give_back(kernel, session, &acquisition);
+                    return Step::refused(refusal);
+                }
+            };
+            let present = self.table.get(name);
+            let refusal = present.and_then(|lock| other_usage(lock, name, mode));
+            if let (None, Mode::Meet { parties }) = (&refusal, mode) {
                 return self.meet(kernel, session, serial, acquisition, parties);
             }
             let taking = match refusal {
                 Some(refusal) => Taking::Refused(refusal),
-                None => self.take(kernel, session, &acquisition, spec, turn),
+                None => self.take(kernel, session, &acquisition, name, mode, turn),
             };
             let refusal = match taking {
                 Taking::Taken => {
@@ -160,12 +176,11 @@ impl Locks {
                 }
                 Taking::Refused(refusal) => refusal,
                 Taking::Blocked => {
-                    let LockSpec { name, mode } = spec;
                     let waiter = Waiter {
                         session,
                         serial,
                         owner: acquisition.owner.clone(),
-                        mode: *mode,
+                        mode,
                         since: kernel.wall(),
                     };
                     match self
@@ -201,15 +216,18 @@ impl Locks {
         kernel: &Kernel,
         session: SessionId,
         acquisition: &Acquisition,
-        spec: &LockSpec,
+        name: &LockName,
+        mode: Mode,
         turn: Turn,
     ) -> Taking {
-        let LockSpec { name, mode } = spec;
         let Acquisition { owner, value, .. } = acquisition;
         let holdings = self.holdings.entry(session).or_default();
         match holdings.entry((name.clone(), owner.clone())) {
+            Entry::Occupied(own) if self.limits.is_limited(*own.get()) => {
+                Taking::Refused(ReentryError::Limited.of(name))
+            }
             Entry::Occupied(own) => match self.table.get_mut(name) {
-                Some(lock) => match lock.reenter(*own.get(), *mode) {
+                Some(lock) => match lock.reenter(*own.get(), mode) {
                     Ok(()) => Taking::Taken,
                     Err(error) => Taking::Refused(error.of(name)),
                 },
@@ -218,8 +236,8 @@ impl Locks {
             Entry::Vacant(slot) => {
                 let lock = self.table.get_or_default(name);
                 let is_free = match turn {
-                    Turn::Arriving => lock.is_open_to(*mode),
-                    Turn::Head => lock.held.admits(*mode),
+                    Turn::Arriving => lock.is_open_to(mode),
+                    Turn::Head => lock.held.admits(mode),
                 };
                 let token = self.last_token.next();
                 let owner = owner.clone();
@@ -230,12 +248,12 @@ impl Locks {
                     granted: 0,
                     pending: 1,
                     permits: match mode {
-                        Mode::Permits { count, .. } => *count,
+                        Mode::Permits { count, .. } => count,
                         Mode::Shared | Mode::Exclusive | Mode::Meet { .. } | Mode::Lead => 1,
                     },
                     value: value.clone(),
                 };
-                if is_free && lock.held.add(*mode, token, hold) {
+                if is_free && lock.held.add(mode, token, hold) {
                     self.last_token = token;
                     slot.insert(token);
                     self.note(kernel, ChangeKind::Acquired, name, token);

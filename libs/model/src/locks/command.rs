@@ -1,14 +1,16 @@
 //! The commands about locks.
 //!
-//! Invariant: requests of clients carry a [`RequestId`] and take effect once; commands of nodes
+//! Invariant: requests that carry a [`RequestId`] take effect once; all other commands
 //! change nothing the second time.
 
 mod codec;
 
-use super::{deadlock::Edge, mode::Mode, reply::Refusal};
+use std::ops::RangeInclusive;
+
+use super::{deadlock::Edge, mode::Mode, reply::Refusal, schedule::Schedule};
 use crate::types::{
-    id::{FencingToken, LockName, Owner, Serial, SessionId, WaitEpoch},
-    properties::{V2, properties},
+    id::{FencingToken, LockName, Millis, Owner, Serial, SessionId, Timestamp, WaitEpoch},
+    properties::{V2, V4, properties},
     request::{RequestId, Wait},
     value::Value,
 };
@@ -20,6 +22,13 @@ pub const MAX_LOCKS_PER_ACQUIRE: usize = 64;
 /// The greatest token that a shard may be told to start above: up to it every JSON reader is exact.
 /// It leaves room for 8,000 gaps, and for far more tokens than any shard will grant.
 pub const LAST_START: u64 = 1 << 53;
+
+/// The bounds of a hold's time limit. A shorter one could be over before its commit; the longest is a leap year.
+pub const MAX_HOLD_RANGE: RangeInclusive<Millis> = Millis(100)..=Millis(366 * 86_400_000);
+
+/// Numbers a shard's hold limits in the order in which they were set, from 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LimitId(pub u64);
 
 /// A change of the locks of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +128,55 @@ pub enum LockCommand {
         /// Than this one.
         above: FencingToken,
     },
+    /// Limits the time of a hold, unless it has a limit already.
+    LimitHold {
+        /// The hold.
+        hold: HoldRef,
+        /// Within [`MAX_HOLD_RANGE`].
+        max_hold: Millis,
+    },
+    /// Ends a hold whose limit the leader has seen run out.
+    ExpireHold {
+        /// The limit.
+        limit: LimitId,
+    },
+    /// Finds the next period of a job, and creates the job if it is new.
+    BeginRun {
+        /// The exclusive hold of the job's lock.
+        hold: HoldRef,
+        /// When the job is due.
+        schedule: Schedule,
+    },
+    /// Records that a period of a job is done.
+    CompleteRun {
+        /// The exclusive hold of the job's lock.
+        hold: HoldRef,
+        /// The start of the period.
+        start: Timestamp,
+    },
+    /// Stores the size of a semaphore.
+    Resize {
+        /// The semaphore.
+        name: LockName,
+        /// 1..=[`super::mode::MAX_PERMITS`].
+        size: u32,
+    },
+    /// Deletes a job's progress or a semaphore's size.
+    DeleteRecord {
+        /// The job or semaphore.
+        name: LockName,
+    },
+}
+
+/// Identifies a session's hold of a lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HoldRef {
+    /// The holder.
+    pub session: SessionId,
+    /// The lock.
+    pub name: LockName,
+    /// The grant's token.
+    pub token: FencingToken,
 }
 
 /// One grant to undo.
@@ -155,6 +213,12 @@ properties!(LockCommand, {
     UndoAcquire { grants, .. } =>
         V2, false, true, None, grants.iter().map(|grant| grant.name.as_str().len() + 8).sum();
     RaiseTokens { .. }                    => V2,   false, true,      None, 0;
+    LimitHold { hold, .. }                => V4,   false, true,      None, hold.name.as_str().len();
+    ExpireHold { .. }                     => V4,   false, true,      None, 0;
+    BeginRun { hold, .. }                 => V4,   true,  true,      None, hold.name.as_str().len();
+    CompleteRun { hold, .. }              => V4,   false, true,      None, hold.name.as_str().len();
+    Resize { name, .. }                   => V4,   true,  true,      None, name.as_str().len();
+    DeleteRecord { name }                 => V4,   false, true,      None, name.as_str().len();
 });
 
 /// True if the shard keeps the request's answer for a repetition.

@@ -104,6 +104,7 @@ impl Locks {
             }));
         };
         self.last_token = token;
+        self.limits.transfer(old, token);
         if let Some(holdings) = self.holdings.get_mut(&hold.session) {
             holdings.insert((name.clone(), hold.owner.clone()), token);
         }

@@ -93,6 +93,18 @@ impl Lock {
             .or_else(|| self.head().map(|(_, waiter)| waiter.mode.usage()))
     }
 
+    /// Sets the size of a semaphore for its holders and waiters. Does nothing to other locks.
+    pub(crate) fn resize(&mut self, size: u32) {
+        if let Held::Permits { of, .. } = &mut self.held {
+            *of = size;
+        }
+        for waiter in self.queue.values_mut() {
+            if let Mode::Permits { of, .. } = &mut waiter.mode {
+                *of = size;
+            }
+        }
+    }
+
     /// True if nobody holds it or waits for it.
     pub(crate) fn is_idle(&self) -> bool {
         self.held.is_free() && self.queue.is_empty() && self.upgrader.is_none()

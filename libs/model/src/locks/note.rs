@@ -89,6 +89,7 @@ impl Locks {
         let held = &mut self.table.get_mut(name)?.held;
         let mode = held.mode_of(held.get(token)?)?;
         let hold = held.remove(token)?;
+        self.limits.remove(token);
         let change = self.change(kernel, ChangeKind::Released, name, token, &hold, mode);
         self.publish(change);
         Some(hold)

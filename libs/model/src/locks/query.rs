@@ -5,6 +5,7 @@
 use super::{
     deadlock::{Blocked, Deadlock, Edge, MAX_ASKED, MAX_CYCLE},
     mode::Mode,
+    record::LockRecord,
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, check_bounds, count_within, fields, tagged},
@@ -72,6 +73,15 @@ pub enum LockQuery {
         /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
         limit: u32,
     },
+    /// Records by name. Nodes before cluster version 4 cannot read this.
+    Records {
+        /// Only names with this prefix.
+        prefix: String,
+        /// Only names greater than this.
+        after: Option<LockName>,
+        /// At most this many, 1..=[`crate::types::page::MAX_PAGE`].
+        limit: u32,
+    },
 }
 
 /// An answer about locks.
@@ -96,6 +106,8 @@ pub enum LockAnswer {
     },
     /// The last change's number.
     Revision(Revision),
+    /// A page of records.
+    Records(Page<(LockName, LockRecord)>),
 }
 
 /// A lock as seen from outside.
@@ -156,6 +168,7 @@ tagged!(LockQuery, "lock query", {
     6 => Deadlocks,
     7 => Revision,
     8 => OfSession { session, limit: decode_limit },
+    9 => Records { prefix: decode_prefix, after, limit: decode_limit },
 });
 
 fn decode_prefix(input: &mut Reader<'_>) -> Result<String, DecodeError> {
@@ -177,6 +190,7 @@ tagged!(LockAnswer, "lock answer", {
     5 => Stand(inner),
     6 => Deadlocks { count, last },
     7 => Revision(inner),
+    8 => Records(inner),
 });
 
 fields!(LockView {

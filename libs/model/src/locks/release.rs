@@ -155,7 +155,7 @@ impl Locks {
     }
 
     /// Cleans up after a client has released all its grants of a hold.
-    fn lost(&mut self, kernel: &mut Kernel, name: &LockName, token: FencingToken) {
+    pub(super) fn lost(&mut self, kernel: &mut Kernel, name: &LockName, token: FencingToken) {
         let lock = self.table.get_mut(name);
         if let Some(lock) = lock
             && let Some(upgrader) = lock.upgrader.take_if(|upgrader| upgrader.token == token)

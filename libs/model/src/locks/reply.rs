@@ -6,7 +6,7 @@ use super::mode::{Mode, Usage};
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
     session::{SessionRefusal, kernel},
-    types::id::{FencingToken, LockName, ShardId},
+    types::id::{FencingToken, LockName, Millis, ShardId, Timestamp},
 };
 
 /// The sessions, with the answers that they keep.
@@ -66,6 +66,15 @@ pub enum LockReply {
     Downgraded {
         /// Its token.
         token: FencingToken,
+    },
+    /// The next period of a job.
+    NextRun {
+        /// When it starts.
+        start: Timestamp,
+        /// How long until then; zero if it is due.
+        wait: Millis,
+        /// Earlier periods that are too old to be caught up on.
+        skipped: u64,
     },
 }
 
@@ -205,6 +214,46 @@ pub enum LockRefusal {
         /// The shard.
         shard: ShardId,
     },
+    /// A hold would be both limited and re-entrant.
+    #[error(
+        "an owner cannot hold lock {name:?} twice if either hold has a time limit: take it once"
+    )]
+    LimitedReentry {
+        /// The name of the lock.
+        name: String,
+    },
+    /// More permits were asked for than a resized semaphore has.
+    #[error("semaphore {name:?} was resized to {size} permits: ask for fewer, or resize it again")]
+    TooFewPermits {
+        /// The semaphore.
+        name: String,
+        /// Its size.
+        size: u32,
+    },
+    /// A job was to be resized, or a semaphore to be run.
+    #[error(
+        "{name:?} has a record of its use as {present}: choose another name, or delete the record with `lockstepctl lock forget`"
+    )]
+    OtherRecord {
+        /// The name.
+        name: String,
+        /// As what it was used.
+        present: Usage,
+    },
+    /// The shard has no room for another record.
+    #[error(
+        "the shard has {limit} records of jobs and resized semaphores: delete some with `lockstepctl lock forget`"
+    )]
+    TooManyRecords {
+        /// The bound.
+        limit: usize,
+    },
+    /// A period was to be completed that nobody was told to run.
+    #[error("this period of job {name:?} has not begun: complete the one that BeginRun named")]
+    RunNotBegun {
+        /// The job.
+        name: String,
+    },
 }
 
 // Logs and snapshots have these with the tags of `crate::Reply` and `crate::Refusal`.
@@ -225,6 +274,7 @@ tagged!(LockReply, "lock reply", {
     1 => Granted(inner),
     2 => Released { holds },
     3 => Downgraded { token },
+    4 => NextRun { start, wait, skipped },
 });
 
 fields!(Grant {
@@ -251,4 +301,9 @@ tagged!(LockRefusal, "lock refusal", {
     14 => UpgradePending { name },
     15 => TooManyHolds { name, limit },
     16 => NotEmpty { shard },
+    17 => LimitedReentry { name },
+    18 => TooFewPermits { name, size },
+    19 => OtherRecord { name, present },
+    20 => TooManyRecords { limit },
+    21 => RunNotBegun { name },
 });

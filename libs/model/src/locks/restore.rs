@@ -60,7 +60,7 @@ struct HoldsOf<'a>(&'a Lock);
 
 impl Encode for HoldsOf<'_> {
     fn encode_into(&self, out: &mut dyn Sink) {
-        mode_of_first(self.0).encode_into(out);
+        self.0.held.written_mode().encode_into(out);
         put_count(out, self.0.held.iter().count());
         self.0.held.iter().for_each(|hold| hold.encode_into(out));
     }
@@ -100,7 +100,7 @@ impl Decode for Holds {
 }
 
 impl Locks {
-    /// Reads the locks of sessions that were read before.
+    /// Reads the locks of sessions that were read before. [`Self::decode_records`] finishes their checks.
     pub(crate) fn decode_from(
         kernel: &Kernel,
         links: &mut [Reader<'_>],
@@ -263,11 +263,6 @@ impl Locks {
         let Some(lock) = self.table.get_mut(&spec.name) else {
             return Err(NOT_HELD);
         };
-        if lock.usage().is_some_and(|usage| usage != spec.mode.usage()) {
-            return Err(DecodeError::Inconsistent {
-                what: "a wait for another use of a lock",
-            });
-        }
         check_bounds("place in a queue", arrival.0, 0, LAST_COUNT)?;
         let mode = spec.mode;
         let owner = acquisition.owner;
@@ -285,13 +280,6 @@ impl Locks {
         }
         Ok(())
     }
-}
-
-/// How the first of a lock's holders holds it; the others hold it so too, but for the number of
-/// permits.
-fn mode_of_first(lock: &Lock) -> Option<Mode> {
-    let (_, hold) = lock.held.iter().next()?;
-    lock.held.mode_of(hold)
 }
 
 fn is_upgradable(lock: &Lock, session: SessionId, token: FencingToken) -> bool {

@@ -3,7 +3,7 @@
 //! A shard's state is leased: sessions, and holds that end with them. Nobody can say which of them
 //! a lost cluster granted, extended or ended after the last known moment. So none is taken over: a
 //! client that comes back learns that its session is over, instead of believing in a lock that the
-//! new cluster has never heard of. Tokens are not leased.
+//! new cluster has never heard of. Tokens and records are not leased.
 //!
 //! Invariant: every later token is greater than all that the earlier cluster granted, including up
 //! to [`TOKEN_GAP`] of them after its last known moment.
@@ -34,6 +34,7 @@ impl Locks {
     pub(crate) fn successor(&self, above: FencingToken) -> Self {
         Self {
             last_token: above.max(self.last_token),
+            records: self.records.clone(),
             ..Self::new()
         }
     }

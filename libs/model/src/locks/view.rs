@@ -50,6 +50,11 @@ impl Locks {
                 count: self.deadlock_count,
                 last: self.deadlocks.iter().cloned().collect(),
             },
+            LockQuery::Records {
+                prefix,
+                after,
+                limit,
+            } => LockAnswer::Records(self.list_records(prefix, after.as_ref(), *limit)),
             LockQuery::Revision => LockAnswer::Revision(self.revision()),
             LockQuery::OfSession { session, limit } => {
                 LockAnswer::Locks(self.view_locks_of(*session, *limit))

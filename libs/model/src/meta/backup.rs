@@ -13,6 +13,7 @@ use crate::{
         memory::backup::SavedValue,
     },
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, fields, tagged},
+    locks::record::LockRecord,
     meta::{accounts::Accounts, namespaces::NamespaceRecord, queues::QueueRecord},
     queue::{
         export::{Cursor, Item},
@@ -21,7 +22,7 @@ use crate::{
     topic::Topic,
     types::{
         body::{Body, BodyRef},
-        id::{FencingToken, Millis, ShardTime, Timestamp},
+        id::{FencingToken, LockName, Millis, ShardTime, Timestamp},
         number::number,
     },
 };
@@ -63,6 +64,8 @@ pub enum Piece {
     Accounts(Accounts),
     /// Topics, after the queues that subscribe to them.
     Topics(Vec<Topic>),
+    /// The progress of jobs, and the sizes of semaphores.
+    LockRecords(Vec<(LockName, LockRecord)>),
 }
 
 /// One moment by two clocks. It gives each deadline of a piece its Unix time.
@@ -94,7 +97,8 @@ impl Piece {
             | Self::Namespaces(_)
             | Self::LastQueue(_)
             | Self::Accounts(_)
-            | Self::Topics(_) => (&[], &[]),
+            | Self::Topics(_)
+            | Self::LockRecords(_) => (&[], &[]),
         };
         bodies_of(items, values)
     }
@@ -127,7 +131,7 @@ impl Found {
         match self {
             Self::Messages { items, .. } => bodies_of(items, &[]),
             Self::Values { values, .. } => bodies_of(&[], values),
-            Self::Summary(_) => bodies_of(&[], &[]),
+            Self::Summary(_) | Self::LockRecords(_) => bodies_of(&[], &[]),
         }
     }
 }
@@ -253,6 +257,11 @@ pub enum BackupQuery {
         /// Where the previous page ended.
         after: Option<CacheKey>,
     },
+    /// A page of a shard's lock records, from cluster version 4 on.
+    LockRecords {
+        /// Where the previous page ended.
+        after: Option<LockName>,
+    },
 }
 
 /// The answer to a [`BackupQuery`].
@@ -285,6 +294,8 @@ pub enum Found {
         /// Where it ends; none if it is the last.
         next: Option<CacheKey>,
     },
+    /// A page of lock records; empty after the last.
+    LockRecords(Vec<(LockName, LockRecord)>),
 }
 
 /// A shard's counters, and whether it can take a backup.
@@ -336,6 +347,7 @@ tagged!(Piece, "piece of a backup", {
     4 => Values { taken, values },
     5 => LastQueue(queue),
     6 => Accounts(accounts),
+    60 => LockRecords(records),
     100 => Topics(topics),
 });
 
@@ -355,10 +367,12 @@ tagged!(BackupQuery, "backup query", {
     1 => Summary,
     2 => Messages { partition, after },
     3 => Values { namespace, after },
+    60 => LockRecords { after },
 });
 
 tagged!(Found, "answer to a backup query", {
     1 => Summary(summary),
     2 => Messages { items, next },
     3 => Values { values, next },
+    60 => LockRecords(records),
 });

@@ -120,7 +120,7 @@ impl Founded {
                 };
                 true
             }
-            Piece::Messages { .. } | Piece::Values { .. } => false,
+            Piece::Messages { .. } | Piece::Values { .. } | Piece::LockRecords(_) => false,
         }
     }
 

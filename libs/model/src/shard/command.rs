@@ -9,7 +9,7 @@ mod codec;
 use crate::{
     cache::CacheCommand,
     locks::command::LockCommand,
-    meta::backup::RestoreCommand,
+    meta::backup::{Piece, RestoreCommand},
     meta::command::MetaCommand,
     queue::QueueCommand,
     session::SessionCommand,
@@ -83,6 +83,10 @@ impl Command {
     pub const fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Meta(command) => command.min_cluster_version(),
+            Self::Restore(RestoreCommand::Import {
+                piece: Piece::LockRecords(_),
+                ..
+            }) => ClusterVersion::V4,
             Self::Clock(_) | Self::Restore(_) => ClusterVersion::V3,
             Self::Queue(command) => command.min_cluster_version(),
             Self::Cache(command) => command.min_cluster_version(),
@@ -96,7 +100,10 @@ impl Command {
     #[must_use]
     pub const fn uses_expiry_clock(&self) -> bool {
         match self {
-            Self::Queue(_) | Self::Cache(_) | Self::Restore(_) => true,
+            Self::Queue(_)
+            | Self::Cache(_)
+            | Self::Restore(_)
+            | Self::Lock(LockCommand::BeginRun { .. }) => true,
             Self::Session(_) | Self::Lock(_) | Self::Expire | Self::Meta(_) | Self::Clock(_) => {
                 false
             }

@@ -18,6 +18,7 @@ use crate::{
     types::{
         body::Body,
         id::{FencingToken, LogIndex, Timestamp},
+        page::MAX_PAGE,
     },
 };
 
@@ -38,6 +39,10 @@ impl Shard {
                 let (items, next) = self.queues.export(*partition, after);
                 let found = Found::Messages { items, next };
                 (self.queues.requires_encryption(*partition), found)
+            }
+            BackupQuery::LockRecords { after } => {
+                let page = self.locks.list_records("", after.as_ref(), MAX_PAGE);
+                (false, Found::LockRecords(page.rows))
             }
             BackupQuery::Values { namespace, after } => {
                 let (values, next) = self.cache.export(*namespace, after.clone());
@@ -163,7 +168,10 @@ impl Shard {
                 let convert = |time| taken.convert(time, now);
                 self.cache.import(place, values, convert);
             }
-            Piece::Messages { .. } | Piece::Values { .. } => {
+            Piece::LockRecords(records) if fits => {
+                self.locks.import_records(&mut self.kernel, records);
+            }
+            Piece::Messages { .. } | Piece::Values { .. } | Piece::LockRecords(_) => {
                 let what = format!("piece {step} of the backup does not follow those before it");
                 return Err(Refusal::Malformed { what });
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Shard;
 use crate::{
     cache::Memory,
-    locks::change::Change,
+    locks::{change::Change, hold_limit::HoldLimits},
     queue::{
         ErrorText, Head, MoveOrder,
         id::{ConsumerEpoch, DeliveryNumber, MoveNumber, PartitionId, Sequence},
@@ -160,6 +160,12 @@ impl Shard {
     #[must_use]
     pub fn has_waits(&self) -> bool {
         self.locks.has_waits()
+    }
+
+    /// The time limits of its holds.
+    #[must_use]
+    pub const fn hold_limits(&self) -> &HoldLimits {
+        self.locks.hold_limits()
     }
 
     /// The greatest token that was ever given.

@@ -1,7 +1,7 @@
 //! A shard's expiry clock: the time by which its cached values and messages expire.
 //!
 //! Invariant: it never goes back, and is never behind the shard's own time. Unlike that time, it also counts while no
-//! replica runs. Locks and sessions never read it.
+//! replica runs. Locks and sessions never read it; periodic jobs do.
 
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
@@ -15,6 +15,13 @@ pub struct Clock {
     pub time: ShardTime,
     /// The Unix time at which the clock read zero; 0 if unknown. After all replicas were down, it tells for how long.
     pub origin: Timestamp,
+}
+
+impl Clock {
+    /// The Unix time at which the clock reads `time`; none while its origin is unknown.
+    pub(crate) fn unix_time(self, time: ShardTime) -> Option<Timestamp> {
+        (self.origin.0 > 0).then_some(Timestamp(self.origin.0.saturating_add(time.0)))
+    }
 }
 
 /// A change of the expiry clock.

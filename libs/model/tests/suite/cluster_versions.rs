@@ -15,6 +15,7 @@ const META: u8 = 3;
 const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V2, 1, 1..=10),
     (ClusterVersion::V2, 2, 1..=10),
+    (ClusterVersion::V4, 2, 11..=16),
     (ClusterVersion::V2, META, 1..=15),
     (ClusterVersion::V2, 5, 1..=14),
     (ClusterVersion::V2, 6, 1..=10),

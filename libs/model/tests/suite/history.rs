@@ -16,7 +16,7 @@ use lockstep_model::{
     codec::{Encode as _, Reader, Source},
     locks::{
         change::{Change, ChangeKind},
-        command::{GiveBack, LockSpec},
+        command::{GiveBack, HoldRef, LimitId, LockSpec},
         mode::Mode,
         query::LockView,
     },
@@ -76,6 +76,7 @@ enum Kind {
     Upgrade,
     Downgrade,
     Proclaim,
+    LimitOrResize,
     Expire,
     Repeat,
     Reuse,
@@ -94,6 +95,7 @@ fn action() -> impl Strategy<Value = Action> {
         5 => Just(Kind::Downgrade),
         3 => Just(Kind::Proclaim),
         4 => Just(Kind::Expire),
+        9 => Just(Kind::LimitOrResize),
         10 => Just(Kind::Repeat),
         2 => Just(Kind::Reuse),
         1 => Just(Kind::End),
@@ -207,6 +209,7 @@ impl Past {
                     }
                 }
             }
+            Kind::LimitOrResize => self.limit_or_resize(action, naive)?.into(),
             Kind::Expire => Command::Expire,
             Kind::End => end(session, EndReason::Expired),
             Kind::Repeat | Kind::Reuse => {
@@ -217,6 +220,31 @@ impl Past {
                     *owner = Owner::new("another").unwrap();
                 }
                 command
+            }
+        })
+    }
+
+    fn limit_or_resize(&self, action: &Action, naive: &Naive) -> Option<LockCommand> {
+        let name = LockName::new(&format!("lock-{SEMAPHORE}")).unwrap();
+        Some(match action.passes % 10 {
+            0 => LockCommand::DeleteRecord { name },
+            1..3 => LockCommand::Resize {
+                name,
+                size: 1 + action.wait as u32 % 4,
+            },
+            3..6 => LockCommand::ExpireHold {
+                limit: LimitId(naive.last_limit.saturating_sub(action.wait / 3)),
+            },
+            _ => {
+                let (session, name, token) = self.hold(action, naive)?;
+                LockCommand::LimitHold {
+                    hold: HoldRef {
+                        session,
+                        name,
+                        token,
+                    },
+                    max_hold: Millis(100),
+                }
             }
         })
     }
@@ -531,11 +559,20 @@ impl Run {
 
     /// The changes lead from the holders before to the holders after.
     fn check_changes(&mut self, applied: &Applied) -> TestCaseResult {
+        // A resize changes no holder, so watches do not hear of it.
+        let was_resized = self.naive.was_resized;
+        let watched = |mode| match mode {
+            Mode::Permits { count, .. } if was_resized => Mode::Permits { count, of: 0 },
+            other => other,
+        };
+        for (mode, ..) in self.watched.values_mut() {
+            *mode = watched(*mode);
+        }
         for change in &applied.changes {
             self.revision = self.revision.next();
             prop_assert_eq!(change.revision, self.revision, "a gap in the revisions");
             let key = (change.name.clone(), change.session, change.owner.clone());
-            let what = (change.mode, change.token, change.value.clone());
+            let what = (watched(change.mode), change.token, change.value.clone());
             match change.kind {
                 ChangeKind::Acquired => prop_assert!(self.watched.insert(key, what).is_none()),
                 ChangeKind::Converted | ChangeKind::Proclaimed => {
@@ -558,7 +595,7 @@ impl Run {
             .into_iter()
             .map(|hold| {
                 let key = (hold.name, hold.session, hold.owner);
-                (key, (hold.mode, hold.token, hold.value))
+                (key, (watched(hold.mode), hold.token, hold.value))
             })
             .collect();
         prop_assert_eq!(&present, &self.watched);
@@ -726,6 +763,7 @@ impl Run {
         }
         self.check_batch(batch(now, commands), expected)?;
         prop_assert!(self.pending.is_empty());
+        prop_assert_eq!(shard(&self.plain).hold_limits().count(), 0);
         let Counts {
             tombstones,
             deadlocks,

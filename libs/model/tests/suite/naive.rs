@@ -10,7 +10,7 @@ use lockstep_model::{
     Refusal, Reply, Serial, SessionCommand, SessionId, SessionRefusal, ShardTime, Timestamp, Usage,
     Value,
     locks::{
-        command::{GiveBack, LockSpec},
+        command::{GiveBack, HoldRef, LockSpec},
         mode::Mode,
         query::{HolderView, LockView, WaiterView},
         reply::Grant,
@@ -34,6 +34,9 @@ pub(crate) struct Naive {
     abandoned: Vec<(SessionId, Serial)>,
     last_token: u64,
     last_wait: u64,
+    pub(crate) last_limit: u64,
+    sizes: BTreeMap<LockName, u32>,
+    pub(crate) was_resized: bool,
     changed: Vec<LockName>,
     /// The waits that the model ended to break deadlocks by the command in hand: which of several it
     /// chooses is left to it, but each must be one of those that may be chosen.
@@ -55,6 +58,7 @@ pub(crate) struct Hold {
     pub(crate) token: FencingToken,
     pub(crate) granted: u32,
     pending: u32,
+    limit: Option<u64>,
     since: Timestamp,
     value: Value,
 }
@@ -395,6 +399,10 @@ impl Naive {
             }) => {
                 return self.undo_acquire(*session, *serial, grants, &refusal.clone().into());
             }
+            Command::Lock(LockCommand::LimitHold { hold, .. }) => return self.limit(hold),
+            Command::Lock(LockCommand::ExpireHold { limit }) => self.expire_hold(limit.0),
+            Command::Lock(LockCommand::Resize { name, size }) => self.resize(name, *size),
+            Command::Lock(LockCommand::DeleteRecord { name }) => return self.forget(name),
             Command::Expire => {
                 let mut over: Vec<_> = self.waiting.iter().collect();
                 over.retain(|wait| wait.deadline.is_some_and(|deadline| deadline <= self.now));
@@ -420,6 +428,92 @@ impl Naive {
             }
             other => panic!("the naive model does not know {other:?}"),
         }
+        Reply::Done
+    }
+
+    fn limit(&mut self, of: &HoldRef) -> Reply {
+        let next = self.last_limit + 1;
+        let Some(hold) = self.granted(of.session, &of.name, of.token) else {
+            return stale(&of.name, of.token);
+        };
+        if hold.granted + hold.pending > 1 {
+            let name = of.name.to_string();
+            return Reply::Refused(LockRefusal::LimitedReentry { name }.into());
+        }
+        if hold.limit.is_none() {
+            hold.limit = Some(next);
+            self.last_limit = next;
+        }
+        Reply::Done
+    }
+
+    fn expire_hold(&mut self, limit: u64) {
+        for (name, lock) in self.locks.clone() {
+            for hold in lock.holds.iter().filter(|hold| hold.limit == Some(limit)) {
+                self.release(hold.session, &name, hold.token);
+            }
+        }
+    }
+
+    fn resize(&mut self, name: &LockName, size: u32) {
+        self.was_resized = true;
+        self.sizes.insert(name.clone(), size);
+        let Some(lock) = self.locks.get_mut(name) else {
+            return;
+        };
+        for hold in &mut lock.holds {
+            if let Mode::Permits { of, .. } = &mut hold.mode {
+                *of = size;
+            }
+        }
+        for (session, serial) in lock.queue.clone() {
+            let mut wait = self.take_waiting(session, serial);
+            let refusal = self.apply_size(&mut wait);
+            self.waiting.push(wait);
+            if let Some(refusal) = refusal {
+                self.end_wait(session, serial, refusal.into());
+            }
+        }
+        self.changed.push(name.clone());
+    }
+
+    /// Gives the next lock of an acquisition its stored size, and refuses if that is too small.
+    fn apply_size(&self, wait: &mut Waiting) -> Option<LockRefusal> {
+        let LockSpec {
+            name,
+            mode: Mode::Permits { count, of },
+        } = &mut wait.sorted[wait.taken]
+        else {
+            return None;
+        };
+        *of = *self.sizes.get(name)?;
+        let (name, size) = (name.to_string(), *of);
+        (*count > size).then_some(LockRefusal::TooFewPermits { name, size })
+    }
+
+    /// Why an acquisition can neither take its next lock nor wait for it.
+    fn refusal_of_next(&self, wait: &mut Waiting, owner: &Owner) -> Option<LockRefusal> {
+        if let Some(refusal) = self.apply_size(wait) {
+            return Some(refusal);
+        }
+        let LockSpec { name, mode } = &wait.sorted[wait.taken];
+        let (present, holds) = (self.usage(name)?, &self.locks[name].holds);
+        let name = name.to_string();
+        if present != mode.usage() {
+            return Some(LockRefusal::OtherUsage { name, present });
+        }
+        let own = holds
+            .iter()
+            .find(|hold| hold.session == wait.session && hold.owner == *owner)?;
+        own.limit.map(|_| LockRefusal::LimitedReentry { name })
+    }
+
+    fn forget(&mut self, name: &LockName) -> Reply {
+        if self.sizes.contains_key(name) && self.locks.contains_key(name) {
+            let name = name.to_string();
+            return Reply::Refused(LockRefusal::Unavailable { name }.into());
+        }
+        self.sizes.remove(name);
         Reply::Done
     }
 
@@ -481,17 +575,12 @@ impl Naive {
         let Command::Lock(LockCommand::Acquire { owner, value, .. }) = wait.content.clone() else {
             unreachable!()
         };
-        while let Some(LockSpec { name, mode }) = wait.sorted.get(wait.taken).cloned() {
-            if let Some(present) = self.usage(&name)
-                && present != mode.usage()
-            {
+        while wait.taken < wait.sorted.len() {
+            if let Some(refusal) = self.refusal_of_next(&mut wait, &owner) {
                 self.undo(&wait);
-                let name = name.to_string();
-                return Some(Reply::Refused(Refusal::Lock(LockRefusal::OtherUsage {
-                    name,
-                    present,
-                })));
+                return Some(Reply::Refused(refusal.into()));
             }
+            let LockSpec { name, mode } = wait.sorted[wait.taken].clone();
             let lock = self.locks.entry(name.clone()).or_default();
             let upgraded = lock.upgrader.and_then(|(session, serial)| {
                 let is_it = |w: &&Waiting| (w.session, w.serial) == (session, serial);
@@ -545,6 +634,7 @@ impl Naive {
                     token,
                     granted: 0,
                     pending: 1,
+                    limit: None,
                     since,
                     value: value.clone(),
                 });
@@ -930,7 +1020,15 @@ impl Hold {
             pending,
             since,
             value,
+            limit: _,
         } = self.clone();
+        let mode = match mode {
+            Mode::Permits { count, of } => Mode::Permits {
+                count,
+                of: of.max(count),
+            },
+            other => other,
+        };
         HolderView {
             session,
             owner,

@@ -543,6 +543,123 @@ pub struct ProclaimRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProclaimResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LimitHoldRequest {
+    #[prost(uint64, tag = "1")]
+    pub session_id: u64,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "2")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The token of the grant. A stale one answers STALE_TOKEN.
+    #[prost(uint64, tag = "4")]
+    pub token: u64,
+    /// 100 milliseconds to 366 days.
+    #[prost(uint64, tag = "5")]
+    pub max_hold_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LimitHoldResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginRunRequest {
+    #[prost(uint64, tag = "1")]
+    pub session_id: u64,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "2")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The token of the exclusive grant. A stale one answers STALE_TOKEN.
+    #[prost(uint64, tag = "4")]
+    pub token: u64,
+    /// 100 milliseconds to 366 days.
+    #[prost(uint64, tag = "5")]
+    pub period_ms: u64,
+    /// Periods start at the Unix times `offset_ms + n * period_ms`. Less than `period_ms`.
+    #[prost(uint64, tag = "6")]
+    pub offset_ms: u64,
+    /// How many periods before the current one may still be run, oldest first. Older ones are skipped.
+    #[prost(uint32, tag = "7")]
+    pub catch_up: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginRunResponse {
+    /// The start of the next period to run: Unix time in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub start_ms: u64,
+    /// 0 if it is due. Otherwise release the lock, and come back after so many milliseconds.
+    #[prost(uint64, tag = "2")]
+    pub wait_ms: u64,
+    /// How many periods before it were never completed, and are too old for `catch_up`.
+    #[prost(uint64, tag = "3")]
+    pub skipped: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteRunRequest {
+    #[prost(uint64, tag = "1")]
+    pub session_id: u64,
+    /// From OpenSession.
+    #[prost(bytes = "vec", tag = "2")]
+    pub session_secret: ::prost::alloc::vec::Vec<u8>,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The token of the exclusive grant. A stale one answers STALE_TOKEN and changes nothing.
+    #[prost(uint64, tag = "4")]
+    pub token: u64,
+    /// From BeginRun.
+    #[prost(uint64, tag = "5")]
+    pub start_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteRunResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResizeSemaphoreRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// 1 to 65,536.
+    #[prost(uint32, tag = "2")]
+    pub size: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResizeSemaphoreResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListLockRecordsRequest {
+    /// Only names that begin so.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// At most this many: 1 to 1,000. 0 means 100.
+    #[prost(uint32, tag = "2")]
+    pub page_size: u32,
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListLockRecordsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<LockRecord>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// LockRecord is what the cluster keeps about a name even while nobody holds it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockRecord {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The size of a resized semaphore; 0 for a job.
+    #[prost(uint32, tag = "2")]
+    pub size: u32,
+    /// The start of a job's last completed period: Unix time in milliseconds. 0 if there is none.
+    #[prost(uint64, tag = "3")]
+    pub completed_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteLockRecordRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteLockRecordResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ValidateRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -1448,6 +1565,166 @@ pub mod lock_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Has the cluster end a hold after some time, although its session lives. Count that time from before the first
+        /// attempt at this call, less a twentieth: the hold does not end earlier. The first limit of a hold stays, through
+        /// upgrades too. A hold is either limited or taken again by its owner: whichever comes second gets HELD_AGAIN.
+        pub async fn limit_hold(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LimitHoldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LimitHoldResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.lock.v1.LockService/LimitHold",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.lock.v1.LockService", "LimitHold"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Tells the exclusive holder of a lock which period of the job of that name is due, by the cluster's time. A job's
+        /// first period is the one in which this is first called.
+        pub async fn begin_run(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BeginRunRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginRunResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.lock.v1.LockService/BeginRun",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.lock.v1.LockService", "BeginRun"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Records that a period is done, if the lock is still held. Neither it nor an earlier one is due again.
+        pub async fn complete_run(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompleteRunRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteRunResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.lock.v1.LockService/CompleteRun",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.lock.v1.LockService", "CompleteRun"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stores a semaphore's size, which from then on overrides `LockSpec.size`. Holders keep their permits. Requests for
+        /// more permits than the new size get OTHER_USAGE, also those that wait.
+        pub async fn resize_semaphore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResizeSemaphoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResizeSemaphoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.lock.v1.LockService/ResizeSemaphore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.lock.v1.LockService", "ResizeSemaphore"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists what is stored about jobs and resized semaphores, by name prefix, paged.
+        pub async fn list_lock_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListLockRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListLockRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.lock.v1.LockService/ListLockRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.lock.v1.LockService", "ListLockRecords"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes such a record, if there is one. LOCK_UNAVAILABLE while the name is held.
+        pub async fn delete_lock_record(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteLockRecordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteLockRecordResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.lock.v1.LockService/DeleteLockRecord",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.lock.v1.LockService", "DeleteLockRecord"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// For clients of the first release; new code uses `lockstep.session.v1.SessionService`. The session
         /// has no secret, so a cluster that authenticates its callers refuses this call. In such a session an
         /// exclusive acquisition of one lock with a value is a campaign in an election, an owner may begin with
@@ -1689,6 +1966,58 @@ pub mod lock_service_server {
             request: tonic::Request<super::ListDeadlocksRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListDeadlocksResponse>,
+            tonic::Status,
+        >;
+        /// Has the cluster end a hold after some time, although its session lives. Count that time from before the first
+        /// attempt at this call, less a twentieth: the hold does not end earlier. The first limit of a hold stays, through
+        /// upgrades too. A hold is either limited or taken again by its owner: whichever comes second gets HELD_AGAIN.
+        async fn limit_hold(
+            &self,
+            request: tonic::Request<super::LimitHoldRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LimitHoldResponse>,
+            tonic::Status,
+        >;
+        /// Tells the exclusive holder of a lock which period of the job of that name is due, by the cluster's time. A job's
+        /// first period is the one in which this is first called.
+        async fn begin_run(
+            &self,
+            request: tonic::Request<super::BeginRunRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginRunResponse>,
+            tonic::Status,
+        >;
+        /// Records that a period is done, if the lock is still held. Neither it nor an earlier one is due again.
+        async fn complete_run(
+            &self,
+            request: tonic::Request<super::CompleteRunRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteRunResponse>,
+            tonic::Status,
+        >;
+        /// Stores a semaphore's size, which from then on overrides `LockSpec.size`. Holders keep their permits. Requests for
+        /// more permits than the new size get OTHER_USAGE, also those that wait.
+        async fn resize_semaphore(
+            &self,
+            request: tonic::Request<super::ResizeSemaphoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResizeSemaphoreResponse>,
+            tonic::Status,
+        >;
+        /// Lists what is stored about jobs and resized semaphores, by name prefix, paged.
+        async fn list_lock_records(
+            &self,
+            request: tonic::Request<super::ListLockRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListLockRecordsResponse>,
+            tonic::Status,
+        >;
+        /// Deletes such a record, if there is one. LOCK_UNAVAILABLE while the name is held.
+        async fn delete_lock_record(
+            &self,
+            request: tonic::Request<super::DeleteLockRecordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteLockRecordResponse>,
             tonic::Status,
         >;
         /// For clients of the first release; new code uses `lockstep.session.v1.SessionService`. The session
@@ -2515,6 +2844,277 @@ pub mod lock_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListDeadlocksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.lock.v1.LockService/LimitHold" => {
+                    #[allow(non_camel_case_types)]
+                    struct LimitHoldSvc<T: LockService>(pub Arc<T>);
+                    impl<
+                        T: LockService,
+                    > tonic::server::UnaryService<super::LimitHoldRequest>
+                    for LimitHoldSvc<T> {
+                        type Response = super::LimitHoldResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LimitHoldRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LockService>::limit_hold(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LimitHoldSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.lock.v1.LockService/BeginRun" => {
+                    #[allow(non_camel_case_types)]
+                    struct BeginRunSvc<T: LockService>(pub Arc<T>);
+                    impl<
+                        T: LockService,
+                    > tonic::server::UnaryService<super::BeginRunRequest>
+                    for BeginRunSvc<T> {
+                        type Response = super::BeginRunResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BeginRunRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LockService>::begin_run(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BeginRunSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.lock.v1.LockService/CompleteRun" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompleteRunSvc<T: LockService>(pub Arc<T>);
+                    impl<
+                        T: LockService,
+                    > tonic::server::UnaryService<super::CompleteRunRequest>
+                    for CompleteRunSvc<T> {
+                        type Response = super::CompleteRunResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompleteRunRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LockService>::complete_run(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompleteRunSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.lock.v1.LockService/ResizeSemaphore" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResizeSemaphoreSvc<T: LockService>(pub Arc<T>);
+                    impl<
+                        T: LockService,
+                    > tonic::server::UnaryService<super::ResizeSemaphoreRequest>
+                    for ResizeSemaphoreSvc<T> {
+                        type Response = super::ResizeSemaphoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResizeSemaphoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LockService>::resize_semaphore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResizeSemaphoreSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.lock.v1.LockService/ListLockRecords" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListLockRecordsSvc<T: LockService>(pub Arc<T>);
+                    impl<
+                        T: LockService,
+                    > tonic::server::UnaryService<super::ListLockRecordsRequest>
+                    for ListLockRecordsSvc<T> {
+                        type Response = super::ListLockRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListLockRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LockService>::list_lock_records(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListLockRecordsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.lock.v1.LockService/DeleteLockRecord" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteLockRecordSvc<T: LockService>(pub Arc<T>);
+                    impl<
+                        T: LockService,
+                    > tonic::server::UnaryService<super::DeleteLockRecordRequest>
+                    for DeleteLockRecordSvc<T> {
+                        type Response = super::DeleteLockRecordResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteLockRecordRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LockService>::delete_lock_record(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteLockRecordSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

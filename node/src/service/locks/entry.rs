@@ -53,6 +53,19 @@ operations! {
     unary Proclaim proclaim(pb::ProclaimRequest) -> pb::ProclaimResponse:
         Use, |it, need| need.names(it.operation.iter().map(|it| &it.name)), checked_by_body;
 
+    unary LimitHold limit_hold(pb::LimitHoldRequest) -> pb::LimitHoldResponse:
+        Use, |it, need| need.name(&it.name), checked_by_body;
+    unary BeginRun begin_run(pb::BeginRunRequest) -> pb::BeginRunResponse:
+        Use, |it, need| need.name(&it.name), checked_by_body;
+    unary CompleteRun complete_run(pb::CompleteRunRequest) -> pb::CompleteRunResponse:
+        Use, |it, need| need.name(&it.name), checked_by_body;
+    unary ResizeSemaphore resize_semaphore(pb::ResizeSemaphoreRequest) -> pb::ResizeSemaphoreResponse:
+        Use, |it, need| need.name(&it.name);
+    unary DeleteLockRecord delete_lock_record(pb::DeleteLockRecordRequest) -> pb::DeleteLockRecordResponse:
+        Use, |it, need| need.name(&it.name);
+
+    unary ListLockRecords list_lock_records(pb::ListLockRecordsRequest) -> pb::ListLockRecordsResponse:
+        Read, |it, need| need.prefix(&it.prefix);
     unary Validate validate(pb::ValidateRequest) -> pb::ValidateResponse:
         Read, |it, need| need.name(&it.name);
     unary GetLock get_lock(pb::GetLockRequest) -> pb::GetLockResponse:

@@ -355,15 +355,7 @@ impl LockServer {
         let reader = self.reader(call);
         let router = self.router()?;
         let limit = convert::page_size(request.page_size)?;
-        let after = match request.page_token.as_str() {
-            "" => None,
-            token => Some(LockName::new(token).map_err(|_| {
-                Fault::invalid("page_token", "must be the next_page_token of a page")
-            })?),
-        };
-        if request.prefix.len() > lockstep_model::id::MAX_LOCK_NAME_BYTES {
-            return Err(Fault::invalid("prefix", "is longer than any lock's name"));
-        }
+        let after = page_start(&request.prefix, &request.page_token)?;
         let query = Query::Lock(LockQuery::Locks {
             prefix: request.prefix,
             after,
@@ -387,6 +379,21 @@ impl LockServer {
             next_page_token: next.unwrap_or_default(),
         })
     }
+}
+
+/// Checks the arguments of a listing, and returns the name after which it goes on.
+pub(super) fn page_start(prefix: &str, page_token: &str) -> Result<Option<LockName>, Fault> {
+    let after =
+        match page_token {
+            "" => None,
+            token => Some(LockName::new(token).map_err(|_| {
+                Fault::invalid("page_token", "must be the next_page_token of a page")
+            })?),
+        };
+    if prefix.len() > lockstep_model::id::MAX_LOCK_NAME_BYTES {
+        return Err(Fault::invalid("prefix", "is longer than any lock's name"));
+    }
+    Ok(after)
 }
 
 fn wrong_answer() -> Fault {

@@ -91,6 +91,12 @@ impl Replay {
             }
             LockCommand::UndoAcquire { .. }
             | LockCommand::Proclaim { .. }
+            | LockCommand::LimitHold { .. }
+            | LockCommand::ExpireHold { .. }
+            | LockCommand::BeginRun { .. }
+            | LockCommand::CompleteRun { .. }
+            | LockCommand::Resize { .. }
+            | LockCommand::DeleteRecord { .. }
             | LockCommand::Release { .. }
             | LockCommand::Downgrade { .. }
             | LockCommand::CancelWait { .. }

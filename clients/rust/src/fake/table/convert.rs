@@ -130,6 +130,7 @@ pub(super) fn result(reply: Reply) -> Done {
         }
         // Such as a serial that was used twice: no correct client gets here.
         other @ (Reply::Refused(_)
+        | Reply::Lock(LockReply::NextRun { .. })
         | Reply::Session(_)
         | Reply::Meta(_)
         | Reply::Queue(_)
@@ -148,14 +149,20 @@ fn refused(why: &LockRefusal) -> Done {
         LockRefusal::UpgradeDeadlock { .. } => refusal(Code::Aborted, "UPGRADE_DEADLOCK"),
         LockRefusal::Deadlock { .. } => refusal(Code::Aborted, "DEADLOCK"),
         LockRefusal::Unavailable { .. } => failed("LOCK_UNAVAILABLE"),
-        LockRefusal::OtherUsage { .. } => failed("OTHER_USAGE"),
+        LockRefusal::OtherUsage { .. }
+        | LockRefusal::OtherRecord { .. }
+        | LockRefusal::TooFewPermits { .. } => failed("OTHER_USAGE"),
         LockRefusal::OtherPermits { .. } => failed("OTHER_PERMITS"),
         LockRefusal::UpgradeRequired { .. } => failed("UPGRADE_REQUIRED"),
         LockRefusal::StaleToken { .. } => failed("STALE_TOKEN"),
         LockRefusal::WrongMode { .. } => failed("WRONG_MODE"),
-        LockRefusal::HeldAgain { .. } => failed("HELD_AGAIN"),
+        LockRefusal::HeldAgain { .. } | LockRefusal::LimitedReentry { .. } => failed("HELD_AGAIN"),
         LockRefusal::UpgradePending { .. } => failed("UPGRADE_PENDING"),
         LockRefusal::NotEmpty { .. } => failed("NOT_EMPTY"),
+        LockRefusal::TooManyRecords { .. } => {
+            refusal(Code::ResourceExhausted, "TOO_MANY_LOCK_RECORDS")
+        }
+        LockRefusal::RunNotBegun { .. } => refusal(Code::InvalidArgument, "INVALID_ARGUMENT"),
     }
 }
 

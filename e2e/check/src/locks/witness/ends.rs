@@ -74,7 +74,15 @@ fn acts(seen: &Seen<'_>) -> Option<SessionId> {
         | Command::Lock(LockCommand::CancelWait { .. })
         | Command::Lock(LockCommand::UndoAcquire { .. })
         | Command::Expire
-        | Command::Lock(LockCommand::RaiseTokens { .. })
+        | Command::Lock(
+            LockCommand::RaiseTokens { .. }
+            | LockCommand::LimitHold { .. }
+            | LockCommand::ExpireHold { .. }
+            | LockCommand::BeginRun { .. }
+            | LockCommand::CompleteRun { .. }
+            | LockCommand::Resize { .. }
+            | LockCommand::DeleteRecord { .. },
+        )
         | Command::Queue(_)
         | Command::Cache(_)
         | Command::Clock(_)

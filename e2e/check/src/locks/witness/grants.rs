@@ -62,7 +62,7 @@ impl Witness {
                 | Reply::Session(SessionReply::Opened { .. })
                 | Reply::Session(SessionReply::Touched { .. })
                 | Reply::Lock(LockReply::Released { .. })
-                | Reply::Lock(LockReply::Downgraded { .. })
+                | Reply::Lock(LockReply::Downgraded { .. } | LockReply::NextRun { .. })
                 | Reply::Refused(_)
                 | Reply::Session(SessionReply::Revoked { .. })
                 | Reply::Queue(_)

@@ -10,7 +10,7 @@ use tonic::{
 };
 
 /// Those with fields that can be malformed.
-pub(crate) const CLIENT_METHODS: [&str; 71] = [
+pub(crate) const CLIENT_METHODS: [&str; 77] = [
     "/lockstep.lock.v1.LockService/Sessions",
     "/lockstep.auth.v1.AuthService/PutUser",
     "/lockstep.auth.v1.AuthService/DeleteUser",
@@ -39,6 +39,12 @@ pub(crate) const CLIENT_METHODS: [&str; 71] = [
     "/lockstep.lock.v1.LockService/Proclaim",
     "/lockstep.lock.v1.LockService/Watch",
     "/lockstep.lock.v1.LockService/ListDeadlocks",
+    "/lockstep.lock.v1.LockService/LimitHold",
+    "/lockstep.lock.v1.LockService/BeginRun",
+    "/lockstep.lock.v1.LockService/CompleteRun",
+    "/lockstep.lock.v1.LockService/ResizeSemaphore",
+    "/lockstep.lock.v1.LockService/ListLockRecords",
+    "/lockstep.lock.v1.LockService/DeleteLockRecord",
     "/lockstep.cluster.v1.ClusterService/DrainNode",
     "/lockstep.cluster.v1.ClusterService/RemoveNode",
     "/lockstep.cluster.v1.ClusterService/ReplaceNode",

@@ -2,12 +2,15 @@
 //!
 //! Invariant: a tag never changes its meaning, and decoded values are within their bounds.
 
-use super::{GiveBack, LAST_START, LockCommand, LockSpec, MAX_LOCKS_PER_ACQUIRE};
+use super::{
+    GiveBack, HoldRef, LAST_START, LimitId, LockCommand, LockSpec, MAX_HOLD_RANGE,
+    MAX_LOCKS_PER_ACQUIRE,
+};
 use crate::{
     codec::{
         Decode, DecodeError, Encode, Reader, bounded_list, count_within, fields, tagged, within,
     },
-    locks::deadlock::MAX_CYCLE,
+    locks::{deadlock::MAX_CYCLE, mode::MAX_PERMITS},
     types::id::{FencingToken, LockName},
 };
 
@@ -22,6 +25,12 @@ tagged!(LockCommand, "lock command", {
     8 => UndoAcquire { session, serial, grants: count_within("number of grants", 0..=MAX_LOCKS_PER_ACQUIRE), refusal },
     9 => RaiseTokens { above: within("token", FencingToken(0)..=FencingToken(LAST_START)) },
     10 => CancelWait { session, serial; timed_out: true },
+    11 => LimitHold { hold, max_hold: within("hold limit", MAX_HOLD_RANGE) },
+    12 => ExpireHold { limit },
+    13 => BeginRun { hold, schedule },
+    14 => CompleteRun { hold, start },
+    15 => Resize { name, size: within("number of permits", 1..=MAX_PERMITS) },
+    16 => DeleteRecord { name },
 });
 
 fn decode_locks(input: &mut Reader<'_>) -> Result<Vec<LockSpec>, DecodeError> {
@@ -38,4 +47,10 @@ fn decode_locks(input: &mut Reader<'_>) -> Result<Vec<LockSpec>, DecodeError> {
 }
 
 fields!(LockSpec { name, mode });
+fields!(HoldRef {
+    session,
+    name,
+    token
+});
+fields!(LimitId(number));
 fields!(GiveBack { name, token });

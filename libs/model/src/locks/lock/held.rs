@@ -1,7 +1,7 @@
 //! Who holds a lock.
 //!
 //! Invariant: nobody, or one exclusively, or one or more shared, or one or more with permits that
-//! together are not more than there are; each hold has its own token.
+//! together are not more than there were at the last grant; each hold has its own token.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ pub(crate) enum Held {
     /// One or more, each with some of the permits.
     Permits {
         of: u32,
-        /// By `holds` together, at most `of`.
+        /// By `holds` together; more than `of` only after a resize.
         taken: u32,
         holds: BTreeMap<FencingToken, Hold>,
     },
@@ -62,6 +62,8 @@ pub(crate) enum ReentryError {
     OtherPermits,
     /// It waits to upgrade it.
     Upgrading,
+    /// The hold has a time limit.
+    Limited,
 }
 
 impl Hold {
@@ -140,7 +142,7 @@ impl Held {
     }
 
     /// How one of the present holds is held; none if there are none.
-    pub(crate) const fn mode_of(&self, hold: &Hold) -> Option<Mode> {
+    pub(crate) fn mode_of(&self, hold: &Hold) -> Option<Mode> {
         match self {
             Self::Free => None,
             Self::Exclusive(..) => Some(Mode::Exclusive),
@@ -148,9 +150,21 @@ impl Held {
             Self::Shared(_) => Some(Mode::Shared),
             Self::Permits { of, .. } => Some(Mode::Permits {
                 count: hold.permits,
-                of: *of,
+                // A mode never has more permits than its size, even if the semaphore has shrunk.
+                of: hold.permits.max(*of),
             }),
         }
+    }
+
+    /// The first holder's mode, as snapshots have it. An overdrawn semaphore is written with room for all its holders;
+    /// its record has the true size.
+    pub(crate) fn written_mode(&self) -> Option<Mode> {
+        let (_, first) = self.iter().next()?;
+        if let Self::Permits { of, taken, .. } = self {
+            let (count, of) = (first.permits, *of.max(taken));
+            return Some(Mode::Permits { count, of });
+        }
+        self.mode_of(first)
     }
 
     /// Adds a hold. False, and nothing changed, if it is not admitted.

@@ -76,7 +76,8 @@ impl Piece {
             | Self::Namespaces(_)
             | Self::LastQueue(_)
             | Self::Accounts(_)
-            | Self::Topics(_) => {}
+            | Self::Topics(_)
+            | Self::LockRecords(_) => {}
         }
         expired
     }

@@ -165,6 +165,12 @@ impl Export {
             out.write(&Piece::Namespaces(records.to_vec()), &[]).await?;
         }
         self.send_topics(&mut source, &mut out).await?;
+        // Only a cluster that can take a cut has such records, or can be asked for them.
+        if self.is_consistent {
+            for shard in (1..=shards).map(ShardId) {
+                send_lock_records(&mut source, shard, &mut out).await?;
+            }
+        }
         let (mut messages, mut keys) = (0, 0);
         // Sources first: on live shards, a message that is dead-lettered between two readings would else be in neither.
         for record in self.queues.iter().rev() {
@@ -260,6 +266,27 @@ impl Export {
             next = following;
         }
         Ok(count)
+    }
+}
+
+async fn send_lock_records(
+    source: &mut Shards<'_>,
+    shard: ShardId,
+    out: &mut PieceWriter<'_>,
+) -> Result<(), Status> {
+    let mut after = None;
+    loop {
+        let (answer, _) = source
+            .page(shard, &BackupQuery::LockRecords { after })
+            .await?;
+        let Found::LockRecords(records) = answer.found else {
+            return Err(wrong_answer().into());
+        };
+        let Some((last, _)) = records.last() else {
+            return Ok(());
+        };
+        after = Some(last.clone());
+        out.write(&Piece::LockRecords(records), &[]).await?;
     }
 }
 

@@ -182,6 +182,16 @@ impl Claim {
                 });
                 try_join_all(imports).await?;
             }
+            Piece::LockRecords(records) => {
+                let mut shares: BTreeMap<ShardId, Vec<_>> = BTreeMap::new();
+                for (name, record) in records {
+                    let shard = directory.shard_of_lock(&name);
+                    shares.entry(shard).or_default().push((name, record));
+                }
+                for (shard, records) in shares {
+                    import(shard, Piece::LockRecords(records), Vec::new()).await?;
+                }
+            }
             Piece::LastQueue(_) | Piece::Accounts(_) | Piece::Topics(_) => {
                 import(ShardId::META, piece, bodies).await?;
             }
@@ -227,6 +237,7 @@ fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
         | Piece::Values { .. }
         | Piece::LastQueue(_)
         | Piece::Topics(_)
+        | Piece::LockRecords(_)
         | Piece::Accounts(_) => true,
     }
 }

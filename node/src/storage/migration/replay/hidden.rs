@@ -49,7 +49,13 @@ pub(super) fn requester(command: &LockCommand, state: &State) -> Option<(Request
         | LockCommand::CancelWait { .. }
         | LockCommand::AbortWait { .. }
         | LockCommand::UndoAcquire { .. }
-        | LockCommand::RaiseTokens { .. } => return None,
+        | LockCommand::RaiseTokens { .. }
+        | LockCommand::LimitHold { .. }
+        | LockCommand::ExpireHold { .. }
+        | LockCommand::BeginRun { .. }
+        | LockCommand::CompleteRun { .. }
+        | LockCommand::Resize { .. }
+        | LockCommand::DeleteRecord { .. } => return None,
     };
     let session = request.session;
     Some((request, Party { session, owner }))

@@ -1,0 +1,200 @@
+//! The operations on hold limits, jobs and the sizes of semaphores.
+//!
+//! Invariant: each checks every bound that decoding its command checks, and is safe to repeat without a serial.
+
+use std::ops::RangeInclusive;
+
+use lockstep_model::{
+    Answer, ClusterVersion, LockAnswer, LockCommand, LockName, LockQuery, LockReply, Millis, Query,
+    Reply, Timestamp,
+    locks::{
+        command::{HoldRef, MAX_HOLD_RANGE},
+        mode::MAX_PERMITS,
+        record::LockRecord,
+        schedule::{PERIOD_RANGE, Schedule},
+    },
+    page::Page,
+};
+use lockstep_proto::lock::v1 as pb;
+
+use super::{
+    convert,
+    service::{LockServer, page_start},
+    stream::session_id,
+};
+use crate::{
+    auth::Call,
+    cluster::{fan_out::everywhere, router::unexpected},
+    error::fault::Fault,
+};
+
+impl LockServer {
+    pub(super) async fn limit_hold(
+        &self,
+        call: &Call,
+        request: pb::LimitHoldRequest,
+    ) -> Result<pb::LimitHoldResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
+            .await?;
+        let hold = hold_ref(request.session_id, &request.name, request.token)?;
+        let max_hold = millis("max_hold_ms", request.max_hold_ms, MAX_HOLD_RANGE)?;
+        let name = hold.name.clone();
+        self.commit(&name, LockCommand::LimitHold { hold, max_hold })
+            .await?;
+        Ok(pb::LimitHoldResponse {})
+    }
+
+    pub(super) async fn begin_run(
+        &self,
+        call: &Call,
+        request: pb::BeginRunRequest,
+    ) -> Result<pb::BeginRunResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
+            .await?;
+        let hold = hold_ref(request.session_id, &request.name, request.token)?;
+        let period = millis("period_ms", request.period_ms, PERIOD_RANGE)?;
+        let offsets = Millis(0)..=Millis(period.0 - 1);
+        let schedule = Schedule {
+            period,
+            offset: millis("offset_ms", request.offset_ms, offsets)?,
+            catch_up: request.catch_up,
+        };
+        let name = hold.name.clone();
+        let reply = self
+            .commit(&name, LockCommand::BeginRun { hold, schedule })
+            .await?;
+        let Reply::Lock(LockReply::NextRun {
+            start,
+            wait,
+            skipped,
+        }) = reply
+        else {
+            return Err(unexpected(&reply).into());
+        };
+        Ok(pb::BeginRunResponse {
+            start_ms: start.0,
+            wait_ms: wait.0,
+            skipped,
+        })
+    }
+
+    pub(super) async fn complete_run(
+        &self,
+        call: &Call,
+        request: pb::CompleteRunRequest,
+    ) -> Result<pb::CompleteRunResponse, Fault> {
+        self.check_owner(call, request.session_id, &request.session_secret)
+            .await?;
+        let hold = hold_ref(request.session_id, &request.name, request.token)?;
+        if request.start_ms == 0 {
+            return Err(Fault::invalid(
+                "start_ms",
+                "must be the one that BeginRun gave",
+            ));
+        }
+        let (name, start) = (hold.name.clone(), Timestamp(request.start_ms));
+        self.commit(&name, LockCommand::CompleteRun { hold, start })
+            .await?;
+        Ok(pb::CompleteRunResponse {})
+    }
+
+    pub(super) async fn resize_semaphore(
+        &self,
+        _: &Call,
+        request: pb::ResizeSemaphoreRequest,
+    ) -> Result<pb::ResizeSemaphoreResponse, Fault> {
+        let (name, size) = (convert::name("name", &request.name)?, request.size);
+        if !(1..=MAX_PERMITS).contains(&size) {
+            return Err(Fault::invalid(
+                "size",
+                format!("must be 1 to {MAX_PERMITS}"),
+            ));
+        }
+        self.commit(&name.clone(), LockCommand::Resize { name, size })
+            .await?;
+        Ok(pb::ResizeSemaphoreResponse {})
+    }
+
+    pub(super) async fn delete_lock_record(
+        &self,
+        _: &Call,
+        request: pb::DeleteLockRecordRequest,
+    ) -> Result<pb::DeleteLockRecordResponse, Fault> {
+        let name = convert::name("name", &request.name)?;
+        self.commit(&name.clone(), LockCommand::DeleteRecord { name })
+            .await?;
+        Ok(pb::DeleteLockRecordResponse {})
+    }
+
+    pub(super) async fn list_lock_records(
+        &self,
+        _: &Call,
+        request: pb::ListLockRecordsRequest,
+    ) -> Result<pb::ListLockRecordsResponse, Fault> {
+        let limit = convert::page_size(request.page_size)?;
+        let after = page_start(&request.prefix, &request.page_token)?;
+        let router = self.router()?;
+        if router.directory().version() < ClusterVersion::V4 {
+            // There are none, and an older node could not read the query.
+            return Ok(pb::ListLockRecordsResponse::default());
+        }
+        let query = Query::Lock(LockQuery::Records {
+            prefix: request.prefix,
+            after,
+            limit,
+        });
+        let mut pages = Vec::new();
+        for (_, answer) in everywhere(&router, &query).await? {
+            if let Answer::Lock(LockAnswer::Records(page)) = answer {
+                pages.push(page);
+            }
+        }
+        let page = Page::merge(pages, limit, |(name, _)| name.clone());
+        let last = page.rows.last().filter(|_| page.more);
+        Ok(pb::ListLockRecordsResponse {
+            next_page_token: last.map(|(name, _)| name.to_string()).unwrap_or_default(),
+            records: page.rows.iter().map(to_wire).collect(),
+        })
+    }
+
+    async fn commit(&self, name: &LockName, command: LockCommand) -> Result<Reply, Fault> {
+        let router = self.router()?;
+        let shard = router.directory().shard_of_lock(name);
+        let reply = router.command(shard, command.into()).await?;
+        if let Reply::Refused(refusal) = reply {
+            return Err(refusal.into());
+        }
+        Ok(reply)
+    }
+}
+
+fn hold_ref(session: u64, name: &str, token: u64) -> Result<HoldRef, Fault> {
+    Ok(HoldRef {
+        session: session_id(session)?,
+        name: convert::name("name", name)?,
+        token: convert::token("token", token)?,
+    })
+}
+
+fn millis(field: &str, value: u64, range: RangeInclusive<Millis>) -> Result<Millis, Fault> {
+    if range.contains(&Millis(value)) {
+        return Ok(Millis(value));
+    }
+    let (Millis(min), Millis(max)) = range.into_inner();
+    Err(Fault::invalid(
+        field,
+        format!("must be {min} to {max} milliseconds"),
+    ))
+}
+
+fn to_wire((name, record): &(LockName, LockRecord)) -> pb::LockRecord {
+    let (size, completed_ms) = match record {
+        LockRecord::Job(job) => (0, job.completed.map_or(0, |start| start.0)),
+        LockRecord::Semaphore { size } => (*size, 0),
+    };
+    pb::LockRecord {
+        name: name.to_string(),
+        size,
+        completed_ms,
+    }
+}
