@@ -24,11 +24,11 @@ pub(crate) use self::{
         TransactOptions, TtlOptions, lifetime,
     },
     certs::{CertsAction, Init, Issue},
-    lock::{BarrierAction, ElectAction, LockAction, SemaphoreAction},
+    lock::{BarrierAction, ElectAction, JobAction, LockAction, SemaphoreAction},
     queue::{
         ConsumeOptions, MessageAt, OverflowOption, PublishOptions, QueueAction, SettingOptions,
     },
-    run::{ElectRun, LockRun, RunTerms, SemaphoreRun},
+    run::{ElectRun, JobOptions, LockRun, RunTerms, SemaphoreRun, Supervised},
     topic::TopicAction,
     upgrade::UpgradeAction,
 };
@@ -119,6 +119,12 @@ pub(crate) enum Action {
         /// What to do with them
         #[command(subcommand)]
         action: LockAction,
+    },
+    /// Run commands once for each period, across machines
+    Job {
+        /// What to do with them
+        #[command(subcommand)]
+        action: JobAction,
     },
     /// Run commands under permits of a semaphore
     Semaphore {

@@ -43,7 +43,7 @@ Exit codes:
   128+N    ended by signal N
   other    `run`: the command's own
 
-`run` is `lock run`, `semaphore run` and `elect run`; `wait` is `barrier wait`.";
+`run` is `lock run`, `semaphore run`, `job run` and `elect run`; `wait` is `barrier wait`.";
 
 /// Why there is no result.
 #[derive(Debug, thiserror::Error)]

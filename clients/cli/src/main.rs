@@ -28,7 +28,8 @@ use lockstep_client::{Client, ClientConfig, Release};
 use self::{
     args::{
         Action, Args, BackupAction, BarrierAction, ElectAction, EncryptionAction, Format,
-        LeaderAction, LockAction, SemaphoreAction, SessionAction, ShardAction, TokenAction,
+        JobAction, LeaderAction, LockAction, SemaphoreAction, SessionAction, ShardAction,
+        TokenAction,
     },
     exit::Failure,
     output::Output,
@@ -142,6 +143,7 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
         }
         Action::Lock { .. }
         | Action::Semaphore { .. }
+        | Action::Job { .. }
         | Action::Elect { .. }
         | Action::Barrier { .. }
         | Action::Watch { .. }
@@ -198,16 +200,13 @@ fn config(args: &Args) -> ClientConfig {
 async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
     let client = Client::connect(config(&args)).await?;
     match args.action {
-        Action::Lock { action } => match action {
-            LockAction::Run(options) => return command::run::run(&client, options, output).await,
-            LockAction::Ls { prefix, limit } => {
-                command::lock::list(&client, &prefix, limit, output).await?;
-            }
-            LockAction::Show { name } => command::lock::show(&client, &name, output).await?,
-            LockAction::Validate { name, token } => {
-                return command::lock::validate(&client, &name, token, output).await;
-            }
-        },
+        Action::Lock { action } => return lock(&client, action, output).await,
+        Action::Job {
+            action: JobAction::Run(options),
+        } => return command::job::run(&client, &options, output).await,
+        Action::Semaphore {
+            action: SemaphoreAction::Resize { name, size },
+        } => client.resize_semaphore(&name, size).await?,
         Action::Semaphore {
             action: SemaphoreAction::Run(options),
         } => return command::run::run(&client, options, output).await,
@@ -252,6 +251,24 @@ async fn ask(args: Args, output: &Output) -> Result<u8, Failure> {
         | Action::Version
         | Action::Certs { .. }
         | Action::Recover { .. } => {}
+    }
+    Ok(exit::OK)
+}
+
+async fn lock(client: &Client, action: LockAction, output: &Output) -> Result<u8, Failure> {
+    match action {
+        LockAction::Run(options) => return command::run::run(client, options, output).await,
+        LockAction::Ls { prefix, limit } => {
+            command::lock::list(client, &prefix, limit, output).await?;
+        }
+        LockAction::Show { name } => command::lock::show(client, &name, output).await?,
+        LockAction::Validate { name, token } => {
+            return command::lock::validate(client, &name, token, output).await;
+        }
+        LockAction::Records { prefix, limit } => {
+            command::lock::records(client, &prefix, limit, output).await?;
+        }
+        LockAction::Forget { name } => client.delete_lock_record(&name).await?,
     }
     Ok(exit::OK)
 }

@@ -11,6 +11,7 @@ mod upgrade;
 pub(crate) mod usage;
 
 use std::{
+    any::Any,
     fmt,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -37,6 +38,8 @@ use crate::{
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
+    /// The default session, whose type belongs to a higher layer. Not in `inner`, which that session keeps alive.
+    default_session: Arc<OnceLock<Arc<dyn Any + Send + Sync>>>,
 }
 
 struct Inner {
@@ -68,6 +71,7 @@ impl Client {
         let follower = Follower::start(endpoints, Arc::clone(&channels), &config);
         follower.first_contact(config.request_timeout).await?;
         Ok(Self {
+            default_session: Arc::default(),
             inner: Arc::new(Inner {
                 config,
                 cluster: Arc::new(Cluster { channels, follower }),
@@ -120,6 +124,20 @@ impl Client {
             .unary_for(limit, &key, SessionServiceClient::close_session, request)
             .await?;
         Ok(Duration::from_millis(closed.lease_ms))
+    }
+
+    /// The state behind [`Self::lock`], which all clones share. Only one type is ever stored.
+    pub(crate) fn default_session<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let stored = self.default_session.get_or_init(|| Arc::new(T::default()));
+        Arc::clone(stored).downcast().unwrap_or_default()
+    }
+
+    /// A clone that does not keep the default session open.
+    pub(crate) fn without_default_session(&self) -> Self {
+        Self {
+            inner: Arc::clone(&self.inner),
+            default_session: Arc::default(),
+        }
     }
 
     pub(crate) fn trunks(&self) -> &Trunks {

@@ -1,12 +1,11 @@
 //! The Rust SDK of Lockstep: locks, queues and a cache on a cluster.
 //!
 //! ```no_run
-//! use lockstep_client::{Client, ClientConfig, SessionOptions};
+//! use lockstep_client::{Client, ClientConfig};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::connect(ClientConfig::new(["10.0.0.1:7400", "10.0.0.2:7400"])).await?;
-//! let session = client.open_session(SessionOptions::default()).await?;
-//! let guard = session.lock("orders/42").acquire().await?;
+//! let guard = client.lock("orders/42").acquire().await?;
 //! if let Err(loss) = guard.run(work_with(guard.token())).await {
 //!     eprintln!("stopped: {loss}");
 //! }
@@ -19,7 +18,8 @@
 //! - [`Client`] knows the cluster's nodes, shards and leaders. It asks the right node and, if that
 //!   fails, another.
 //! - [`Session`] is a leased identity. It keeps itself alive, survives the loss of nodes, and knows
-//!   when it is over.
+//!   when it is over. [`Client::lock`] needs none: it uses one that reopens by itself.
+//! - [`Client::job`] runs something once for each period, across all replicas.
 //! - [`LockGuard`] is a held lock, with its fencing token and a future that resolves when it is lost.
 //!   [`PermitGuard`] and [`Leadership`] are the same for semaphores and elections;
 //!   [`Session::barrier`] lets parties wait for each other. A [`Candidate`] campaigns again when its session is lost.
@@ -32,7 +32,8 @@
 //!
 //! If waits form a cycle, the cluster fails one of them with [`AcquireError::Deadlock`]; its session
 //! lives on. Cycles are found between *owners*. An owner stands for one thread of control in a
-//! session, so use the same [`LockRequest::owner`] for all locks that a thread takes one after another:
+//! session. [`Client::lock`] makes the calling task one. With [`Session::lock`],
+//! use the same [`LockRequest::owner`] for all locks that a thread takes one after another:
 //!
 //! ```no_run
 //! # async fn example(session: lockstep_client::Session) -> Result<(), lockstep_client::AcquireError> {
@@ -116,7 +117,9 @@ pub use self::{
         deadlock::{Deadlock, Deadlocks, WaitFor},
         election::{Candidate, ElectionRequest, Leader, Leadership, Observer},
         guard::LockGuard,
+        job::{Job, JobRun, Period},
         lock::{LockManyRequest, LockRequest},
+        record::LockRecord,
         semaphore::{PermitGuard, SemaphoreRequest},
         view::{Holder, LockInfo, Page, SessionInfo, SessionView, Waiter},
         watch::{Change, Position, Target, Watch, WatchEvent},

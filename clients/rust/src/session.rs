@@ -22,6 +22,7 @@ use lockstep_model::id::{Priority, SessionId};
 use lockstep_proto::session::v1::OpenSessionRequest;
 
 pub(crate) use self::{
+    lease::RATE_MARGIN,
     pending::{Hold, Outcome, Work, changed_token},
     reply::Reply,
     shared::Handle,

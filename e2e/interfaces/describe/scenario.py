@@ -80,6 +80,10 @@ def _locks(shell: "_Shell") -> None:
                 stack.enter_context(shell.start(f"{holder} --ttl 1m -- cat"))
                 held = show(holder.split()[2], waiters)["holders"][0]
         shell.run("lock ls")
+        if "records" in commands.subcommands("lockstepctl", "lock"):
+            shell.cluster.ctl("semaphore", "resize", "pool", "--size", "1")
+            shell.cluster.ctl("job", "run", "daily", "--every", "1d", "--once", "--", "true")
+            shell.run("lock records")
         shell.run("lock validate", f"boss {held['token']}")
         shell.run("lock validate", f"job {held['token'] + 100}", code=1)
         shell.run("lock run", "job --try -- true", code=73)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use lockstep_client::FencingToken;
 
-use super::{DEFAULT_ROWS, ElectRun, LockRun, SemaphoreRun};
+use super::{DEFAULT_ROWS, ElectRun, JobOptions, LockRun, SemaphoreRun};
 use crate::{exit, span};
 
 /// What to do with locks.
@@ -36,6 +36,20 @@ pub(crate) enum LockAction {
         /// Its name
         name: String,
     },
+    /// List the stored progress of jobs, and sizes of semaphores
+    Records {
+        /// Only names with this prefix
+        #[arg(default_value = "")]
+        prefix: String,
+        /// Maximum number of rows
+        #[arg(long, default_value_t = DEFAULT_ROWS, value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+    },
+    /// Delete the record of a job or semaphore that is not held
+    Forget {
+        /// Its name
+        name: String,
+    },
     /// Check a token: exit code 0 if a current holder has it, 1 if not
     Validate {
         /// The lock's name
@@ -55,6 +69,27 @@ pub(crate) enum SemaphoreAction {
     /// says who has the permits.
     #[command(after_long_help = exit::HELP)]
     Run(SemaphoreRun),
+    /// Change how many permits exist, whatever size its users name
+    ///
+    /// Holders keep their permits. The size lasts until `lock forget`.
+    Resize {
+        /// The semaphore's name
+        name: String,
+        /// The new number of permits, 1 to 65536
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
+        size: u32,
+    },
+}
+
+/// What to do with periodic jobs.
+#[derive(Debug, Subcommand)]
+pub(crate) enum JobAction {
+    /// Run a command once for each period, on one of the machines that run this
+    ///
+    /// A period is done when its command exits with 0, and is tried again otherwise. The command runs as under
+    /// `lock run`, and finds the period's start in LOCKSTEP_PERIOD_MS, as Unix time.
+    #[command(after_long_help = exit::HELP)]
+    Run(JobOptions),
 }
 
 /// What to do with elections.

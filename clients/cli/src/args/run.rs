@@ -23,7 +23,7 @@ pub(crate) struct LockRun {
 pub(crate) struct SemaphoreRun {
     /// The semaphore's name, 1 to 512 bytes
     pub(crate) name: String,
-    /// How many permits exist, 1 to 65536; all must name the same number
+    /// How many permits exist, 1 to 65536; all must name the same number, unless it was resized
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]
     pub(crate) size: u32,
     /// How many of them to take
@@ -54,6 +54,37 @@ pub(crate) struct RunTerms {
     /// Do not wait
     #[arg(long = "try", conflicts_with = "timeout")]
     pub(crate) try_: bool,
+    #[command(flatten)]
+    pub(crate) supervised: Supervised,
+}
+
+/// How to run a command once for each period.
+#[derive(Debug, clap::Args)]
+pub(crate) struct JobOptions {
+    /// The name of the job and of its lock, 1 to 512 bytes
+    pub(crate) name: String,
+    /// The length of a period, 100ms to 366d
+    #[arg(long, value_name = "SPAN", value_parser = span::parse)]
+    pub(crate) every: Duration,
+    /// Shift the periods: with `--every 1d`, `--offset 3h` is 03:00 UTC
+    #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = span::parse_or_zero)]
+    pub(crate) offset: Duration,
+    /// How many missed periods are still run, oldest first
+    #[arg(long, value_name = "N", default_value_t = lockstep_client::Job::DEFAULT_CATCH_UP)]
+    pub(crate) catch_up: u32,
+    /// Exit when no period is due, or a run has failed: for cron
+    #[arg(long)]
+    pub(crate) once: bool,
+    #[command(flatten)]
+    pub(crate) supervised: Supervised,
+}
+
+/// A command, and when it has to end.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Supervised {
+    /// End the command and give the lock up within this time, 100ms to 366d [default: no limit]
+    #[arg(long, value_name = "SPAN", value_parser = span::parse)]
+    pub(crate) max_hold: Option<Duration>,
     /// How long the lock stays held after contact to the cluster is lost, 1s to 1h
     #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = span::parse_ttl)]
     pub(crate) ttl: Duration,

@@ -45,6 +45,7 @@ const REAL_TIME: std::ops::RangeInclusive<i32> = 32..=64;
 #[derive(Debug)]
 pub(crate) struct Signals {
     streams: Vec<(i32, SignalStream)>,
+    ended_by: Option<u8>,
 }
 
 impl Signals {
@@ -62,7 +63,10 @@ impl Signals {
             .map_err(|error| Failure::Other(format!("cannot listen to signals: {error}")))?;
         let real_time = REAL_TIME.filter(wanted).map(listen);
         streams.extend(real_time.filter_map(Result::ok));
-        Ok(Self { streams })
+        Ok(Self {
+            streams,
+            ended_by: None,
+        })
     }
 
     /// The number of the next signal.
@@ -72,25 +76,22 @@ impl Signals {
 
     /// The number of the next signal that asks this program to end.
     pub(crate) async fn ending(&mut self) -> u8 {
-        const OTHERS: [Signal; 5] = [
-            Signal::SIGTSTP,
-            Signal::SIGUSR1,
-            Signal::SIGUSR2,
-            Signal::SIGCONT,
-            Signal::SIGWINCH,
-        ];
         loop {
-            let number = self.any().await;
-            let ends = OTHERS.iter().all(|other| *other as i32 != number);
-            if let (true, Ok(number)) = (ends, u8::try_from(number)) {
+            if let Some(number) = as_ending(self.any().await) {
                 return number;
             }
         }
     }
 
+    /// The first signal so far that asks this program to end, even if it was passed on.
+    pub(crate) const fn ended_by(&self) -> Option<u8> {
+        self.ended_by
+    }
+
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<i32> {
         for (number, stream) in &mut self.streams {
             if let Poll::Ready(Some(())) = stream.poll_recv(context) {
+                self.ended_by = self.ended_by.or(as_ending(*number));
                 return Poll::Ready(*number);
             }
         }
@@ -117,4 +118,16 @@ fn ignored() -> u64 {
         .map(str::trim);
     mask.and_then(|mask| u64::from_str_radix(mask, 16).ok())
         .unwrap_or(0)
+}
+
+fn as_ending(number: i32) -> Option<u8> {
+    const OTHERS: [Signal; 5] = [
+        Signal::SIGTSTP,
+        Signal::SIGUSR1,
+        Signal::SIGUSR2,
+        Signal::SIGCONT,
+        Signal::SIGWINCH,
+    ];
+    let ends = OTHERS.iter().all(|other| *other as i32 != number);
+    u8::try_from(number).ok().filter(|_| ends)
 }

@@ -1,8 +1,11 @@
-//! `lock ls`, `lock show` and `lock validate`: who holds a lock, and who waits for it.
+//! `lock ls`, `lock show`, `lock records` and `lock validate`: who holds a lock, and who waits for it.
 //!
 //! Invariant: this shows what the cluster reports, and adds nothing.
 
+use std::time::UNIX_EPOCH;
+
 use lockstep_client::{Client, FencingToken, Holder, LockInfo, Mode};
+use serde_json::json;
 
 use crate::{
     args::Format,
@@ -50,6 +53,52 @@ pub(crate) async fn list(
                 output.progress("no lock with this prefix is held or waited for");
             }
         }
+    }
+    if truncated {
+        output.hint(format_args!(
+            "only the first {limit} are shown: name a prefix, or raise --limit"
+        ));
+    }
+    Ok(())
+}
+
+/// Lists the records of jobs and resized semaphores.
+pub(crate) async fn records(
+    client: &Client,
+    prefix: &str,
+    limit: u32,
+    output: &Output,
+) -> Result<(), Failure> {
+    let page =
+        |rows, token: String| async move { client.list_lock_records(prefix, rows, &token).await };
+    let (records, truncated) = collect(limit, page).await?;
+    let mut table = Table::new(["NAME", "KIND", "SIZE", "LAST COMPLETED PERIOD"]);
+    let mut rows = Vec::new();
+    for record in &records {
+        let kind = record.size.map_or("job", |_| "semaphore");
+        let completed = record
+            .completed
+            .and_then(|start| start.duration_since(UNIX_EPOCH).ok());
+        rows.push(json!({
+            "name": record.name,
+            "kind": kind,
+            "size": record.size,
+            "completed_ms": completed.map(|since| since.as_millis()),
+        }));
+        let size = record.size.map_or("-".to_owned(), |size| size.to_string());
+        let age = record.completed.map_or("-".to_owned(), |start| {
+            format!("began {} ago", show_age(start))
+        });
+        table.row([
+            record.name.as_str().into(),
+            kind.into(),
+            size.into(),
+            age.into(),
+        ]);
+    }
+    match output.format() {
+        Format::Json => output.json(&json!({"records": rows, "truncated": truncated}))?,
+        Format::Table => output.write(&table.render(output.has_colour()))?,
     }
     if truncated {
         output.hint(format_args!(

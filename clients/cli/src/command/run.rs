@@ -10,23 +10,17 @@ use lockstep_client::{
     Wait,
 };
 
-use tokio::time::{Instant, interval, sleep_until};
-
-use super::wait::{close, host, open, until};
+use super::{
+    supervise::Supervision,
+    wait::{close, host, open, until},
+};
 use crate::{
     args::{ElectRun, LockRun, RunTerms, SemaphoreRun},
-    boot_time::BootTime,
-    child::{Child, Outcome, signals::Signals},
-    exit::{Failure, SIGNAL_BASE},
+    child::signals::Signals,
+    exit::Failure,
     output::Output,
     span,
-    supervisor::{Ended, GRACE, Lease},
 };
-
-/// The longest time between two looks at the lease.
-const MAX_LOOK: Duration = Duration::from_secs(1);
-/// How long after its time a supervisor that has not ended the command is given up.
-const SUPERVISOR_PATIENCE: Duration = Duration::from_secs(1);
 
 /// What a command is to run under, and how long that is waited for.
 pub(crate) struct Run {
@@ -50,6 +44,14 @@ enum Held {
 }
 
 impl Held {
+    fn time_left(&self) -> Option<Duration> {
+        match self {
+            Self::Lock(guard) => guard.time_left(),
+            Self::Permits(guard) => guard.time_left(),
+            Self::Lead(guard) => guard.time_left(),
+        }
+    }
+
     fn token(&self) -> FencingToken {
         match self {
             Self::Lock(guard) => guard.token(),
@@ -104,11 +106,11 @@ pub(crate) async fn run(
     output: &Output,
 ) -> Result<u8, Failure> {
     let run: Run = run.into();
-    let Some(program) = run.terms.command.first() else {
+    let Some(program) = run.terms.supervised.command.first() else {
         return Err(Failure::Usage("no command is given".to_owned()));
     };
     let mut signals = Signals::listen()?;
-    let session = open(client, run.terms.ttl, program).await?;
+    let session = open(client, run.terms.supervised.ttl, program).await?;
     let held = until(
         &session,
         run.acquire(&session),
@@ -118,7 +120,15 @@ pub(crate) async fn run(
         output,
     )
     .await?;
-    let ended = run.carry_out(&held, &session, &mut signals).await;
+    let supervision = Supervision {
+        terms: &run.terms.supervised,
+        what: run.what(),
+        session: &session,
+        token: held.token(),
+        time_left: &|| held.time_left(),
+    };
+    let environment = vec![(run.variable(), run.name.clone())];
+    let ended = supervision.run(environment, &mut signals).await;
     if let SessionState::Alive { .. } = session.state() {
         close(&session, output).await;
     }
@@ -133,18 +143,28 @@ impl Run {
             (false, Some(limit)) => Wait::AtMost(limit),
             (false, None) => Wait::Forever,
         };
+        let max_hold = self.terms.supervised.max_hold;
         match &self.wanted {
             Wanted::Lock { shared } => {
-                let request = session.lock(name).wait(wait);
+                let mut request = session.lock(name).wait(wait);
+                if let Some(limit) = max_hold {
+                    request = request.max_hold(limit);
+                }
                 let request = if *shared { request.shared() } else { request };
                 request.acquire().await.map(Held::Lock)
             }
             Wanted::Permits { count, of } => {
-                let request = session.semaphore(name, *of).permits(*count).wait(wait);
+                let mut request = session.semaphore(name, *of).permits(*count).wait(wait);
+                if let Some(limit) = max_hold {
+                    request = request.max_hold(limit);
+                }
                 request.acquire().await.map(Held::Permits)
             }
             Wanted::Lead { value } => {
-                let request = session.election(name).wait(wait);
+                let mut request = session.election(name).wait(wait);
+                if let Some(limit) = max_hold {
+                    request = request.max_hold(limit);
+                }
                 request.campaign(value.as_str()).await.map(Held::Lead)
             }
         }
@@ -200,88 +220,5 @@ impl Run {
             | AcquireError::NoAnswer { .. }
             | AcquireError::Other(_) => error.into(),
         }
-    }
-
-    /// Runs the command to its end.
-    async fn carry_out(
-        &self,
-        held: &Held,
-        session: &Session,
-        signals: &mut Signals,
-    ) -> Result<u8, Failure> {
-        let lease = self.lease(session)?;
-        let environment = [
-            (self.variable(), self.name.clone()),
-            ("LOCKSTEP_TOKEN", held.token().to_string()),
-            ("LOCKSTEP_SESSION", session.id().to_string()),
-        ];
-        let child = Child::start(&self.terms.command, environment, self.what(), lease);
-        let child = child.map_err(|error| {
-            Failure::Other(format!("cannot start a supervisor of the command: {error}"))
-        })?;
-        let ended = self.guard(child, session, signals).await;
-        let what = self.what();
-        match (ended, session.state()) {
-            (Outcome::NotStarted(words), _) => Err(Failure::Other(format!(
-                "the command was not started: {words}"
-            ))),
-            (_, SessionState::Lost(loss)) => {
-                Err(Failure::LockLost(format!("{what} was lost: {loss}")))
-            }
-            (Outcome::EndedForLoss, SessionState::Alive { .. }) => Err(Failure::LockLost(format!(
-                "{what} would have been lost: no node confirmed it in time, so the command was ended before"
-            ))),
-            (Outcome::Unsupervised, SessionState::Alive { .. }) => Err(Failure::Other(
-                "the command's supervisor was killed, and so was the command".to_owned(),
-            )),
-            (Outcome::Ended(ended), SessionState::Alive { .. }) => Ok(code(ended)),
-        }
-    }
-
-    /// Until when it is known to be held.
-    fn lease(&self, session: &Session) -> Result<Lease, Failure> {
-        // In this order, so that what happens in between makes it shorter.
-        let now = BootTime::now()
-            .map_err(|error| Failure::Other(format!("cannot tell the time: {error}")))?;
-        match session.state() {
-            SessionState::Alive { remaining } => Ok(Lease::new(now, remaining, self.terms.ttl)),
-            SessionState::Lost(loss) => Err(Failure::LockLost(format!(
-                "{} was lost before the command was started: {loss}",
-                self.what()
-            ))),
-        }
-    }
-
-    /// Tells the supervisor what it has to know, until the command has ended.
-    async fn guard(&self, mut child: Child, session: &Session, signals: &mut Signals) -> Outcome {
-        let lost = session.lost();
-        tokio::pin!(lost);
-        let mut look = interval((self.terms.ttl / 10).clamp(Duration::from_millis(10), MAX_LOOK));
-        let mut overdue = None;
-        loop {
-            tokio::select! {
-                biased;
-                _ = &mut lost, if overdue.is_none() => {
-                    child.lost();
-                    overdue = Some(Instant::now() + GRACE + SUPERVISOR_PATIENCE);
-                }
-                () = sleep_until(overdue.unwrap_or_else(Instant::now)), if overdue.is_some() => {
-                    child.give_supervisor_up();
-                    overdue = Some(Instant::now() + SUPERVISOR_PATIENCE);
-                }
-                ended = child.ended() => return ended,
-                number = signals.any() => child.signal(number),
-                _ = look.tick(), if overdue.is_none() => if let Ok(lease) = self.lease(session) {
-                    child.renewed(lease);
-                }
-            }
-        }
-    }
-}
-
-fn code(ended: Ended) -> u8 {
-    match ended {
-        Ended::Exited(code) => code,
-        Ended::Killed(signal) => SIGNAL_BASE.saturating_add(signal),
     }
 }

@@ -67,6 +67,14 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
+    /// The same, but over by `end` at the latest, with `grace` before that for the command to stop.
+    pub(crate) fn ending_by(self, end: BootTime, grace: Duration) -> Self {
+        Self {
+            warn: self.warn.min(end.before(grace)),
+            end: self.end.min(end),
+        }
+    }
+
     /// A lease of `remaining` from `now`, of a session with this TTL. The command has the last
     /// quarter of the TTL to end, [`GRACE`] at most: keep-alives come every third of a TTL, so by
     /// then two were not answered.

@@ -10,7 +10,8 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use super::{
-    AcquireError, DowngradeError, Loss, ProclaimError, ReleaseError, RenewError, UpgradeError,
+    AcquireError, DowngradeError, Loss, ProclaimError, ReleaseError, RenewError, RequestError,
+    UpgradeError,
     reason::{DOMAIN, Disposition, Reason},
 };
 
@@ -231,6 +232,24 @@ impl Failure {
 impl From<ServerError> for Failure {
     fn from(error: ServerError) -> Self {
         Self::Refused(error)
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Unreachable { after, .. } => Self::NoAnswer { after },
+            RequestError::Refused(error) if error.disposition() == Disposition::SessionOver => {
+                Self::Lost(Loss::Ended {
+                    reason: error.reason,
+                    message: error.message,
+                })
+            }
+            RequestError::Refused(error) => Self::Refused(error),
+            other @ (RequestError::InvalidName(_) | RequestError::Backup(_)) => {
+                Self::Refused(ServerError::protocol(other.to_string()))
+            }
+        }
     }
 }
 

@@ -5,9 +5,9 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lockstep_model::{
-    id::{FencingToken, LockName, Owner},
+    id::{FencingToken, LockName, Millis, Owner},
     locks::{
-        command::MAX_LOCKS_PER_ACQUIRE,
+        command::{MAX_HOLD_RANGE, MAX_LOCKS_PER_ACQUIRE},
         mode::{MAX_PERMITS, Mode},
     },
     request::MAX_WAIT,
@@ -21,6 +21,7 @@ use lockstep_proto::lock::v1::{
 use crate::{
     error::{AcquireError, Failure, ServerError, unexpected},
     locks::{active_hold::ActiveHold, mode::spec},
+    millis::to_millis,
     placement::Key,
     session::{Handle, Hold, SessionState},
 };
@@ -68,13 +69,15 @@ pub(crate) struct Terms {
     pub(crate) owner: Option<String>,
     pub(crate) wait: Wait,
     pub(crate) value: Vec<u8>,
+    pub(crate) max_hold: Option<Duration>,
 }
 
 /// The methods that set the terms of a request.
 macro_rules! terms {
     () => {
         /// Who asks, within the session: at most 128 bytes, not beginning with `~`, which is
-        /// reserved. Without an owner, or with an empty one, each request is an owner of its own.
+        /// reserved. With an empty owner each request is an owner of its own. That is the default in a session;
+        /// for [`Client::lock`](crate::Client::lock) it is the calling task.
         ///
         /// An owner stands for one thread of control. It may take again what it holds, at once and
         /// under the same token; each guard then releases one hold. Deadlocks are found between
@@ -100,6 +103,13 @@ macro_rules! terms {
             self.wait($crate::Wait::AtMost(limit))
         }
 
+        /// Has the cluster take it back this long after the grant, in case the holder hangs: 100 ms to 366 days.
+        /// The guard counts as lost a twentieth earlier. Costs one more commit, and rules out re-entrance.
+        pub fn max_hold(mut self, limit: std::time::Duration) -> Self {
+            self.terms.max_hold = Some(limit);
+            self
+        }
+
         /// How long the request may wait.
         pub fn wait(mut self, wait: $crate::Wait) -> Self {
             self.terms.wait = wait;
@@ -123,7 +133,15 @@ pub(crate) async fn acquire(
     terms: Terms,
 ) -> Result<Vec<Granted>, AcquireError> {
     let names = names(&locks)?;
-    let Terms { owner, wait, value } = terms;
+    let Terms {
+        owner,
+        wait,
+        value,
+        max_hold,
+    } = terms;
+    if max_hold.is_some_and(|limit| !MAX_HOLD_RANGE.contains(&Millis(to_millis(limit)))) {
+        return Err(invalid("the longest hold must be 100 ms to 366 days"));
+    }
     Value::new(&value).map_err(invalid)?;
     // Without one, the cluster treats each acquisition as an owner of its own.
     let owner = owner.unwrap_or_default();
@@ -148,8 +166,8 @@ pub(crate) async fn acquire(
     if let SessionState::Lost(loss) = handle.state() {
         return Err(AcquireError::SessionLost(loss));
     }
-    match answer {
-        Answer::Granted(grants) => Ok(names
+    let mut granted: Vec<_> = match answer {
+        Answer::Granted(grants) => names
             .into_iter()
             .zip(grants.grants)
             .map(|(name, grant)| {
@@ -160,13 +178,19 @@ pub(crate) async fn acquire(
                     mode: grant.mode(),
                 }
             })
-            .collect()),
+            .collect(),
         Answer::Released(_)
         | Answer::Renewed(_)
         | Answer::Downgraded(_)
         | Answer::Proclaimed(_)
-        | Answer::Error(_) => Err(AcquireError::Other(unexpected("something else"))),
+        | Answer::Error(_) => return Err(AcquireError::Other(unexpected("something else"))),
+    };
+    if let Some(limit) = max_hold {
+        for grant in &mut granted {
+            Box::pin(grant.hold.limit(limit)).await?;
+        }
     }
+    Ok(granted)
 }
 
 /// As [`acquire`], of one lock.

@@ -7,14 +7,32 @@ use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Duration};
 
 use lockstep_model::id::{FencingToken, SessionId};
 use lockstep_proto::lock::v1::{
-    ReleaseOperation, RenewOperation, operation_result::Result as Answer,
+    LimitHoldRequest, ReleaseOperation, RenewOperation, lock_service_client::LockServiceClient,
+    operation_result::Result as Answer,
 };
+use tokio::time::sleep;
+use tonic::{Response, Status};
 
 use crate::{
-    error::{Failure, Loss, ReleaseError, RenewError, unexpected},
+    channels::Service,
+    error::{Failure, Loss, Reason, ReleaseError, RenewError, unexpected},
+    lease_time::LeaseTime,
+    locks::task_owner::Claim,
+    millis::to_millis,
     placement::Key,
-    session::{Handle, Hold, Reply, SessionState, Work},
+    session::{Handle, Hold, RATE_MARGIN, Reply, SessionState, Work},
 };
+
+/// Timers stand still while the machine sleeps, so a deadline is compared with the clock at least this often.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
+const OVERDUE: &str = "it was held for longer than max_hold allows";
+
+fn overdue() -> Loss {
+    Loss::Ended {
+        reason: Reason::StaleToken,
+        message: OVERDUE.to_owned(),
+    }
+}
 
 /// A hold, and the session that has it.
 pub(crate) struct ActiveHold {
@@ -22,6 +40,9 @@ pub(crate) struct ActiveHold {
     hold: Hold,
     /// Whether there is something to release.
     held: bool,
+    /// When it counts as lost because of its time limit.
+    deadline: Option<LeaseTime>,
+    claim: Option<Claim>,
 }
 
 /// The methods of guards that tell about their hold.
@@ -52,13 +73,19 @@ macro_rules! hold_facts {
             self.hold.is_held()
         }
 
-        /// Resolves when it is lost because its session is over. Does not borrow the guard.
+        /// How long until it is lost because of `max_hold`; none without that.
+        #[must_use]
+        pub fn time_left(&self) -> Option<std::time::Duration> {
+            self.hold.time_left()
+        }
+
+        /// Resolves when it is lost because its session or its time is over. Does not borrow the guard.
         pub fn lost(&self) -> impl Future<Output = $crate::Loss> + Send + 'static + use<> {
             self.hold.lost()
         }
 
         /// Runs a future that needs it, such as the work that a lock protects. If it is lost because its
-        /// session is over, the future is dropped at its next `await`, and is not polled again even if the
+        /// session or its time is over, the future is dropped at its next `await`, and is not polled again even if the
         /// whole process was paused. What the future has spawned goes on.
         ///
         /// # Errors
@@ -77,6 +104,8 @@ impl ActiveHold {
             handle,
             hold,
             held: holds > 0,
+            deadline: None,
+            claim: None,
         }
     }
 
@@ -93,18 +122,82 @@ impl ActiveHold {
     }
 
     pub(crate) fn is_held(&self) -> bool {
-        self.held && matches!(self.handle.state(), SessionState::Alive { .. })
+        self.held && self.loss().is_none()
+    }
+
+    fn loss(&self) -> Option<Loss> {
+        match self.handle.state() {
+            SessionState::Lost(loss) => Some(loss),
+            SessionState::Alive { .. } => self.is_overdue().then(overdue),
+        }
+    }
+
+    pub(crate) fn time_left(&self) -> Option<Duration> {
+        self.deadline.map(LeaseTime::left)
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.time_left() == Some(Duration::ZERO)
+    }
+
+    /// Counts it as its task's until it is dropped.
+    pub(crate) fn keep(&mut self, claim: Claim) {
+        self.claim = Some(claim);
+    }
+
+    pub(crate) fn session_secret(&self) -> Vec<u8> {
+        self.handle.secret()
+    }
+
+    /// Makes a unary call about the hold that is safe to repeat.
+    pub(crate) async fn call<S: Service, R: Clone, T>(
+        &self,
+        method: impl AsyncFn(&mut S, R) -> Result<Response<T>, Status>,
+        request: R,
+    ) -> Result<T, Failure> {
+        let (client, key) = (self.handle.client(), Key::Lock(self.hold.name.clone()));
+        Ok(client
+            .unary_for(self.request_timeout(), &key, method, request)
+            .await?)
+    }
+
+    /// Has the cluster end the hold after some time. The cluster starts counting after this process has.
+    pub(crate) async fn limit(&mut self, max_hold: Duration) -> Result<(), Failure> {
+        self.deadline = Some(LeaseTime::now() + (max_hold - max_hold / RATE_MARGIN));
+        let request = LimitHoldRequest {
+            session_id: self.session_id().0,
+            session_secret: self.session_secret(),
+            name: self.name().to_owned(),
+            token: self.token().0,
+            max_hold_ms: to_millis(max_hold),
+        };
+        self.call(LockServiceClient::limit_hold, request).await?;
+        Ok(())
     }
 
     pub(crate) fn lost(&self) -> impl Future<Output = Loss> + Send + 'static + use<> {
-        self.handle.lost()
+        let (session_lost, deadline) = (self.handle.lost(), self.deadline);
+        async move {
+            let Some(deadline) = deadline else {
+                return session_lost.await;
+            };
+            let time_over = async {
+                while !deadline.left().is_zero() {
+                    sleep(deadline.left().min(MAX_SLEEP)).await;
+                }
+            };
+            tokio::select! {
+                loss = session_lost => loss,
+                () = time_over => overdue(),
+            }
+        }
     }
 
     pub(crate) async fn run<F: Future>(&self, work: F) -> Result<F::Output, Loss> {
         let (mut work, mut lost) = (pin!(work), pin!(self.lost()));
         poll_fn(|context| {
             // By the clock: after a pause the session's own task may be late to notice.
-            if let SessionState::Lost(loss) = self.handle.state() {
+            if let Some(loss) = self.loss() {
                 return Poll::Ready(Err(loss));
             }
             match lost.as_mut().poll(context) {
@@ -152,6 +245,7 @@ impl ActiveHold {
                 message: format!("{:?} was lost before it was released", self.name()),
             });
         }
+        let was_overdue = self.is_overdue();
         let work = Work::Release(ReleaseOperation {
             name: self.name().to_owned(),
             token: self.hold.token.0,
@@ -159,7 +253,13 @@ impl ActiveHold {
         let reply = self.submit(work, Some(self.request_timeout())).await?;
         // From here on the release continues by itself.
         self.held = false;
-        match reply.await? {
+        let answer = reply.await;
+        if was_overdue {
+            return Err(ReleaseError::StaleToken {
+                message: OVERDUE.to_owned(),
+            });
+        }
+        match answer? {
             Answer::Released(released) => Ok(released.holds),
             Answer::Granted(_)
             | Answer::Renewed(_)
@@ -177,6 +277,9 @@ impl ActiveHold {
         });
         let reply = self.submit(work, Some(self.request_timeout())).await?;
         match reply.await {
+            _ if self.is_overdue() => Err(RenewError::StaleToken {
+                message: OVERDUE.to_owned(),
+            }),
             Ok(Answer::Renewed(_)) => Ok(()),
             Ok(
                 Answer::Granted(_)

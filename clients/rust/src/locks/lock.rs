@@ -9,12 +9,14 @@ use lockstep_model::locks::mode::Mode;
 use lockstep_proto::lock::v1::LockMode;
 
 use crate::{
+    client::Client,
     error::{AcquireError, unexpected},
     locks::{
-        acquire::{Granted, Terms, acquire, acquire_one, invalid, terms},
+        acquire::{Granted, Terms, invalid, terms},
+        default_session::SessionSource,
         guard::LockGuard,
     },
-    session::{Handle, Session},
+    session::Session,
 };
 
 /// A request for one lock. By default it is exclusive and waits without limit.
@@ -25,7 +27,7 @@ use crate::{
 #[derive(Clone)]
 #[must_use = "a request does nothing until `acquire` is called"]
 pub struct LockRequest {
-    handle: Arc<Handle>,
+    source: SessionSource,
     name: String,
     mode: Mode,
     terms: Terms,
@@ -35,15 +37,38 @@ pub struct LockRequest {
 #[derive(Clone)]
 #[must_use = "a request does nothing until `acquire` is called"]
 pub struct LockManyRequest {
-    handle: Arc<Handle>,
+    source: SessionSource,
     locks: Vec<(String, Mode)>,
     terms: Terms,
+}
+
+impl Client {
+    /// Asks for one lock, in a session that the client opens, and opens again when it is lost; see [`LockRequest`].
+    ///
+    /// The calling task is known to the deadlock detector. It cannot re-enter its lock. Set an empty
+    /// [`owner`](LockRequest::owner) if the guard goes to another task, or is held in one branch of a `join!` or
+    /// `select!` while another branch locks.
+    pub fn lock(&self, name: impl Into<String>) -> LockRequest {
+        LockRequest::new(SessionSource::Default(self.clone()), name.into())
+    }
+
+    /// As [`Session::lock_many`], in the session of [`Self::lock`].
+    pub fn lock_many<N: Into<String>>(
+        &self,
+        locks: impl IntoIterator<Item = (N, Mode)>,
+    ) -> LockManyRequest {
+        let locks = locks.into_iter().map(|(name, mode)| (name.into(), mode));
+        LockManyRequest::new(SessionSource::Default(self.clone()), locks.collect())
+    }
 }
 
 impl Session {
     /// Asks for one lock; see [`LockRequest`].
     pub fn lock(&self, name: impl Into<String>) -> LockRequest {
-        LockRequest::new(Arc::clone(self.handle()), name.into())
+        LockRequest::new(
+            SessionSource::Explicit(Arc::clone(self.handle())),
+            name.into(),
+        )
     }
 
     /// Asks for several different locks, 1 to 64, all or nothing; see [`LockManyRequest`].
@@ -55,14 +80,14 @@ impl Session {
             .into_iter()
             .map(|(name, mode)| (name.into(), mode))
             .collect();
-        LockManyRequest::new(Arc::clone(self.handle()), locks)
+        LockManyRequest::new(SessionSource::Explicit(Arc::clone(self.handle())), locks)
     }
 }
 
 impl LockRequest {
-    pub(crate) fn new(handle: Arc<Handle>, name: String) -> Self {
+    pub(crate) fn new(source: SessionSource, name: String) -> Self {
         Self {
-            handle,
+            source,
             name,
             mode: Mode::Exclusive,
             terms: Terms::default(),
@@ -92,14 +117,18 @@ impl LockRequest {
     /// See [`AcquireError`]: after any of them the lock is not held.
     pub async fn acquire(self) -> Result<LockGuard, AcquireError> {
         check(self.mode)?;
-        guard(acquire_one(&self.handle, self.name, self.mode, self.terms).await?)
+        guard(
+            self.source
+                .acquire_one(self.name, self.mode, self.terms)
+                .await?,
+        )
     }
 }
 
 impl LockManyRequest {
-    pub(crate) fn new(handle: Arc<Handle>, locks: Vec<(String, Mode)>) -> Self {
+    pub(crate) fn new(source: SessionSource, locks: Vec<(String, Mode)>) -> Self {
         Self {
-            handle,
+            source,
             locks,
             terms: Terms::default(),
         }
@@ -114,7 +143,7 @@ impl LockManyRequest {
     /// See [`AcquireError`]: after any of them none of the locks is held.
     pub async fn acquire(self) -> Result<Vec<LockGuard>, AcquireError> {
         self.locks.iter().try_for_each(|(_, mode)| check(*mode))?;
-        let granted = acquire(&self.handle, self.locks, self.terms).await?;
+        let granted = self.source.acquire(self.locks, self.terms).await?;
         granted.into_iter().map(guard).collect()
     }
 }

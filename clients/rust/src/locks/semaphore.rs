@@ -1,6 +1,6 @@
 //! Semaphores: names with a number of permits.
 //!
-//! Invariant: holders never have more permits than exist. The cluster makes sure that everybody who
+//! Invariant: no more permits are granted than exist. The cluster makes sure that everybody who
 //! uses the name means the same number.
 
 use std::{fmt, sync::Arc};
@@ -8,12 +8,14 @@ use std::{fmt, sync::Arc};
 use lockstep_model::locks::mode::Mode;
 
 use crate::{
+    client::Client,
     error::{AcquireError, ReleaseError, RenewError},
     locks::{
-        acquire::{Terms, acquire_one, terms},
+        acquire::{Terms, terms},
         active_hold::{ActiveHold, hold_facts},
+        default_session::SessionSource,
     },
-    session::{Handle, Session},
+    session::Session,
 };
 
 /// A request for permits of a semaphore. By default it is for one, and waits without limit.
@@ -23,25 +25,36 @@ use crate::{
 #[derive(Clone)]
 #[must_use = "a request does nothing until `acquire` is called"]
 pub struct SemaphoreRequest {
-    handle: Arc<Handle>,
+    source: SessionSource,
     name: String,
     count: u32,
     of: u32,
     terms: Terms,
 }
 
+impl Client {
+    /// As [`Session::semaphore`], in the session of [`Self::lock`].
+    pub fn semaphore(&self, name: impl Into<String>, of: u32) -> SemaphoreRequest {
+        SemaphoreRequest::new(SessionSource::Default(self.clone()), name.into(), of)
+    }
+}
+
 impl Session {
     /// Asks for permits of a semaphore that has `of` in all: 1 to 65,536, and the same for
-    /// everybody who uses the name; see [`SemaphoreRequest`].
+    /// everybody who uses the name, unless it was [resized](Client::resize_semaphore); see [`SemaphoreRequest`].
     pub fn semaphore(&self, name: impl Into<String>, of: u32) -> SemaphoreRequest {
-        SemaphoreRequest::new(Arc::clone(self.handle()), name.into(), of)
+        SemaphoreRequest::new(
+            SessionSource::Explicit(Arc::clone(self.handle())),
+            name.into(),
+            of,
+        )
     }
 }
 
 impl SemaphoreRequest {
-    pub(crate) fn new(handle: Arc<Handle>, name: String, of: u32) -> Self {
+    pub(crate) fn new(source: SessionSource, name: String, of: u32) -> Self {
         Self {
-            handle,
+            source,
             name,
             count: 1,
             of,
@@ -63,7 +76,7 @@ impl SemaphoreRequest {
     pub async fn acquire(self) -> Result<PermitGuard, AcquireError> {
         let (count, of) = (self.count, self.of);
         let mode = Mode::Permits { count, of };
-        let granted = acquire_one(&self.handle, self.name, mode, self.terms).await?;
+        let granted = self.source.acquire_one(self.name, mode, self.terms).await?;
         Ok(PermitGuard {
             hold: granted.hold,
             permits: count,

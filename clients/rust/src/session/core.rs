@@ -97,6 +97,17 @@ impl Core {
         Arc::clone(&self.permits)
     }
 
+    /// True while a release or a cancelled acquisition of one of these locks is unconfirmed.
+    pub(super) fn is_giving_up(&self, names: &[String]) -> bool {
+        let is_named = |name: &str| names.iter().any(|it| it == name);
+        let is_given_up = |pending: &Pending| match (&pending.sink, &pending.key) {
+            (Sink::Nobody | Sink::ReleaseAfter(_), Key::Lock(name)) => is_named(name.as_str()),
+            _ => false,
+        };
+        self.pending.values().any(is_given_up)
+            || self.releases.iter().any(|it| is_named(it.name.as_str()))
+    }
+
     pub(super) fn watch_loss(&self) -> watch::Receiver<Option<Loss>> {
         self.loss.subscribe()
     }

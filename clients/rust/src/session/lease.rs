@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The part of a TTL that is given up for clocks that do not run at one rate: a twentieth.
-const RATE_MARGIN: u32 = 20;
+pub(crate) const RATE_MARGIN: u32 = 20;
 
 /// The lease of one session.
 #[derive(Clone, Copy, Debug)]

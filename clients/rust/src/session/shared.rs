@@ -129,6 +129,24 @@ impl Handle {
         &self.shared.client
     }
 
+    pub(crate) fn secret(&self) -> Vec<u8> {
+        self.shared.secret.0.clone()
+    }
+
+    pub(crate) fn is_alive(&self) -> bool {
+        matches!(self.state(), SessionState::Alive { .. })
+    }
+
+    /// How many more operations can start without waiting for others.
+    pub(crate) fn free_slots(&self) -> usize {
+        self.shared.permits.available_permits()
+    }
+
+    /// See [`Core::is_giving_up`].
+    pub(crate) fn is_giving_up(&self, names: &[String]) -> bool {
+        self.shared.core.lock().is_giving_up(names)
+    }
+
     /// How the session stands now.
     pub(crate) fn state(&self) -> SessionState {
         match self.shared.with(Core::standing) {

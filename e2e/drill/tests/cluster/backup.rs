@@ -23,6 +23,8 @@ lockstepctl queue update orders --max-length 77 --overflow drop-oldest
 lockstepctl cache ns create sessions
 lockstepctl cache put sessions alice blue
 lockstepctl cache put sessions bob red --ttl 1h
+lockstepctl job run yearly --every 366d --once -- true
+lockstepctl semaphore resize pool --size 4321
 lockstepctl backup save all.backup
 "#;
 
@@ -32,6 +34,8 @@ lockstepctl backup restore all.backup
 lockstepctl backup restore - <all.backup
 lockstepctl queue describe orders
 lockstepctl cache scan sessions
+lockstepctl job run yearly --every 366d --once -- false
+lockstepctl lock records
 ";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,6 +55,7 @@ async fn queues_and_the_cache_come_back_once() -> anyhow::Result<()> {
             "with 401 messages and 2 cached keys",
             "failed",
             "77",
+            "4321",
             "blue",
             "red",
         ] {

@@ -8,6 +8,7 @@ mod cache;
 mod cache_limits;
 mod cache_sdk;
 mod catch_up;
+mod client_locks;
 mod clients;
 mod console;
 mod consumers;

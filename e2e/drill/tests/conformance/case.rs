@@ -2,12 +2,12 @@
 //!
 //! Invariant: a step borrows what it acts on, so cancelling the step drops nothing else.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use anyhow::Context;
 use lockstep_client::{
-    CacheVersion, Client, Consumer, Delivery, FencingToken, Leadership, LockGuard, Observer,
-    PermitGuard, Producer, Session, Watch,
+    CacheVersion, Client, Consumer, Delivery, FencingToken, JobRun, Leadership, LockGuard,
+    Observer, PermitGuard, Producer, Session, Watch,
 };
 use parking_lot::Mutex;
 
@@ -17,6 +17,7 @@ pub(crate) enum Made {
     Lock(LockGuard),
     Permits(PermitGuard),
     Lead(Leadership),
+    Run(JobRun),
     /// The name and token of a hold that is over.
     Released(String, FencingToken),
     Watch(Watch),
@@ -34,6 +35,7 @@ impl Made {
             Self::Lock(hold) => Some((hold.name().to_owned(), hold.token())),
             Self::Permits(hold) => Some((hold.name().to_owned(), hold.token())),
             Self::Lead(hold) => Some((hold.name().to_owned(), hold.token())),
+            Self::Run(hold) => Some((hold.name().to_owned(), hold.token())),
             Self::Released(name, token) => Some((name.clone(), *token)),
             Self::Session(_)
             | Self::Watch(_)
@@ -51,6 +53,8 @@ pub(crate) struct Case {
     /// Names its queue and its namespace, and begins the names of its locks.
     pub(crate) scope: String,
     pub(crate) producer: Producer,
+    /// The period of each run, which is still compared after the run is over.
+    pub(crate) periods: Mutex<BTreeMap<String, SystemTime>>,
     made: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Made>>>>,
 }
 
@@ -61,6 +65,7 @@ impl Case {
             client,
             scope,
             made: Mutex::default(),
+            periods: Mutex::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 //! Invariant: every file of the suite is run, and a step that is not understood fails.
 
 mod case;
+mod client_locks;
 mod operations;
 mod reason;
 mod step;

@@ -6,14 +6,15 @@ use std::{mem, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use lockstep_client::{
-    Message, Mode, NamespaceSettings, Priority, QueueSettings, Session, SessionOptions, Target,
-    WatchEvent,
+    Message, Mode, NamespaceSettings, Priority, QueueSettings, Release, Session, SessionOptions,
+    Target, WatchEvent,
 };
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::{
     case::{Case, Made},
+    client_locks,
     step::Step,
     topics,
 };
@@ -23,6 +24,9 @@ pub(crate) async fn carry_out(case: &Case, step: &Step) -> Result<Value> {
         return match step.operation.as_str() {
             "create_queue" | "publish" | "consumer" | "depth" => on_queue(case, step).await,
             "publish_all" | "publish_and_close" => on_producer(case, step).await,
+            other if client_locks::OPERATIONS.contains(&other) => {
+                client_locks::carry_out(case, step).await
+            }
             other if topics::OPERATIONS.contains(&other) => topics::carry_out(case, step).await,
             "create_namespace" | "get" | "put" | "delete" | "increment" => {
                 on_cache(case, step).await
@@ -79,7 +83,7 @@ async fn on_session(case: &Case, step: &Step, session: &Session) -> Result<()> {
     match step.operation.as_str() {
         "lock" => {
             let request = session.lock(name).mode(mode).owner(&step.owner);
-            keep(Made::Lock(request.wait(wait).acquire().await?));
+            keep(client_locks::lock(request, step).await?);
         }
         "lock_many" => {
             let locks = step.names.iter().map(|name| (case.lock_name(name), mode));
@@ -109,6 +113,12 @@ async fn on_made(case: &Case, step: &Step, made: &mut Made) -> Result<Value> {
         ("downgrade", Made::Lock(guard)) => _ = guard.downgrade().await?,
         ("renew", Made::Lock(guard)) => guard.renew().await?,
         ("is_held", Made::Lock(guard)) => return Ok(guard.is_held().into()),
+        ("is_held", Made::Run(run)) => return Ok(run.is_held().into()),
+        ("end_session_of", Made::Lock(guard)) => {
+            case.client
+                .close_session(guard.session_id(), Release::Now)
+                .await?;
+        }
         ("proclaim", Made::Lead(leader)) => leader.proclaim(step.value.clone()).await?,
         ("validate", made) => {
             let (name, token) = made.grant().context("no hold")?;
@@ -144,6 +154,8 @@ async fn end(operation: &str, made: &mut Made) -> Result<()> {
         ("release", Made::Lock(guard)) => _ = guard.release().await?,
         ("release", Made::Permits(guard)) => _ = guard.release().await?,
         ("release", Made::Lead(leader)) => leader.resign().await?,
+        ("release", Made::Run(run)) => run.release().await?,
+        ("complete", Made::Run(run)) => run.complete().await?,
         ("close", Made::Consumer(consumer)) => consumer.close().await,
         ("drop", Made::Consumer(consumer)) => drop(consumer),
         ("ack", Made::Delivery(delivery)) => delivery.ack().await?,

@@ -2,9 +2,12 @@
 //!
 //! Invariant: an error that no case expects has no name, and fails its step.
 
-use lockstep_client::{AcquireError, CacheError, PublishError, UpgradeError};
+use lockstep_client::{AcquireError, CacheError, PublishError, ReleaseError, UpgradeError};
 
 pub(crate) fn of(error: &anyhow::Error) -> Option<&str> {
+    if let Some(ReleaseError::StaleToken { .. }) = error.downcast_ref() {
+        return Some("STALE_TOKEN");
+    }
     match (error.downcast_ref(), error.downcast_ref()) {
         (Some(AcquireError::Unavailable { .. }), _)
         | (_, Some(UpgradeError::Unavailable { .. })) => Some("LOCK_UNAVAILABLE"),

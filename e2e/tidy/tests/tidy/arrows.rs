@@ -28,8 +28,13 @@ const MODEL: Crate = Crate {
         &["session", "queue", "cache"],
         &["session/kernel", "topic"],
         // Locks, and the meta shard: what is spoken of, what is answered, what is asked, and the state.
-        &["locks/mode", "meta/accounts", "meta/record"],
-        &["locks/deadlock", "meta/reply"],
+        &[
+            "locks/mode",
+            "locks/schedule",
+            "meta/accounts",
+            "meta/record",
+        ],
+        &["locks/record", "locks/deadlock", "meta/reply"],
         &["locks/reply", "meta/register"],
         &[
             "locks/query",
@@ -129,9 +134,16 @@ const CLIENT: Crate = Crate {
         &["client"],
         // The services. The cache loads under a lock of a session.
         &["session"],
-        &["accounts", "cache", "queues", "locks/watch"],
+        &[
+            "accounts",
+            "cache",
+            "queues",
+            "locks/watch",
+            "locks/task_owner",
+        ],
         &["locks/active_hold", "contents"],
         &["locks/acquire"],
+        &["locks/default_session"],
         &[
             "locks/barrier",
             "locks/election",

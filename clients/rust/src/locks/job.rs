@@ -1,0 +1,306 @@
+//! Jobs that run once for each period, across all replicas of a program.
+//!
+//! Invariant: the cluster says which period is due; this machine's clock only times the sleep between two questions.
+
+use std::{
+    convert::Infallible,
+    fmt,
+    ops::ControlFlow,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use lockstep_model::{
+    id::{FencingToken, Millis},
+    locks::{mode::Mode, schedule::PERIOD_RANGE},
+};
+use lockstep_proto::lock::v1::{
+    BeginRunRequest, CompleteRunRequest, lock_service_client::LockServiceClient,
+};
+use tokio::time::sleep;
+
+use crate::{
+    backoff,
+    client::Client,
+    error::{AcquireError, Failure, Reason, ReleaseError},
+    locks::{
+        acquire::{Terms, invalid},
+        active_hold::{ActiveHold, hold_facts},
+        default_session::SessionSource,
+    },
+    millis::{millis, to_millis},
+    session::Session,
+};
+
+/// The longest sleep before the cluster is asked again: bounds the effect of drift and of a suspended machine.
+const MAX_SLEEP: Duration = Duration::from_secs(60);
+
+/// A periodic job. Each period is run under the lock of the job's name, and is due until a run of it is completed.
+/// So a run that is cut short is repeated: use [`Period::start`] as an idempotency key.
+#[derive(Clone)]
+#[must_use = "a job does nothing until `run`, `next` or `due` is called"]
+pub struct Job {
+    source: SessionSource,
+    name: String,
+    every: Duration,
+    offset: Duration,
+    catch_up: u32,
+    max_hold: Option<Duration>,
+}
+
+/// The period that a run is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Period {
+    /// When it began.
+    pub start: SystemTime,
+    /// How many periods before it were too old to be caught up on.
+    pub skipped: u64,
+    /// The run's fencing token.
+    pub token: FencingToken,
+}
+
+impl Client {
+    /// A job with periods of this length, 100 ms to 366 days, in the session of [`Self::lock`]; see [`Job`].
+    pub fn job(&self, name: impl Into<String>, every: Duration) -> Job {
+        Job::new(SessionSource::Default(self.clone()), name.into(), every)
+    }
+}
+
+impl Session {
+    /// As [`Client::job`], but it fails once this session is lost.
+    pub fn job(&self, name: impl Into<String>, every: Duration) -> Job {
+        Job::new(
+            SessionSource::Explicit(Arc::clone(self.handle())),
+            name.into(),
+            every,
+        )
+    }
+}
+
+impl Job {
+    /// The default of [`Self::catch_up`]: covers any failover, and bounds the burst after a long pause.
+    pub const DEFAULT_CATCH_UP: u32 = 100;
+    /// How long a replica pauses after a failed run, unless a period is shorter.
+    pub const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+    const fn new(source: SessionSource, name: String, every: Duration) -> Self {
+        Self {
+            source,
+            name,
+            every,
+            offset: Duration::ZERO,
+            catch_up: Self::DEFAULT_CATCH_UP,
+            max_hold: None,
+        }
+    }
+
+    /// Shifts the periods, which otherwise start at multiples of their length in Unix time. Less than that length.
+    pub fn offset(self, offset: Duration) -> Self {
+        Self { offset, ..self }
+    }
+
+    /// How many periods before the current one are still run, oldest first.
+    pub fn catch_up(self, catch_up: u32) -> Self {
+        Self { catch_up, ..self }
+    }
+
+    /// Takes a run that hangs away after this time; see [`crate::LockRequest::max_hold`].
+    pub fn max_hold(self, limit: Duration) -> Self {
+        Self {
+            max_hold: Some(limit),
+            ..self
+        }
+    }
+
+    /// Calls `handler` for each period that this replica gets, until the future is dropped. A handler is cancelled if
+    /// the lock is lost. Failures are logged, and the period is tried again.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn run<F, E>(
+        &self,
+        mut handler: impl FnMut(Period) -> F,
+    ) -> Result<Infallible, AcquireError>
+    where
+        F: Future<Output = Result<(), E>>,
+        E: fmt::Display,
+    {
+        loop {
+            let run = self.next().await?;
+            let work = handler(run.period());
+            let work = async { work.await.map_err(|error| error.to_string()) };
+            let worked = run
+                .run(work)
+                .await
+                .unwrap_or_else(|loss| Err(loss.to_string()));
+            let outcome = match worked {
+                Ok(()) => run.complete().await.map_err(|error| error.to_string()),
+                Err(error) => {
+                    drop(run);
+                    Err(error)
+                }
+            };
+            if let Err(error) = outcome {
+                tracing::warn!(job = self.name, error, "a run failed");
+                sleep(self.every.min(Self::RETRY_PAUSE)).await;
+            }
+        }
+    }
+
+    /// Waits until this replica gets a period to run. Outlasts outages.
+    ///
+    /// # Errors
+    /// If the cluster refuses and would refuse again.
+    pub async fn next(&self) -> Result<JobRun, AcquireError> {
+        let mut failures = 0;
+        loop {
+            let pause = match self.begin().await {
+                Ok(ControlFlow::Break(run)) => return Ok(run),
+                Ok(ControlFlow::Continue(wait)) => {
+                    failures = 0;
+                    wait.min(MAX_SLEEP)
+                }
+                Err(error) if self.is_transient(&error) => {
+                    if failures == 0 {
+                        tracing::warn!(job = self.name, %error, "asking for the next run again");
+                    }
+                    failures += 1;
+                    backoff::pause(failures)
+                }
+                Err(error) => return Err(error),
+            };
+            sleep(pause).await;
+        }
+    }
+
+    /// The oldest period that is due now, if any. Waits for another replica's run, because that may fail.
+    ///
+    /// # Errors
+    /// See [`AcquireError`].
+    pub async fn due(&self) -> Result<Option<JobRun>, AcquireError> {
+        Ok(self.begin().await?.break_value())
+    }
+
+    fn is_transient(&self, error: &AcquireError) -> bool {
+        match (error, &self.source) {
+            (AcquireError::NoAnswer { .. }, _)
+            | (AcquireError::SessionLost(_), SessionSource::Default(_)) => true,
+            (AcquireError::Other(refusal), _) => refusal.reason == Reason::StaleToken,
+            _ => false,
+        }
+    }
+
+    /// A run, or the time until the next one.
+    async fn begin(&self) -> Result<ControlFlow<JobRun, Duration>, AcquireError> {
+        let (period_ms, offset_ms) = (to_millis(self.every), to_millis(self.offset));
+        if !PERIOD_RANGE.contains(&Millis(period_ms)) || offset_ms >= period_ms {
+            return Err(invalid(
+                "a job's period must be 100 ms to 366 days, and its offset less than that",
+            ));
+        }
+        let terms = Terms {
+            owner: Some(String::new()),
+            max_hold: self.max_hold,
+            ..Terms::default()
+        };
+        let granted = self
+            .source
+            .acquire_one(self.name.clone(), Mode::Exclusive, terms);
+        let mut hold = granted.await?.hold;
+        let request = BeginRunRequest {
+            session_id: hold.session_id().0,
+            session_secret: hold.session_secret(),
+            name: self.name.clone(),
+            token: hold.token().0,
+            period_ms,
+            offset_ms,
+            catch_up: self.catch_up,
+        };
+        let next = hold.call(LockServiceClient::begin_run, request).await?;
+        if next.wait_ms > 0 {
+            // If this fails, the lock is lost, or its release goes on in the background.
+            let _ = hold.release().await;
+            return Ok(ControlFlow::Continue(millis(next.wait_ms)));
+        }
+        if next.skipped > 0 {
+            tracing::warn!(
+                job = self.name,
+                next.skipped,
+                "periods are too old to catch up on"
+            );
+        }
+        Ok(ControlFlow::Break(JobRun {
+            hold,
+            start_ms: next.start_ms,
+            skipped: next.skipped,
+        }))
+    }
+}
+
+/// The right to run one period of a [`Job`]. Dropping it leaves the period due.
+#[must_use = "the period stays due until `complete` is called"]
+pub struct JobRun {
+    hold: ActiveHold,
+    start_ms: u64,
+    skipped: u64,
+}
+
+impl fmt::Debug for JobRun {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JobRun")
+            .field("name", &self.name())
+            .field("period", &self.period())
+            .finish()
+    }
+}
+
+impl JobRun {
+    hold_facts!();
+
+    /// The period to run.
+    #[must_use]
+    pub fn period(&self) -> Period {
+        Period {
+            start: UNIX_EPOCH + millis(self.start_ms),
+            skipped: self.skipped,
+            token: self.token(),
+        }
+    }
+
+    /// Records that the period is done, so that nobody runs it again, and releases the lock.
+    ///
+    /// # Errors
+    /// If the lock was lost before the cluster confirmed that: the period may be run again.
+    pub async fn complete(mut self) -> Result<(), ReleaseError> {
+        let request = CompleteRunRequest {
+            session_id: self.session_id().0,
+            session_secret: self.hold.session_secret(),
+            name: self.name().to_owned(),
+            token: self.token().0,
+            start_ms: self.start_ms,
+        };
+        loop {
+            match self
+                .hold
+                .call(LockServiceClient::complete_run, request.clone())
+                .await
+            {
+                Ok(_) => break,
+                Err(Failure::NoAnswer { .. }) if self.is_held() => {}
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+        // The period is done, whatever becomes of the lock.
+        let _ = self.hold.release().await;
+        Ok(())
+    }
+
+    /// Releases the lock, and leaves the period due.
+    ///
+    /// # Errors
+    /// As [`crate::LockGuard::release`].
+    pub async fn release(mut self) -> Result<(), ReleaseError> {
+        self.hold.release().await.map(drop)
+    }
+}
