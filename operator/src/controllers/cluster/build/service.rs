@@ -10,7 +10,10 @@ use k8s_openapi::{
 use kube::ResourceExt as _;
 
 use super::{NODE_SERVICE_LABEL, Valid, external_host, metadata, non_empty, peers_name, selector};
-use crate::controllers::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols};
+use crate::{
+    controllers::cluster::ports::{CLIENT_PORT, HTTP_PORT, PEER_PORT, of_protocols},
+    crd::v1alpha1::ServiceKind,
+};
 
 /// A label that no pod has.
 const CLOSED_LABEL: &str = "lockstep.dev/closed";
@@ -57,9 +60,12 @@ pub(super) fn clients(valid: &Valid) -> Service {
     if valid.is_restoring {
         selector.insert(CLOSED_LABEL.to_owned(), "restoring".to_owned());
     }
+    // The Go client calls the gateway. Other types of service would publish the console with it.
+    let http = (service.kind == ServiceKind::ClusterIP).then_some(("http", HTTP_PORT));
     let ports = [("client", CLIENT_PORT)]
         .into_iter()
-        .chain(of_protocols(&valid.spec));
+        .chain(of_protocols(&valid.spec))
+        .chain(http);
     Service {
         metadata,
         spec: Some(ServiceSpec {

@@ -411,6 +411,12 @@ fn a_protocol_gets_its_port_only_when_it_is_on() {
         );
         let mut valid = valid(spec);
         let service = json!(super::service::clients(&valid));
+        assert_eq!(
+            ports(&service["spec"]["ports"], "/port"),
+            [7400, port, 7402]
+        );
+        valid.spec.service.kind = crate::crd::v1alpha1::ServiceKind::LoadBalancer;
+        let service = json!(super::service::clients(&valid));
         assert_eq!(ports(&service["spec"]["ports"], "/port"), [7400, port]);
         let rules = &json!(made.network_policy)["spec"]["ingress"];
         assert_eq!(ports(rules, "/ports/0/port"), [7400, 7402, 7401, port]);
