@@ -24,7 +24,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
 @pytest.fixture(scope="session")
 def plain(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Start a node without TLS and authentication."""
-    cluster = Cluster(tmp_path_factory.mktemp("plain"), 1, front_ends=True)
+    cluster = Cluster(tmp_path_factory.mktemp("plain"), 1, {"ALLOWED_HOSTS": "Demo.default., *.corp.internal"}, front_ends=True)
     yield cluster
     cluster.stop()
 

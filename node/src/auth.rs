@@ -39,7 +39,10 @@ pub use self::{
 use crate::{
     error::fault::Fault,
     net::transport::origin::{Origin, Remote},
-    process::{config::AuthConfig, reload},
+    process::{
+        config::{AllowedHosts, AuthConfig},
+        reload,
+    },
 };
 
 /// Why a node cannot judge calls.
@@ -75,6 +78,7 @@ pub enum AccessError {
 #[derive(Clone)]
 pub struct Authorizer {
     gate: Option<Arc<Gate>>,
+    allowed_hosts: AllowedHosts,
 }
 
 impl Authorizer {
@@ -82,11 +86,20 @@ impl Authorizer {
     ///
     /// # Errors
     /// If the rules cannot be read, or the audit log cannot be written.
-    pub fn open(config: Option<&AuthConfig>) -> Result<Self, AccessError> {
+    pub fn open(
+        config: Option<&AuthConfig>,
+        allowed_hosts: AllowedHosts,
+    ) -> Result<Self, AccessError> {
         let open = |config: &AuthConfig| Gate::new(config, Rules::new(Files::read(&config.dir)?)?);
         Ok(Self {
             gate: config.map(open).transpose()?.map(Arc::new),
+            allowed_hosts,
         })
+    }
+
+    /// More host names that the node answers to if it does not authenticate.
+    pub(crate) const fn allowed_hosts(&self) -> &AllowedHosts {
+        &self.allowed_hosts
     }
 
     /// True if callers have to say who they are.

@@ -94,7 +94,7 @@ pub async fn serve(
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let server = Server {
-        host_check: HostCheck::new(services.entry.clone(), services.authorizer.authenticates()),
+        host_check: HostCheck::new(services.entry.clone(), services.authorizer.clone()),
         services,
         room: Arc::new(Semaphore::new(ROOM_BYTES)),
         polls: Polls::default(),

@@ -13,6 +13,7 @@ use lockstep_model::{
 };
 use lockstep_proto::cache::v1::WritePolicy;
 
+mod allowed_hosts;
 mod environment;
 mod host;
 mod queue_defaults;
@@ -20,6 +21,7 @@ mod raw;
 mod security;
 mod sources;
 
+pub use allowed_hosts::AllowedHosts;
 pub use environment::Environment;
 pub use host::HostError;
 pub use queue_defaults::QueueDefaults;
@@ -115,6 +117,8 @@ pub struct Config {
     pub tls_mode: TlsMode,
     /// The keys of the data directory; none: it is not encrypted.
     pub encryption_key_file: Option<PathBuf>,
+    /// More host names that a node without authentication answers to.
+    pub allowed_hosts: AllowedHosts,
     /// Show every election as an exclusive lock to clients that send no API version.
     pub elections_as_locks: bool,
     /// Where traces go; none: there are none.
@@ -262,6 +266,7 @@ impl Checker {
         let peer_advertise = self.advertise("peer_advertise", raw.peer_advertise, peer_listen);
         let initial_nodes =
             self.initial_nodes(raw.initial_nodes, &peer_advertise, raw.replication_factor);
+        let allowed_hosts = self.allowed_hosts(&raw.allowed_hosts);
         let dial = self.dial(&raw.dial);
         let log_format = self.log_format(&raw.log_format);
         if !self.problems.is_empty() {
@@ -303,6 +308,7 @@ impl Checker {
             tls_key_file: raw.tls_key_file,
             auth,
             tls_mode,
+            allowed_hosts,
             encryption_key_file: raw.encryption_key_file,
             elections_as_locks: raw.elections_as_locks,
             otlp_endpoint: raw.otlp_endpoint,

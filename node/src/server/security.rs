@@ -46,7 +46,7 @@ impl Security {
             None => Tls::OFF,
         };
         tls.advertise(&config.client_advertise);
-        let authorizer = Authorizer::open(config.auth.as_ref())?;
+        let authorizer = Authorizer::open(config.auth.as_ref(), config.allowed_hosts.clone())?;
         let danger = match (tls.mode(), authorizer.authenticates()) {
             (Some(TlsMode::Accept | TlsMode::Prefer), _) => Some(
                 "plain text is accepted, and whoever speaks it can pose as a node: set tls_mode to require",

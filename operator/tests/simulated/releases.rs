@@ -1,4 +1,4 @@
-//! Images of three releases: what their nodes report, what a check of them finds, and how clusters move between them.
+//! Images of four releases: what their nodes report, what a check of them finds, and how clusters move between them.
 
 use std::{net::Ipv4Addr, sync::Arc};
 
@@ -14,11 +14,12 @@ use crate::{
     world::{Shared, World},
 };
 
-/// The cluster versions that an image supports. All but two hold the current release.
+/// The cluster versions that an image supports. Those with other names hold the third release.
 pub(crate) fn versions(image: &str) -> (u32, u32) {
     match image {
         "first" => (1, 1),
         "second" => (2, 2),
+        "fourth" => (3, 4),
         _ => (2, 3),
     }
 }
@@ -33,6 +34,8 @@ pub(crate) fn checked(pod: &Value) -> Value {
             ("first", "version" | "keygen") | ("second", "version") => {
                 json!({"terminated": {"exitCode": 2}})
             }
+            ("fourth", "version") => json!({"terminated": {"exitCode": 0, "message":
+                r#"{"min_cluster_version":3,"max_cluster_version":4}"#}}),
             (_, "version") => json!({"terminated": {"exitCode": 0, "message":
                 r#"{"min_cluster_version":2,"max_cluster_version":3,"migrates_from_cluster_version":1}"#}}),
             _ => json!({"terminated": {"exitCode": 0}}),
@@ -159,5 +162,33 @@ async fn volumes_of_the_first_operator_are_known_without_any_pod() {
     settle(&world, &client, "the migration").await;
     assert_eq!(told(&world), json!([null, "lockstep-node:1", [3, null]]));
     assert_eq!(template(&world)["spec"]["initContainers"], Value::Null);
+    members.abort();
+}
+
+#[tokio::test]
+async fn allowed_hosts_come_and_go_with_the_image_that_reads_them() {
+    let spec = json!({
+        "image": "third", "upgrade": {"holdClusterVersion": true},
+        "tls": {"mode": "Disabled", "hosts": ["queue.corp.internal"]},
+    });
+    let (world, client, members) = running(9, spec).await;
+    let after = async |patch: Value| {
+        world.lock().patch_spec(&patch);
+        settle(&world, &client, "a change").await;
+        template(&world)
+    };
+    let old = template(&world);
+    assert!(!old.to_string().contains("ALLOWED_HOSTS"));
+
+    let new = after(json!({"image": "fourth"})).await;
+    let namespace = world.lock().cluster()["metadata"]["namespace"].take();
+    let hosts = format!("demo.{},queue.corp.internal", namespace.as_str().unwrap());
+    let variables = new["spec"]["containers"][0]["env"].as_array().unwrap();
+    assert!(variables.contains(&json!({"name": "LOCKSTEP_ALLOWED_HOSTS", "value": hosts})));
+
+    assert_eq!(after(json!({"image": "third"})).await, old);
+    let finalized = after(json!({"image": "fourth", "upgrade": null})).await;
+    assert_eq!(told(&world), json!([null, "fourth", [4, null]]));
+    assert_eq!(finalized, new, "finalizing restarts nobody");
     members.abort();
 }

@@ -86,7 +86,7 @@ impl Console {
 
     /// What the port for HTTP answers.
     pub fn routes(self) -> Routes {
-        let host_check = HostCheck::new(self.entry.clone(), self.authorizer.authenticates());
+        let host_check = HostCheck::new(self.entry.clone(), self.authorizer.clone());
         Routes::new()
             .route("/api/queues", post(queues))
             .route("/api/queue-page", post(queue_page))

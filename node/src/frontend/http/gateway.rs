@@ -102,7 +102,7 @@ pub fn routes(
     authorizer: Authorizer,
     stop: CancellationToken,
 ) -> Routes {
-    let host_check = HostCheck::new(entry.clone(), authorizer.authenticates());
+    let host_check = HostCheck::new(entry.clone(), authorizer.clone());
     let methods = calls.methods();
     let described = bytes::Bytes::from(openapi::describe(&methods).to_string());
     let room = Arc::new(Semaphore::new(ROOM_BYTES));

@@ -129,6 +129,9 @@ keys! {
     /// Ask clients who they are, and let them do what the file `rights` of this directory allows. Who they are is told
     /// by their certificates, or by tokens whose hashes are in the file `tokens` [default: everybody may do everything]
     auth_dir["DIR"]: Option<PathBuf> = None;
+    /// Without auth_dir: more host names that the HTTP and SQS ports answer to; *.DOMAIN stands for all in a domain.
+    #[serde(deserialize_with = "list")]
+    allowed_hosts["HOST,..."]: Vec<String> = Vec::new();
     /// For moving a running cluster to TLS: accept, prefer or require [default: require]
     tls_mode["MODE"]: String = "require".to_owned();
     /// Accept tokens of Kubernetes ServiceAccounts that have this audience.

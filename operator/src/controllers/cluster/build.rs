@@ -5,6 +5,7 @@
 //! Kubernetes 1.20 does not know, unless a user sets it, because server-side apply refuses those.
 
 mod access;
+mod allowed_hosts;
 mod budget;
 mod cert_manager;
 mod defaults;
@@ -35,6 +36,7 @@ use kube::{Resource as _, core::DynamicObject};
 use super::{certificates::Renewed, plan::Plan, ports::CLIENT_PORT, validate::Valid};
 use crate::{crd::v1alpha1::SyncCluster, served::Served};
 
+pub(crate) use allowed_hosts::has_allowed_hosts;
 pub(crate) use cert_manager::certificate_resource;
 pub(crate) use encryption::encrypts;
 pub(crate) use keygen::KEYGEN;

@@ -514,6 +514,7 @@ fn founded_on(volume: &PersistentVolumeClaim) -> Founded {
 fn observe_set(set: &StatefulSet) -> Set {
     let spec = set.spec.as_ref();
     let status = set.status.as_ref();
+    let pod = spec.and_then(|spec| spec.template.spec.as_ref());
     Set {
         replicas: spec
             .and_then(|spec| u32::try_from(spec.replicas?).ok())
@@ -522,7 +523,8 @@ fn observe_set(set: &StatefulSet) -> Set {
         revision: status
             .and_then(|status| status.update_revision.clone())
             .unwrap_or_default(),
-        image: releases::node_image(spec.and_then(|spec| spec.template.spec.as_ref())),
+        image: releases::node_image(pod),
+        has_allowed_hosts: pod.is_some_and(super::build::has_allowed_hosts),
         is_current: status.is_some_and(|status| {
             status.observed_generation == set.metadata.generation
                 && status.update_revision.is_some()

@@ -59,6 +59,8 @@ pub struct Set {
     pub revision: String,
     /// The image in its template.
     pub image: String,
+    /// Its template sets `allowed_hosts`.
+    pub has_allowed_hosts: bool,
     /// False while its controller has not seen its latest template: then `revision` is an old one.
     pub is_current: bool,
     /// The size of the volumes that it makes, in bytes.

@@ -32,7 +32,8 @@ pub struct Tls {
     #[schemars(length(min = 1, max = 200))]
     pub secret_prefix: Option<String>,
     /// More names and addresses at which clients reach the nodes, such as a load balancer's, without ports.
-    /// At most 32. The services' names within Kubernetes are always valid.
+    /// At most 32. The services' names within Kubernetes are always valid. Without authentication, also with the mode
+    /// `Disabled`, these are the nodes' `allowed_hosts`, and a change restarts them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub hosts: Vec<String>,

@@ -1,9 +1,8 @@
-//! What keeps other sites out of the gateway and the console.
+//! What keeps other sites out of the gateway, the console and the SQS port.
 //!
 //! Invariants: every answer carries the headers that keep a browser from running, framing or guessing anything. Where
-//! nobody has to say who he is, the console is reached only by names that nobody outside can own: a page of a stranger
-//! whose host name suddenly leads here (DNS rebinding) learns nothing. Where callers say who they are, such a page has
-//! no token to show.
+//! callers are not authenticated, a node answers only to names that no outsider can own and to its `allowed_hosts`, so a
+//! page whose host name suddenly leads here (DNS rebinding) learns nothing. Where they are, such a page has no token.
 
 use std::net::IpAddr;
 
@@ -17,6 +16,7 @@ use tonic::Code;
 
 use super::refusal::{Refusal, excerpt};
 use crate::{
+    auth::Authorizer,
     error::{fault::Fault, reason::Reason},
     service::context::EntryPoint,
 };
@@ -40,30 +40,36 @@ const HEADERS: [(HeaderName, &str); 5] = [
 #[derive(Clone)]
 pub(crate) struct HostCheck {
     entry: EntryPoint,
-    asks_who_calls: bool,
+    authorizer: Authorizer,
 }
 
 impl HostCheck {
-    pub(crate) fn new(entry: EntryPoint, asks_who_calls: bool) -> Self {
-        Self {
-            entry,
-            asks_who_calls,
-        }
+    pub(crate) fn new(entry: EntryPoint, authorizer: Authorizer) -> Self {
+        Self { entry, authorizer }
     }
 
     pub(crate) fn admit(&self, host: Option<&HeaderValue>) -> Result<(), Fault> {
         // Browsers always name the host.
         let Some(host) = host else { return Ok(()) };
         let host = host.to_str().unwrap_or_default();
-        if self.asks_who_calls || is_private(host) || self.is_advertised(host) {
+        if self.authorizer.authenticates()
+            || is_private(host)
+            || self.is_allowed(host)
+            || self.is_advertised(host)
+        {
             return Ok(());
         }
-        let host = excerpt(host);
+        let name = name_of(host);
+        let host = excerpt(name.as_deref().unwrap_or(host));
         let words = format!(
-            "{host} is no name of this cluster: open the console by an IP address, by localhost or by a name that a \
-             node advertises, or have callers say who they are (auth_dir)"
+            "{host} is no name of this cluster: add it to the nodes' setting allowed_hosts (on Kubernetes: \
+             spec.tls.hosts), connect by an IP address, or turn authentication on (auth_dir)"
         );
         Err(Fault::new(Code::PermissionDenied, Reason::OtherHost, words))
+    }
+
+    fn is_allowed(&self, host: &str) -> bool {
+        name_of(host).is_some_and(|name| self.authorizer.allowed_hosts().contains(&name))
     }
 
     /// True if a node says that it is reached so.
@@ -79,10 +85,11 @@ impl HostCheck {
     }
 }
 
-/// The host without its port, in lower case.
+/// The host without its port and final dot, in lower case.
 fn name_of(address: &str) -> Option<String> {
     let authority: Authority = address.parse().ok()?;
     let host = authority.host().trim_start_matches('[');
+    let host = host.strip_suffix('.').unwrap_or(host);
     Some(host.trim_end_matches(']').to_ascii_lowercase())
 }
 

@@ -19,8 +19,9 @@ use k8s_openapi::{
 };
 
 use super::{
-    BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, defaults, encryption, external_host,
-    first_release, keygen, label_selector, labels, non_empty, oidc, overlay, pod_host, tls,
+    BuildError, CONTAINER, VOLUME, Valid, ZONE_ANNOTATION, allowed_hosts, defaults, encryption,
+    external_host, first_release, keygen, label_selector, labels, non_empty, oidc, overlay,
+    pod_host, tls,
 };
 use crate::{
     controllers::cluster::{
@@ -53,7 +54,7 @@ pub(super) fn template(
     release: &Release,
     served: Served,
 ) -> Result<PodTemplateSpec, BuildError> {
-    let mut template = preset(valid, served);
+    let mut template = preset(valid, release, served);
     if let Some(pod) = template.spec.as_mut().filter(|_| release.is_first()) {
         first_release::confine(pod);
     }
@@ -76,7 +77,7 @@ pub(super) fn template(
     Ok(template)
 }
 
-fn preset(valid: &Valid, served: Served) -> PodTemplateSpec {
+fn preset(valid: &Valid, release: &Release, served: Served) -> PodTemplateSpec {
     let user = (!served.assigns_users).then_some(USER);
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
@@ -99,7 +100,7 @@ fn preset(valid: &Valid, served: Served) -> PodTemplateSpec {
                     .unwrap_or_else(|| affinity(&valid.name)),
             ),
             automount_service_account_token: Some(defaults::audience(valid).is_some()),
-            containers: vec![container(valid, served)],
+            containers: vec![container(valid, release, served)],
             enable_service_links: Some(false),
             image_pull_secrets: non_empty(&valid.spec.image_pull_secrets),
             priority_class_name: valid.spec.priority_class_name.clone(),
@@ -167,7 +168,7 @@ fn spread(cluster: &str) -> TopologySpreadConstraint {
     }
 }
 
-fn container(valid: &Valid, served: Served) -> Container {
+fn container(valid: &Valid, release: &Release, served: Served) -> Container {
     let ports = [
         ("client", CLIENT_PORT),
         ("peer", PEER_PORT),
@@ -184,7 +185,7 @@ fn container(valid: &Valid, served: Served) -> Container {
         name: CONTAINER.to_owned(),
         image_pull_policy: Some(valid.spec.image_pull_policy.name().to_owned()),
         args: Some(vec!["serve".to_owned()]),
-        env: Some(environment(valid, served)),
+        env: Some(environment(valid, release, served)),
         ports: Some(ports.map(port).collect()),
         startup_probe: Some(probe(valid, "/healthz", 2, STARTUP_PROBES)),
         liveness_probe: Some(probe(valid, "/healthz", 10, 3)),
@@ -286,7 +287,7 @@ fn founders(valid: &Valid) -> String {
     addresses.join(",")
 }
 
-fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
+fn environment(valid: &Valid, release: &Release, served: Served) -> Vec<EnvVar> {
     let field = |name: &str, path: &str| EnvVar {
         name: name.to_owned(),
         value_from: Some(EnvVarSource {
@@ -347,5 +348,6 @@ fn environment(valid: &Valid, served: Served) -> Vec<EnvVar> {
     environment.extend(encryption::environment(valid));
     environment.extend(oidc::environment(valid));
     environment.extend(defaults::environment(valid));
+    environment.extend(allowed_hosts::environment(valid, release));
     environment
 }

@@ -14,6 +14,8 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(1);
     /// Release d300cc9, the last one that does not report its cluster version.
     pub const SECOND: Self = Self(2);
+    /// Release 0.3.0, the first one with the setting `allowed_hosts`.
+    pub const FOURTH: Self = Self(4);
 }
 
 impl fmt::Display for ClusterVersion {

@@ -18,7 +18,7 @@ use verdict::{Verdict, verdict};
 
 use super::{Action, Desired, Plan, Refusal, RunState, Situation, Step, Waiting};
 use crate::controllers::cluster::observed::{
-    ClusterVersion, Observed, Ordinal, Pod, ProblemKind, Record,
+    CheckResult, ClusterVersion, Observed, Ordinal, Pod, ProblemKind, Record,
 };
 
 /// What the plan says about images and versions.
@@ -32,6 +32,8 @@ pub struct Release {
     pub migrating_from: Option<ClusterVersion>,
     /// The image is known to serve in that version.
     pub is_proven: bool,
+    /// The image is known to have the setting `allowed_hosts`.
+    pub reads_allowed_hosts: bool,
     /// What becomes of the pod that checks the wanted image.
     pub check: CheckOrder,
 }
@@ -94,6 +96,7 @@ pub(super) fn admit(desired: &Desired, observed: &Observed) -> Admission {
             version: Some(version),
             migrating_from,
             is_proven: true,
+            reads_allowed_hosts: false,
             check,
         },
         hold: None,
@@ -153,10 +156,26 @@ fn kept(observed: &Observed, version: Option<ClusterVersion>, unfit: Option<&Str
     let of_set = observed.set.as_ref().map(|set| set.image.clone());
     Release {
         is_proven: proven.is_some(),
+        reads_allowed_hosts: false,
         image: proven.or(of_pods).or(of_set),
         version,
         migrating_from: version::migrating_from(observed),
         check: CheckOrder::Leave,
+    }
+}
+
+/// The image's check is discarded before the cluster version is raised. In between, the template has the answer.
+fn reads_allowed_hosts(release: &Release, observed: &Observed) -> bool {
+    if release.version >= Some(ClusterVersion::FOURTH) {
+        return true;
+    }
+    let image = release.image.as_ref();
+    match (&observed.set, &observed.releases.check) {
+        (Some(set), _) if Some(&set.image) == image => set.has_allowed_hosts,
+        (_, Some(check)) if Some(&check.image) == image => {
+            matches!(check.result, CheckResult::Found(support) if support.max >= ClusterVersion::FOURTH)
+        }
+        _ => false,
     }
 }
 
@@ -217,6 +236,7 @@ impl Admission {
         if let Step::Act(Action::RaiseVersion { to, .. }) = plan.step {
             release.version = Some(to);
         }
+        release.reads_allowed_hosts = reads_allowed_hosts(&release, observed);
         Plan { release, ..plan }
     }
 

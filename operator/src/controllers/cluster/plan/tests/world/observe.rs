@@ -65,6 +65,7 @@ impl World {
                 recorded: Some(set.recorded),
                 revision: format!("{} {}", set.revision, set.image),
                 image: set.image.clone(),
+                has_allowed_hosts: false,
                 is_current: true,
                 storage_bytes: set.storage,
                 leaving: set.leaving,
