@@ -8,3 +8,6 @@ pub mod queue;
 pub mod schedule;
 pub mod topic;
 pub mod user;
+
+#[cfg(test)]
+mod tests;

@@ -4,7 +4,7 @@
 
 pub mod definition;
 pub mod redis;
-mod service;
+pub(super) mod service;
 
 use std::borrow::Cow;
 

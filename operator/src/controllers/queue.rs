@@ -4,7 +4,8 @@
 //! only where they differ.
 
 pub mod definition;
-mod service;
+mod labels;
+pub(super) mod service;
 
 use std::borrow::Cow;
 

@@ -20,6 +20,7 @@ mod external;
 mod network;
 mod queue;
 mod services;
+mod sqs;
 mod status;
 mod store;
 mod tls;
@@ -47,6 +48,7 @@ pub use external::{ClusterRef, DeletionPolicy, Disposal, ExternalStatus, LocalRe
 pub use network::{ClientService, NetworkPolicySpec, ServiceKind, TrafficPolicy};
 pub use queue::{DeadLetter, Limits, Ordering, Overflow, SyncQueue, SyncQueueSpec};
 pub use services::{CacheDefaults, CacheService, Protocols, QueueService, Services};
+pub use sqs::{DeduplicationScope, FifoThroughputLimit, SqsAttributes};
 pub use status::{
     Condition, ConditionKind, NodeProblem, NodeReport, ShardSummary, SyncClusterStatus,
 };

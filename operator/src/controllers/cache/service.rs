@@ -98,7 +98,7 @@ fn resource(answer: GetNamespaceResponse, this: &str) -> Option<Resource<Definit
     })
 }
 
-fn settings(definition: &Definition) -> NamespaceSettings {
+pub(crate) fn settings(definition: &Definition) -> NamespaceSettings {
     let (write_policy, write_back_delay_ms) = match definition.policy {
         Policy::Back => (WritePolicy::Back, 0),
         Policy::BackLocal { delay_ms } => (WritePolicy::BackLocal, delay_ms),
@@ -133,7 +133,7 @@ fn settings(definition: &Definition) -> NamespaceSettings {
     }
 }
 
-fn definition(settings: NamespaceSettings) -> Definition {
+pub(crate) fn definition(settings: NamespaceSettings) -> Definition {
     Definition {
         policy: match settings.write_policy() {
             WritePolicy::Unspecified | WritePolicy::Back => Policy::Back,

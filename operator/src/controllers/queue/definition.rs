@@ -3,8 +3,11 @@
 //! Invariant: a [`Definition`] is within the bounds that nodes check, also where the API server checked none; all
 //! that is wrong is reported at once, each with its field and what would be right.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
+use lockstep_model::queue::definition::{MAX_RETENTION, UNLIMITED_DELIVERIES};
+
+use super::labels;
 use crate::{
     controllers::{
         cluster::validate::{
@@ -15,7 +18,7 @@ use crate::{
         },
         external::plan,
     },
-    crd::v1alpha1::{Ordering, Overflow, QueueService, SyncQueue},
+    crd::v1alpha1::{DeduplicationScope, Ordering, Overflow, QueueService, SyncQueue},
 };
 
 /// Partitions where neither the queue nor its cluster names any; as the nodes have it.
@@ -64,6 +67,12 @@ pub struct Definition {
     pub is_paused: bool,
     /// Every node must encrypt its disk.
     pub requires_encryption: bool,
+    /// After how long a message is dropped; zero: never.
+    pub retention: Duration,
+    /// Every lease that runs out counts as a try.
+    pub counts_timeouts: bool,
+    /// All its labels, those with SQS's attributes too.
+    pub labels: BTreeMap<String, String>,
 }
 
 impl plan::Definition for Definition {
@@ -86,7 +95,18 @@ pub fn name(queue: &SyncQueue) -> &str {
     queue.spec.queue_name.as_deref().unwrap_or(own)
 }
 
-/// What a spec says in words or leaves to its cluster, as numbers; what cannot be read is 0.
+pub(super) fn is_name(name: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control)
+}
+
+fn is_fifo(queue: &SyncQueue) -> bool {
+    name(queue).strip_suffix(".fifo").is_some()
+}
+
+/// A field, whether it is good, and what to do if not.
+pub(super) type Check = (&'static str, bool, &'static str);
+
+/// What a spec says in words or leaves to its cluster, as numbers; what cannot be read is out of bounds.
 struct Amounts {
     partitions: u32,
     max_deliveries: u32,
@@ -94,12 +114,58 @@ struct Amounts {
     message_limit: u64,
     visibility: Duration,
     id_window: Duration,
+    retention: Duration,
     max_message_bytes: u64,
+    max_messages: Option<u64>,
     max_bytes: Option<u64>,
 }
 
-/// Fills a spec in from its cluster's defaults, and checks it. A queue that was `found` keeps its partitions, whatever
-/// the default has become.
+fn default_partitions(queue: &SyncQueue, defaults: &QueueService) -> u32 {
+    let sqs = queue.spec.sqs.as_ref();
+    let scope = sqs.and_then(|sqs| sqs.deduplication_scope);
+    // Each partition knows only the ids of its own messages.
+    if is_fifo(queue) && scope != Some(DeduplicationScope::MessageGroup) {
+        return 1;
+    }
+    defaults.partitions.unwrap_or(PARTITIONS)
+}
+
+fn amounts(queue: &SyncQueue, defaults: &QueueService, found: Option<&Definition>) -> Amounts {
+    let spec = &queue.spec;
+    let partitions = spec.partitions.or(found.map(|found| found.partitions));
+    let partitions = partitions.unwrap_or_else(|| default_partitions(queue, defaults));
+    let visibility = spec.visibility_timeout.as_deref();
+    let visibility = visibility.or(defaults.visibility_timeout.as_deref());
+    let deliveries = spec.dead_letter.max_deliveries.or(defaults.max_deliveries);
+    let size = |text: &Option<String>| text.as_deref().map(|text| bytes(text).unwrap_or(0));
+    let message_limit = size(&defaults.max_message_size).unwrap_or(MAX_MESSAGE_BYTES);
+    // Partitions share the limits equally: where a message goes depends on its key, not on free space.
+    let share = |all: u64| all.div_ceil(u64::from(partitions.max(1)));
+    let max_bytes = spec.limits.bytes.as_deref();
+    Amounts {
+        partitions,
+        max_deliveries: deliveries.unwrap_or(DELIVERIES),
+        message_limit: message_limit.min(MAX_MESSAGE_BYTES),
+        visibility: if labels::has_zero_visibility(spec) {
+            MIN_VISIBILITY
+        } else {
+            duration(visibility.unwrap_or(VISIBILITY)).unwrap_or_default()
+        },
+        id_window: duration(&spec.message_id_window).unwrap_or_default(),
+        retention: match &spec.retention {
+            Some(text) => duration(text).unwrap_or(Duration::MAX),
+            None => found.map_or(Duration::ZERO, |found| found.retention),
+        },
+        max_message_bytes: size(&spec.max_message_size).unwrap_or(message_limit),
+        max_messages: spec.limits.messages.map(share),
+        max_bytes: max_bytes.map(|text| bytes(text).map_or(0, share)),
+    }
+}
+
+/// Fills a spec in from its cluster's defaults, and checks it.
+///
+/// A queue that was `found` keeps its partitions, whatever the default has become. It also keeps its retention, labels
+/// and counting of timeouts unless the spec has them: manifests of older releases could not, and adopted such queues.
 ///
 /// # Errors
 /// With everything that is wrong.
@@ -109,46 +175,40 @@ pub fn define(
     found: Option<&Definition>,
 ) -> Result<Definition, Vec<Problem>> {
     let spec = &queue.spec;
-    let partitions = spec.partitions.or(found.map(|found| found.partitions));
-    let partitions = partitions.or(defaults.partitions).unwrap_or(PARTITIONS);
-    let visibility = spec.visibility_timeout.as_deref();
-    let visibility = visibility.or(defaults.visibility_timeout.as_deref());
-    let deliveries = spec.dead_letter.max_deliveries.or(defaults.max_deliveries);
-    let size = |text: &Option<String>| text.as_deref().map(|text| bytes(text).unwrap_or(0));
-    let message_limit = size(&defaults.max_message_size).unwrap_or(MAX_MESSAGE_BYTES);
-    // Partitions share the limits equally: where a message goes depends on its key, not on free space.
-    let share = |all: u64| all.div_ceil(u64::from(partitions.max(1)));
-    let max_bytes = spec.limits.bytes.as_deref();
-    let amounts = Amounts {
-        partitions,
-        max_deliveries: deliveries.unwrap_or(DELIVERIES),
-        message_limit: message_limit.min(MAX_MESSAGE_BYTES),
-        visibility: duration(visibility.unwrap_or(VISIBILITY)).unwrap_or_default(),
-        id_window: duration(&spec.message_id_window).unwrap_or_default(),
-        max_message_bytes: size(&spec.max_message_size).unwrap_or(message_limit),
-        max_bytes: max_bytes.map(|text| bytes(text).map_or(0, share)),
-    };
-    let problems = problems(queue, &amounts);
+    let amounts = amounts(queue, defaults, found);
+    let partitions = amounts.partitions;
+    let present = found.map(|found| found.labels.clone());
+    let labels = labels::merge(spec, present.unwrap_or_default());
+    let problems: Vec<Problem> = checks(queue, &amounts)
+        .into_iter()
+        .chain(labels::checks(spec, &labels, is_fifo(queue), partitions))
+        .filter(|(_, is_good, _)| !is_good)
+        .map(|(field, _, remedy)| Problem {
+            field,
+            remedy: remedy.to_owned(),
+        })
+        .collect();
     if !problems.is_empty() {
         return Err(problems);
     }
+    let counts_timeouts = found.is_some_and(|found| found.counts_timeouts);
     Ok(Definition {
         partitions,
         visibility: amounts.visibility,
         max_message_bytes: amounts.max_message_bytes,
         id_window: amounts.id_window,
         max_in_flight: spec.max_in_flight,
-        max_deliveries: amounts.max_deliveries,
+        max_deliveries: if spec.dead_letter.unlimited_deliveries == Some(true) {
+            UNLIMITED_DELIVERIES
+        } else {
+            amounts.max_deliveries
+        },
         dead_letter: spec.dead_letter.queue_name.clone(),
         is_single_consumer: match spec.ordering {
             Ordering::Keyed => false,
             Ordering::SingleConsumer => true,
         },
-        max_messages: spec
-            .limits
-            .messages
-            .map(share)
-            .filter(|most| *most < MAX_LENGTH),
+        max_messages: amounts.max_messages.filter(|most| *most < MAX_LENGTH),
         max_bytes: amounts.max_bytes.filter(|most| *most < MAX_BYTES),
         drops_oldest: match spec.limits.overflow {
             Overflow::Reject => false,
@@ -156,15 +216,16 @@ pub fn define(
         },
         is_paused: spec.paused,
         requires_encryption: spec.require_encryption.unwrap_or(false),
+        retention: amounts.retention,
+        counts_timeouts: spec.dead_letter.count_timeouts.unwrap_or(counts_timeouts),
+        labels,
     })
 }
 
-fn problems(queue: &SyncQueue, amounts: &Amounts) -> Vec<Problem> {
+fn checks(queue: &SyncQueue, amounts: &Amounts) -> [Check; 12] {
     let spec = &queue.spec;
-    let is_name =
-        |name: &str| (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control);
     let dead_letter = spec.dead_letter.queue_name.as_deref();
-    let checks = [
+    [
         (
             "spec.queueName",
             is_name(name(queue)),
@@ -217,13 +278,18 @@ fn problems(queue: &SyncQueue, amounts: &Amounts) -> Vec<Problem> {
                 .is_none_or(|bytes| bytes >= amounts.max_message_bytes.max(1)),
             "must be a size such as 10Gi, enough for a message of spec.maxMessageSize in each partition",
         ),
-    ];
-    let wrong = checks.into_iter().filter(|(_, is_good, _)| !is_good);
-    let wrong = wrong.map(|(field, _, remedy)| Problem {
-        field,
-        remedy: remedy.to_owned(),
-    });
-    wrong.collect()
+        (
+            "spec.deadLetter.unlimitedDeliveries",
+            spec.dead_letter.unlimited_deliveries != Some(true)
+                || spec.dead_letter.max_deliveries.is_none(),
+            "does not go with spec.deadLetter.maxDeliveries: leave one out",
+        ),
+        (
+            "spec.retention",
+            amounts.retention <= Duration::from_millis(MAX_RETENTION.0),
+            "must be a time up to 8760h, such as 96h, or 0s to keep messages for ever",
+        ),
+    ]
 }
 
 #[cfg(test)]
@@ -265,6 +331,9 @@ mod tests {
             drops_oldest: false,
             is_paused: false,
             requires_encryption: false,
+            retention: Duration::ZERO,
+            counts_timeouts: false,
+            labels: BTreeMap::new(),
         };
         assert_eq!(define(&queue), Ok(expected));
     }
@@ -275,6 +344,38 @@ mod tests {
         let definition = define(&queue(&spec)).unwrap();
         let limits = (definition.max_messages, definition.max_bytes);
         assert_eq!(limits, (Some(34), Some(1 << 30)));
+    }
+
+    fn redefine(found: &Definition, spec: &Value) -> Definition {
+        super::define(&queue(spec), &QueueService::default(), Some(found)).unwrap()
+    }
+
+    #[test]
+    fn only_a_new_fifo_queue_gets_one_partition() {
+        let mut spec = json!({"queueName": "a.fifo"});
+        assert_eq!(define(&queue(&spec)).unwrap().partitions, 1);
+        let found = define(&queue(&json!({"partitions": 3}))).unwrap();
+        assert_eq!(redefine(&found, &spec).partitions, 3);
+        spec["sqs"] = json!({"deduplicationScope": "messageGroup"});
+        assert_eq!(define(&queue(&spec)).unwrap().partitions, 4);
+    }
+
+    #[test]
+    fn retention_labels_and_attributes_stay_until_the_spec_has_them() {
+        let spec = json!({
+            "queueName": "a.fifo", "retention": "1h", "deadLetter": {"countTimeouts": true}, "labels": {"a": "b"},
+            "sqs": {"delaySeconds": 5, "deduplicationScope": "queue", "allowedSourceQueues": ["b.fifo"]},
+        });
+        let found = define(&queue(&spec)).unwrap();
+        assert_eq!(redefine(&found, &json!({})), found);
+        let policy = r#"{"redrivePermission":"byQueue","sourceQueueArns":["arn:aws:sqs:us-east-1:000000000000:b.fifo"]}"#;
+        assert_eq!(
+            json!(redefine(&found, &json!({"labels": {}})).labels),
+            json!({"sqs.DelaySeconds": "5", "sqs.DeduplicationScope": "queue", "sqs.RedriveAllowPolicy": policy}),
+        );
+        let reset = json!({"retention": "0s", "deadLetter": {"countTimeouts": false}, "sqs": {}});
+        let bare = define(&queue(&json!({"partitions": 1, "labels": {"a": "b"}})));
+        assert_eq!(Ok(redefine(&found, &reset)), bare);
     }
 
     #[test]
@@ -302,6 +403,30 @@ mod tests {
             (json!({"limits": {"messages": 0}}), "spec.limits.messages"),
             (json!({"limits": {"bytes": "3Mi"}}), "spec.limits.bytes"),
             (json!({"limits": {"bytes": "much"}}), "spec.limits.bytes"),
+            (json!({"retention": "8761h"}), "spec.retention"),
+            (json!({"retention": "long"}), "spec.retention"),
+            (
+                json!({"deadLetter": {"maxDeliveries": 2, "unlimitedDeliveries": true}}),
+                "spec.deadLetter.unlimitedDeliveries",
+            ),
+            (json!({"labels": {"sqs.a": "1"}}), "spec.labels"),
+            (json!({"labels": {"a": "x".repeat(11_000)}}), "spec.labels"),
+            (
+                json!({"sqs": {"delaySeconds": 901}}),
+                "spec.sqs.delaySeconds",
+            ),
+            (
+                json!({"sqs": {"contentBasedDeduplication": true}}),
+                "spec.sqs",
+            ),
+            (
+                json!({"queueName": "a.fifo", "partitions": 2, "sqs": {"deduplicationScope": "queue"}}),
+                "spec.sqs.deduplicationScope",
+            ),
+            (
+                json!({"sqs": {"allowedSourceQueues": [""]}}),
+                "spec.sqs.allowedSourceQueues",
+            ),
         ] {
             let problems = define(&queue(&spec)).unwrap_err();
             let fields: Vec<&str> = problems.iter().map(|problem| problem.field).collect();

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use lockstep_proto::queue::v1::{
-    CreateQueueRequest, DeleteQueueRequest, GetQueueRequest, GetQueueResponse, Overflow,
+    CreateQueueRequest, DeleteQueueRequest, GetQueueRequest, GetQueueResponse, Labels, Overflow,
     PartitionInfo, QueueSettings, UpdateQueueRequest, queue_service_client::QueueServiceClient,
 };
 use tonic::Status;
@@ -107,7 +107,7 @@ fn contents(partition: &PartitionInfo) -> u64 {
     all.fold(0, u64::saturating_add)
 }
 
-fn settings(definition: &Definition) -> QueueSettings {
+pub(crate) fn settings(definition: &Definition) -> QueueSettings {
     let Definition {
         partitions,
         visibility,
@@ -122,6 +122,9 @@ fn settings(definition: &Definition) -> QueueSettings {
         drops_oldest,
         is_paused,
         requires_encryption,
+        retention,
+        counts_timeouts,
+        labels,
     } = definition;
     let millis = |time: &Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let overflow = if *drops_oldest {
@@ -144,11 +147,15 @@ fn settings(definition: &Definition) -> QueueSettings {
         max_message_bytes: u32::try_from(*max_message_bytes).unwrap_or(u32::MAX),
         id_window_ms: millis(id_window),
         max_in_flight: *max_in_flight,
-        ..QueueSettings::default()
+        retention_ms: Some(millis(retention)),
+        count_timeouts: Some(*counts_timeouts),
+        labels: Some(Labels {
+            pairs: labels.clone().into_iter().collect(),
+        }),
     }
 }
 
-fn definition(settings: QueueSettings) -> Definition {
+pub(crate) fn definition(settings: QueueSettings) -> Definition {
     let drops_oldest = settings.overflow() == Overflow::DropOldest;
     Definition {
         partitions: settings.partitions,
@@ -164,5 +171,12 @@ fn definition(settings: QueueSettings) -> Definition {
         drops_oldest,
         is_paused: settings.paused,
         requires_encryption: settings.require_encryption,
+        retention: Duration::from_millis(settings.retention_ms.unwrap_or(0)),
+        counts_timeouts: settings.count_timeouts.unwrap_or(false),
+        labels: settings
+            .labels
+            .into_iter()
+            .flat_map(|labels| labels.pairs)
+            .collect(),
     }
 }

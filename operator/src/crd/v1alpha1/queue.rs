@@ -3,11 +3,13 @@
 //! Invariant: as of [`super::SyncCluster`]: every field is documented with its unit, default and bounds, and
 //! [`crate::controllers::queue::definition`] checks everything once more.
 
+use std::collections::BTreeMap;
+
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterRef, DeletionPolicy, ExternalStatus};
+use super::{ClusterRef, DeletionPolicy, ExternalStatus, SqsAttributes};
 
 /// A message queue of a cluster of Lockstep.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -67,13 +69,15 @@ pub struct SyncQueueSpec {
     #[schemars(length(min = 1, max = 255))]
     pub queue_name: Option<String>,
     /// Partitions: each is in a shard of its own, as long as there are enough. 1 to 1,024. Default: the cluster's
-    /// `spec.queue.partitions`, or 4. Fixed for ever.
+    /// `spec.queue.partitions`, or 4; but 1 if the name ends in `.fifo`, unless `sqs.deduplicationScope` is
+    /// `messageGroup`. An existing queue keeps its own. Fixed for ever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("partitions are fixed when the queue is created"))]
     pub partitions: Option<u32>,
     /// How long a consumer may have a message before another one gets it, such as `30s`: 1 second to 12 hours.
-    /// Consumers may extend it. Default: the cluster's `spec.queue.visibilityTimeout`, or `30s`.
+    /// Consumers may extend it. Default: the cluster's `spec.queue.visibilityTimeout`, or `30s`. With `sqs` it may be `0s`,
+    /// which is 1 second for native consumers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]{1,6}(s|m|h))+$"))]
     pub visibility_timeout: Option<String>,
@@ -106,6 +110,17 @@ pub struct SyncQueueSpec {
     /// Refused unless the cluster has `spec.encryption`. Default `false`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require_encryption: Option<bool>,
+    /// A message is dropped this long after it came, such as `96h`: up to `8760h`. `0s`: never, as in a new queue.
+    /// Without this field, the queue keeps what it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^([0-9]{1,6}(s|m|h))+$"))]
+    pub retention: Option<String>,
+    /// The queue's labels, which SQS calls tags: at most 80 and 10 KiB. Without this field, the queue keeps what it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<BTreeMap<String, String>>,
+    /// The attributes that only SQS clients obey. Without this field, the queue keeps what it has; `{}` resets them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sqs: Option<SqsAttributes>,
     /// What becomes of the queue when this object is deleted: `Retain` (default) keeps it and its messages, for a new
     /// object of the same name; `Delete` deletes both; `DeleteIfEmpty` waits until it holds no message. Where the
     /// cluster or its namespace goes, nothing is waited for.
@@ -131,6 +146,14 @@ pub struct DeadLetter {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
     pub max_deliveries: Option<u32>,
+    /// A message is tried without limit, as in an SQS queue without a redrive policy. Instead of `maxDeliveries`.
+    /// Default `false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unlimited_deliveries: Option<bool>,
+    /// Every visibility timeout counts as a try, and its message is not delivered alone afterwards, as in SQS. `false`
+    /// in a new queue. Without this field, the queue keeps what it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count_timeouts: Option<bool>,
     /// The queue of the same cluster that it then goes to. Default: it stays, as a dead one, until it is purged or
     /// tried anew.
     #[serde(default, skip_serializing_if = "Option::is_none")]
