@@ -69,7 +69,8 @@ missing() {
         # The Go client is written for the version in Debian 12, 1.19.
         go) has go || echo golang-go ;;
         shellcheck) has shellcheck || echo shellcheck ;;
-        tcl) has tclsh || echo tcl ;;
+        tcl) has tclsh && tclsh <<<'exit [catch {package require tls}]' || printf '%s\n' tcl tcl-tls ;;
+        awscli) [[ -x /usr/bin/aws ]] || echo awscli ;;
         nextest | deny | test-packages) ;;
         *)
             echo "setup: unknown need: $1" >&2

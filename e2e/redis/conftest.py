@@ -25,9 +25,3 @@ def wires(cluster: Cluster) -> list[Wire]:
     connections = [Wire(address) for address in cluster.redis_addresses]
     assert connections[0]("FLUSHDB") == "+OK"
     return connections
-
-
-@pytest.fixture
-def url(cluster: Cluster, wires: list[Wire]) -> str:
-    """The URL of a node."""
-    return f"redis://{cluster.redis_addresses[len(wires) - 1]}"

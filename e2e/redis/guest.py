@@ -9,12 +9,14 @@ import json
 import os
 import re
 import socket
+import sys
 from collections.abc import Generator
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlparse
 
 import pytest
+import redis
 from redis._parsers.base import BaseParser
 
 # Clients with an address of their own, which is a default port.
@@ -51,6 +53,11 @@ def pytest_configure(config: pytest.Config) -> None:
     socket.socket.connect = socket.socket.connect_ex = fenced_connect
     socket.getaddrinfo = fenced_resolve
     BaseParser.parse_error = classmethod(noting_parse_error)
+
+
+def pytest_sessionstart() -> None:
+    """Have the suite's clients use TLS: it gives them this class, whatever the URL says."""
+    sys.modules["tests.conftest"].Connection = redis.SSLConnection
 
 
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:

@@ -20,7 +20,10 @@ from functools import partial
 from pathlib import Path
 from xml.etree import ElementTree
 
-from cluster import Cluster, NodePanicError
+from cluster import NodePanicError
+from deployment import Deployment, User
+
+import database
 
 HERE = Path(__file__).resolve().parent
 WORK = Path(sys.argv[1]).resolve()
@@ -28,6 +31,9 @@ WORK = Path(sys.argv[1]).resolve()
 LIMIT = 900
 TCL_UNITS = "type/string type/incr type/hash expire keyspace scan multi scripting protocol"
 TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save -slow -large-memory"
+# These send tens of thousands of commands, one at a time. Three nodes would take minutes, so they get a single one.
+TCL_BULK_UNITS = "type/string type/hash"
+TCL_BULK = "/^(SETNX against expired volatile key|Hash fuzzing|Stress test the hash)"
 
 # By the name of a test: "passed", "failed: " and why, "skipped: " and why, or LEFT_OUT.
 Outcomes = dict[str, str]
@@ -35,24 +41,27 @@ Outcomes = dict[str, str]
 LEFT_OUT = "left out"
 
 
-def on_own_node(suite: Callable[[Path, str], Outcomes], scratch: Path) -> Outcomes:
-    """Run an outside suite on the Redis address of a cluster of its own, because suites flush it."""
-    cluster = Cluster(scratch, 1, {"SHARDS": "1"}, front_ends=True)
+def on_own_cluster(suite: Callable[[Path, Deployment, User], Outcomes], scratch: Path, nodes: int = 3) -> Outcomes:
+    """Run an outside suite on a cluster of its own, because suites flush it."""
+    cluster = Deployment(scratch, {"SHARDS": "1"}, nodes)
     panic = {}
     try:
-        outcomes = suite(scratch, cluster.redis_addresses[0])
+        # One of redis-py's tests selects database 9.
+        outcomes = suite(scratch, cluster, database.create(cluster, 0, 9))
     finally:
         try:
             cluster.stop()
         except NodePanicError as error:
             # Printed here, because an error of the suite would hide it.
             say(str(error))
-            panic = {"the node": "failed: it panicked"}
+            panic = {"a node": "failed: it panicked"}
     return outcomes | panic
 
 
 def output(command: list[str | Path], directory: Path, **variables: str) -> str:
     """What a program prints, whether or not it succeeds."""
+    # redis-py would load all public CAs for each connection.
+    variables["SSL_CERT_FILE"] = os.devnull
     options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "errors": "replace"}
     return subprocess.run(
         command, cwd=directory, env=os.environ | variables, check=False, timeout=LIMIT, **options
@@ -72,9 +81,10 @@ def own(scratch: Path) -> Outcomes:
     return outcomes
 
 
-def django(scratch: Path, address: str) -> Outcomes:
+def django(scratch: Path, cluster: Deployment, user: User) -> Outcomes:
     """Django's tests of its Redis cache."""
-    caches = {"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": f"redis://{address}"}}
+    url = database.python_url(cluster, user)
+    caches = {"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": url}}
     (scratch / "on_lockstep.py").write_text(f"from test_sqlite import *\nCACHES = {caches}\n")
     command = [sys.executable, "runtests.py", "--settings=on_lockstep", "--parallel=1", "--verbosity=2"]
     text = output([*command, "cache.tests.RedisCacheTests"], WORK / "django-source/tests", PYTHONPATH=str(scratch))
@@ -83,11 +93,12 @@ def django(scratch: Path, address: str) -> Outcomes:
     return {name: words.get(word, f"failed: {text[-2000:]}") for name, word in results}
 
 
-def redis_py(scratch: Path, address: str) -> Outcomes:
+def redis_py(scratch: Path, cluster: Deployment, user: User) -> Outcomes:
     """redis-py's tests of commands, pipelines, locks, scripts and encodings."""
     files = [f"tests/test_{name}.py" for name in ["commands", "pipeline", "lock", "scripting", "encoding"]]
     report = scratch / "outcomes.json"
-    urls = [f"--{option}=redis://{address}/0" for option in ["redis-url", "redis-mod-url", "redis-ssl-url"]]
+    url = database.python_url(cluster, user)
+    urls = [f"--{option}={url}" for option in ["redis-url", "redis-mod-url", "redis-ssl-url"]]
     command = [
         sys.executable,
         "-m",
@@ -105,11 +116,17 @@ def redis_py(scratch: Path, address: str) -> Outcomes:
     return json.loads(report.read_text()) if report.exists() else {"all": f"failed: {text}"}
 
 
-def tcl(scratch: Path, address: str) -> Outcomes:
-    """Redis's own tests."""
+def has_tcl_with_tls() -> bool:
+    """Whether Redis's runner can start."""
+    script = b"exit [catch {package require tls}]\n"
+    return bool(shutil.which("tclsh")) and subprocess.run(["tclsh"], input=script, check=False).returncode == 0
+
+
+def tcl(selection: str, names: str, scratch: Path, cluster: Deployment, user: User) -> Outcomes:
+    """Redis's own tests in the named units. `selection` is `--only` or `--skiptest`, for the bulk tests."""
     source = WORK / "apt/redis-7.0.15/tests"
-    if not source.exists() or not shutil.which("tclsh"):
-        return {"tcl": "skipped: it needs tclsh and Debian's source packages"}
+    if not source.exists() or not has_tcl_with_tls():
+        return {"tcl": "skipped: it needs tclsh, its package tls, and Debian's source packages"}
     units = shutil.copytree(source, scratch / "tests") / "unit"
     # These lines only choose and measure how Redis stores a hash, and would end the whole file.
     hashes, scripting = units / "type/hash.tcl", units / "scripting.tcl"
@@ -117,18 +134,25 @@ def tcl(scratch: Path, address: str) -> Outcomes:
     # The file runs twice: first with functions, then with scripts.
     scripting.write_text(scripting.read_text().replace("foreach is_eval {0 1}", "foreach is_eval {1}"))
     outcomes = {}
-    host, port = address.split(":")
+    # The runner sends no password, but a client certificate.
+    tls = shutil.copytree(cluster.certificate(user), scratch / "tests/tls")
+    for kind in ("crt", "key"):
+        (tls / f"tls.{kind}").rename(tls / f"client.{kind}")
+    host, port = cluster.redis_address.split(":")
     command = ["tclsh", "tests/test_helper.tcl", "--host", host, "--port", port, "--clients", "1", "--durable"]
     command += [
+        selection,
+        TCL_BULK,
+        "--tls",
         "--singledb",
         "--ignore-encoding",
         "--ignore-digest",
         "--tags",
         TCL_TAGS,
         "--timeout",
-        "120",
+        "300",
     ]
-    for unit in TCL_UNITS.split():
+    for unit in names.split():
         own_port = str(random.randrange(20_000, 22_000))
         text = output([*command, "--baseport", own_port, "--single", f"unit/{unit}"], scratch, TERM="dumb")
         say(f"tcl: {unit}: {text.count('[ok]: ')} ok")
@@ -136,9 +160,18 @@ def tcl(scratch: Path, address: str) -> Outcomes:
     return outcomes
 
 
+def all_tcl(scratch: Path) -> Outcomes:
+    """Redis's bulk tests and its others, side by side."""
+    (scratch / "bulk").mkdir()
+    with ThreadPoolExecutor(1) as pool:
+        bulk = pool.submit(on_own_cluster, partial(tcl, "--only", TCL_BULK_UNITS), scratch / "bulk", 1)
+        others = on_own_cluster(partial(tcl, "--skiptest", TCL_UNITS), scratch)
+    return others | {name: outcome for name, outcome in bulk.result().items() if outcome != LEFT_OUT}
+
+
 def tcl_outcomes(unit: str, text: str) -> Outcomes:
     """What the runner has printed."""
-    outcomes = {} if "The End" in text else {unit: f"failed: {text[-2000:]}"}
+    outcomes = {} if "The End" in text and "[TIMEOUT]" not in text else {unit: f"failed: {text[-2000:]}"}
     for word, body in re.findall(r"(?ms)^\[(ok|err|skip|ignore)\]: (.*?)(?=^\[|^ *The End)", text):
         name = re.sub(r" \(\d+ ms\)$| in tests/unit/.*", "", body.partition("\n")[0])
         # The runner cuts off the first ten characters of an error.
@@ -163,10 +196,10 @@ def expected(suite: str) -> dict[str, str]:
 
 # With the least number of passes. The longest go first.
 SUITES: dict[str, tuple[Callable[[Path], Outcomes], int]] = {
-    "tcl": (partial(on_own_node, tcl), 315),
+    "tcl": (all_tcl, 315),
     "own": (own, 28),
-    "redis-py": (partial(on_own_node, redis_py), 270),
-    "django": (partial(on_own_node, django), 59),
+    "redis-py": (partial(on_own_cluster, redis_py), 270),
+    "django": (partial(on_own_cluster, django), 59),
 }
 
 

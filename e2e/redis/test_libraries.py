@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import flask
@@ -11,17 +12,40 @@ import flask_session
 import limits
 import pytest
 import redis
+from deployment import Deployment, User
 from django.conf import settings
 from django_redis.cache import RedisCache
+
+import database
 
 HERE = Path(__file__).parent
 EXAMPLES = HERE.parent.parent / "examples/redis"
 
 
-def printed(program: Path, url: str) -> list[str]:
+@pytest.fixture(scope="module")
+def deployment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+    cluster = Deployment(tmp_path_factory.mktemp("deployment"), {"SHARDS": "1"})
+    yield cluster
+    cluster.stop()
+
+
+@pytest.fixture(scope="module")
+def user(deployment: Deployment) -> User:
+    return database.create(deployment, 0)
+
+
+@pytest.fixture
+def url(deployment: Deployment, user: User) -> str:
+    url = database.python_url(deployment, user)
+    with redis.from_url(url) as client:
+        client.flushdb()
+    return url
+
+
+def printed(program: Path, user: User, url: str) -> list[str]:
     # Node looks for packages beside a program's file, and for those of its input in the working directory.
     command = [sys.executable, program] if program.suffix == ".py" else ["node", "--input-type=module"]
-    environment = os.environ | {"REDIS_URL": url}
+    environment = os.environ | user.environment | ({"REDIS_URL": url} if program.suffix == ".py" else {})
     with program.open() as source:
         output = subprocess.check_output(command, stdin=source, cwd=HERE, env=environment, text=True, timeout=120)
     return output.splitlines()
@@ -35,13 +59,13 @@ def printed(program: Path, url: str) -> list[str]:
         ("stock.mjs", ["reserved: 1 0", "left: 2"]),
     ],
 )
-def test_example(url: str, name: str, lines: list[str]) -> None:
-    assert printed(EXAMPLES / name, url) == lines
+def test_example(user: User, url: str, name: str, lines: list[str]) -> None:
+    assert printed(EXAMPLES / name, user, url) == lines
 
 
-def test_libraries_for_node(url: str) -> None:
+def test_libraries_for_node(user: User, url: str) -> None:
     names = ["keyv", "connect-redis", "rate-limiter-flexible", "rate-limit-redis", "redlock"]
-    assert printed(HERE / "libraries.mjs", url) == names
+    assert printed(HERE / "libraries.mjs", user, url) == names
 
 
 def test_django_redis(url: str) -> None:

@@ -36,22 +36,22 @@ class User:
 class Deployment(Cluster):
     """`endpoint`, `http_address`, `sqs_address` and `redis_address` follow `/readyz`. `ctl` runs as `admin`."""
 
-    def __init__(self, directory: Path, settings: Mapping[str, str] | None = None) -> None:
+    def __init__(self, directory: Path, settings: Mapping[str, str] | None = None, nodes: int = NODES) -> None:
         self._pki = directory / "pki"
         self._stopped = threading.Event()
         self._balancers: list[Balancer] = []
-        self._ready = [True] * NODES
+        self._ready = [True] * nodes
         command = [program("lockstepctl"), "certs", "init", self._pki, "--nodes", "node-", "--address", "127.0.0.1"]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
         self.ca = self._pki / "ca.crt"
         self.tls = ssl.create_default_context(cafile=self.ca)
         secure = {"TLS_DIR": str(self._pki / "nodes"), "AUTH_DIR": str(self._pki / "nodes")}
-        super().__init__(directory, NODES, {**secure, **(settings or {})}, front_ends=True)
+        super().__init__(directory, nodes, {**secure, **(settings or {})}, front_ends=True)
         ports = (self.endpoints, self.http_addresses, self.sqs_addresses, self.redis_addresses)
         self._balancers = [Balancer(addresses, self._ready.__getitem__) for addresses in ports]
         self.endpoint, self.http_address, self.sqs_address, self.redis_address = (b.address for b in self._balancers)
         self.admin = self._user("admin", self._pki / "admin/token")
-        for at in range(NODES):
+        for at in range(nodes):
             threading.Thread(target=self._probe, args=(at,), daemon=True).start()
 
     def user(self, name: str, *rules: str) -> User:
@@ -60,6 +60,11 @@ class Deployment(Cluster):
         token_file = self._pki / f"{name}.token"
         token_file.write_text(self.ctl("token", "new", name))
         return self._user(name, token_file)
+
+    def certificate(self, user: User) -> Path:
+        """Issue a client certificate, and return the directory with `tls.crt` and `tls.key`."""
+        self.ctl("certs", "issue", str(self._pki), "--client", user.name)
+        return self._pki / user.name
 
     def ctl(self, *arguments: str) -> str:
         return super().ctl(f"--ca={self.ca}", f"--token-file={self.admin.token_file}", *arguments)
