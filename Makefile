@@ -196,7 +196,7 @@ test-redis: build ## Test the Redis port with Django's, redis-py's and Redis's o
 # An environment of its own, because the outside suites pin their packages.
 SQS_PYTHON := $(CARGO_TARGET_DIR)/sqs-python
 WITH_SQS := LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' '$(SQS_PYTHON)/bin/python'
-.PHONY: sqs-clients test-sqs e2e-sqs bench-sqs
+.PHONY: sqs-clients test-sqs e2e-sqs e2e-sqs-tools e2e-sqs-restarts e2e-sqs-fairness bench-sqs
 sqs-clients: rocksdb
 	$(ONLY) --bin lockstep-node --bin lockstepctl
 	@.ci/setup.sh python
@@ -210,6 +210,17 @@ e2e-sqs: sqs-clients ## Have Celery and sqs-consumer finish 10,000 tasks each wh
 	@.ci/setup.sh node
 	npm --prefix e2e/sqs install --no-package-lock --ignore-scripts --no-audit --no-fund
 	@$(WITH_SQS) e2e/sqs/workers.py $(ARGS)
+
+e2e-sqs-tools: sqs-clients ## Run Celery from 5.3 on, Debian's and the current AWS CLI, and OpenTofu (ARGS="-k celery")
+	@.ci/setup.sh awscli
+	e2e/sqs/prepare-tools '$(CARGO_TARGET_DIR)/sqs-tools'
+	@SQS_TOOLS='$(CARGO_TARGET_DIR)/sqs-tools' $(WITH_SQS) -m pytest --verbose e2e/sqs/tools.py $(ARGS)
+
+e2e-sqs-restarts: sqs-clients ## Roll the nodes 20 times under 24 SQS workers, and count stranded messages (ARGS="--rolls 3")
+	@$(WITH_SQS) e2e/sqs/drills.py restarts $(ARGS)
+
+e2e-sqs-fairness: sqs-clients ## Measure each partition's share of 24 jobs of 40 s (ARGS="--jobs 12")
+	@$(WITH_SQS) e2e/sqs/drills.py fairness $(ARGS)
 
 bench-sqs: benchmarks ## Measure SQS's protocol beside gRPC, and idle long polls, about 3 minutes (ARGS="--polls 0")
 	@'$(BIN)/bench-sqs' $(ARGS)

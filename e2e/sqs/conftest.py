@@ -24,7 +24,9 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
 @pytest.fixture(scope="session")
 def plain(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Start a node without TLS and authentication."""
-    cluster = Cluster(tmp_path_factory.mktemp("plain"), 1, {"ALLOWED_HOSTS": "Demo.default., *.corp.internal"}, front_ends=True)
+    cluster = Cluster(
+        tmp_path_factory.mktemp("plain"), 1, {"ALLOWED_HOSTS": "Demo.default., *.corp.internal"}, front_ends=True
+    )
     yield cluster
     cluster.stop()
 
@@ -38,10 +40,7 @@ def user(cluster: Deployment) -> User:
 @pytest.fixture(scope="session", autouse=True)
 def environment(user: User) -> Iterator[None]:
     """Keep the developer's AWS settings and credentials from all tests."""
-    # The CA and token would also reach `lockstepctl` on other clusters.
-    native = {name for name in user.environment if name.startswith("LOCKSTEP_")}
-    variables = {name: value for name, value in sdk.environment(user).items() if name not in native}
-    with mock.patch.dict(os.environ, variables, clear=True):
+    with mock.patch.dict(os.environ, sdk.environment(user), clear=True):
         yield
 
 

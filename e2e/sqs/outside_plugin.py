@@ -1,6 +1,6 @@
 """The pytest plugin for moto's and kombu's suites: where they may connect, and which cases are expected to fail.
 
-Invariant: Python's sockets reach only the node under test, and no name but its address is resolved.
+Invariant: Python's sockets reach only the cluster under test, and no name but its address is resolved.
 """
 
 import os
@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+import botocore.session
 import moto.core
 import pytest
+from kombu.asynchronous.aws import connection
 
 ACCOUNT = "000000000000"
 _ENDPOINT = urlsplit(os.environ["AWS_ENDPOINT_URL"])
@@ -28,10 +30,27 @@ def _guard(event: str, arguments: tuple[Any, ...]) -> None:
     else:
         return
     if target != (_ENDPOINT.hostname, _ENDPOINT.port):
-        raise ConnectionRefusedError(f"{target} is not the node under test")
+        raise ConnectionRefusedError(f"{target} is not the cluster under test")
 
 
 sys.addaudithook(_guard)
+
+_create_client = botocore.session.Session.create_client
+_ACCESS = {
+    "endpoint_url": _ENDPOINT.geturl(),
+    "aws_access_key_id": "dummy",
+    "aws_secret_access_key": "dummy",
+    "aws_session_token": os.environ["AWS_SESSION_TOKEN"],
+}
+
+
+def _create_client_with_access(*arguments: Any, **options: Any) -> Any:
+    return _create_client(*arguments, **options | _ACCESS)
+
+
+# The cases have `http://` and keys without a token written into them.
+botocore.session.Session.create_client = _create_client_with_access
+connection.get_cert_path = lambda _: os.environ["AWS_CA_BUNDLE"]
 
 
 @pytest.fixture

@@ -12,7 +12,8 @@ from importlib.metadata import version
 from pathlib import Path
 from xml.etree import ElementTree
 
-from cluster import Cluster, NodePanicError
+from cluster import NodePanicError
+from deployment import Deployment
 
 import sdk
 
@@ -43,17 +44,18 @@ def fetch(package: str, directory: Path) -> Path:
     return directory / name
 
 
-def start(suite: str, directory: Path, address: str, scratch: Path) -> subprocess.Popen[bytes]:
+def start(suite: str, directory: Path, cluster: Deployment, scratch: Path) -> subprocess.Popen[bytes]:
     """Start pytest on a suite."""
     command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider"]
     command += [f"--junitxml={scratch / suite}.xml"]
-    environment = sdk.environment(address)
+    # The suites change, purge and delete queues of random names.
+    environment = sdk.environment(cluster.user(suite, "queue admin *"))
     environment["PYTHONPATH"] = f"{HERE}:{environment.get('PYTHONPATH', HERE)}"
     folder = HERE
     if suite in OUTSIDE:
-        host, port = address.split(":")
+        host, port = cluster.sqs_address.split(":")
         environment |= {"SQS_HOST": host, "SQS_PORT": port, "MOTO_CALL_RESET_API": "false"}
-        environment |= {"TEST_SERVER_MODE": "true", "TEST_SERVER_MODE_ENDPOINT": f"http://{address}"}
+        environment |= {"TEST_SERVER_MODE": "true", "TEST_SERVER_MODE_ENDPOINT": f"https://{cluster.sqs_address}"}
         command += ["-p", "outside_plugin", "--noconftest", "--disable-warnings", *OUTSIDE[suite]]
         folder = fetch(suite, directory)
     with (scratch / f"{suite}.log").open("wb") as log:
@@ -87,10 +89,10 @@ def main() -> int:
     total: Counter[str] = Counter()
     with tempfile.TemporaryDirectory() as name:
         scratch, running = Path(name), {}
-        cluster = Cluster(scratch, 1, SETTINGS, front_ends=True)
+        cluster = Deployment(scratch, SETTINGS)
         try:
             for suite in suites:
-                running[suite] = start(suite, directory, cluster.sqs_addresses[0], scratch)
+                running[suite] = start(suite, directory, cluster, scratch)
             for suite, process in running.items():
                 code = process.wait(LIMIT)
                 print(f"--- {suite}\n{(scratch / f'{suite}.log').read_text()}", flush=True)

@@ -20,7 +20,7 @@ def environment(user: User) -> dict[str, str]:
     """Return this process's environment, with all that concerns AWS replaced."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "MOTO_"))}
     return kept | {
-        **user.environment,
+        **{name: value for name, value in user.environment.items() if name.startswith(("AWS_", "NODE_"))},
         # So that a call of another service does not go to Amazon.
         "AWS_ENDPOINT_URL": user.environment["AWS_ENDPOINT_URL_SQS"],
         "AWS_CONFIG_FILE": os.devnull,
@@ -43,6 +43,12 @@ def connect(cluster: Deployment, user: User | None = None, node: int | None = No
     address = cluster.sqs_address if node is None else cluster.sqs_addresses[node]
     token = (user or cluster.admin).token
     return client(address, scheme="https", verify=str(cluster.ca), aws_session_token=token, **options)
+
+
+def counts(sqs: Any, queue: str) -> list[int]:
+    """Return how many messages wait, are in flight, and are delayed."""
+    found = sqs.get_queue_attributes(QueueUrl=queue, AttributeNames=["All"])["Attributes"]
+    return [int(found[f"ApproximateNumberOfMessages{state}"]) for state in ("", "NotVisible", "Delayed")]
 
 
 def request(

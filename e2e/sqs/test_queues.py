@@ -13,7 +13,7 @@ from cluster import Cluster, until
 from deployment import Deployment
 
 import sdk
-from sdk import native
+from sdk import counts, native
 
 EVERYTHING = {"AttributeNames": ["All"], "MessageAttributeNames": ["All"]}
 
@@ -31,11 +31,6 @@ def receive(sqs: Any, queue: str, count: int = 1, **options: Any) -> list[Any]:
     while len(messages) < count:
         until(f"more than {len(messages)} of {count} messages come", more)
     return messages
-
-
-def counts(sqs: Any, queue: str) -> list[int]:
-    found = sqs.get_queue_attributes(QueueUrl=queue, AttributeNames=["All"])["Attributes"]
-    return [int(found[f"ApproximateNumberOfMessages{state}"]) for state in ("", "NotVisible", "Delayed")]
 
 
 def test_a_name_with_a_slash_is_not_taken_for_its_last_part(cluster: Deployment, sqs: Any, name: str) -> None:

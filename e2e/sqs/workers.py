@@ -6,27 +6,23 @@ Exits with 1 if a task is lost.
 import argparse
 import contextlib
 import importlib
-import itertools
 import json
 import os
-import selectors
 import shutil
-import signal
-import socket
-import socketserver
 import subprocess
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 from botocore.exceptions import BotoCoreError, ClientError
 from cluster import Cluster, until
+from deployment import Deployment, User
 from kombu.exceptions import OperationalError
 
 import sdk
+from programs import background
 
 HERE = Path(__file__).resolve().parent
 COMMANDS = {
@@ -35,53 +31,16 @@ COMMANDS = {
 }
 # Seconds without a finished task after which the rest counts as lost: several visibility timeouts.
 STALL = 90
-COUNTS = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]
 
 
-@contextlib.contextmanager
-def balancer(addresses: list[str]) -> Iterator[str]:
-    """Give each connection to the next node that takes it, as a Kubernetes Service does. Yields the address."""
-    turns = itertools.cycle(addresses)
-
-    class Relay(socketserver.BaseRequestHandler):
-        def handle(self) -> None:
-            for address in itertools.islice(turns, 2 * len(addresses)):
-                host, port = address.split(":")
-                with contextlib.suppress(ConnectionRefusedError), socket.create_connection((host, int(port))) as node:
-                    _relay(self.request, node)
-                    return
-
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as server:
-        server.daemon_threads, server.block_on_close = True, False
-        server.socket.listen(128)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        try:
-            yield f"127.0.0.1:{server.server_address[1]}"
-        finally:
-            server.shutdown()
-
-
-def _relay(client: socket.socket, node: socket.socket) -> None:
-    with selectors.DefaultSelector() as selector, contextlib.suppress(OSError):
-        for source, target in ((client, node), (node, client)):
-            source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            selector.register(source, selectors.EVENT_READ, (source, target))
-        while True:
-            for key, _ in selector.select():
-                source, target = key.data
-                if not (data := source.recv(1 << 16)):
-                    return
-                target.sendall(data)
-
-
-def sender(kind: str, address: str) -> Callable[[int], bool]:
+def sender(kind: str, cluster: Deployment, user: User) -> Callable[[int], bool]:
     """Return what sends a task, and says whether that is known to have worked."""
     if kind == "celery":
-        environment = sdk.environment(address)
+        environment = sdk.environment(user)
         os.environ.clear()
         os.environ.update(environment)
         note = importlib.import_module("tasks").note
-    sqs = sdk.client(address)
+    sqs = sdk.connect(cluster, user)
 
     def send(number: int) -> bool:
         try:
@@ -139,24 +98,20 @@ def run(kind: str, tasks: int, kills: int) -> int:
     done, began = directory / "done", time.monotonic()
     done.touch()
     with contextlib.ExitStack() as stack:
-        cluster = Cluster(directory, front_ends=True)
+        cluster = Deployment(directory)
         stack.callback(cluster.stop)
-        address = stack.enter_context(balancer(cluster.sqs_addresses))
-        sqs = sdk.client(address)
+        user = cluster.user("worker", "queue use tasks")
+        sqs = sdk.connect(cluster, user)
         sqs.create_queue(QueueName="tasks", Attributes={"VisibilityTimeout": "10"})
-        log = stack.enter_context((directory / "worker.log").open("wb"))
-        environment = sdk.environment(address) | {"DONE_FILE": str(done)}
-        worker = subprocess.Popen(COMMANDS[kind], cwd=HERE, env=environment, stdout=log, stderr=log, process_group=0)
-        stack.callback(worker.wait)
-        stack.callback(os.killpg, worker.pid, signal.SIGKILL)
+        environment = sdk.environment(user) | {"DONE_FILE": str(done)}
+        stack.enter_context(background(COMMANDS[kind], HERE, environment, directory / "worker.log"))
         print(f"{kind}: logs are in {directory}", flush=True)
-        finished = drive(cluster, sender(kind, address), done, tasks, kills)
+        finished = drive(cluster, sender(kind, cluster, user), done, tasks, kills)
         lost = len(set(range(tasks)) - set(finished))
 
         def is_empty() -> bool:
             with contextlib.suppress(BotoCoreError, ClientError):
-                counts = sqs.get_queue_attributes(QueueUrl="tasks", AttributeNames=COUNTS)["Attributes"]
-                return set(counts.values()) == {"0"}
+                return not any(sdk.counts(sqs, "tasks"))
             return False
 
         if not lost:

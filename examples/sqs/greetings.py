@@ -7,6 +7,11 @@ import os
 from urllib.parse import urlsplit
 
 from celery import Celery
+from kombu.asynchronous.aws import connection
+
+# A worker polls with kombu's own HTTP client, which ignores AWS_CA_BUNDLE.
+if bundle := os.environ.get("AWS_CA_BUNDLE"):
+    connection.get_cert_path = lambda _: bundle
 
 endpoint = urlsplit(os.environ["AWS_ENDPOINT_URL_SQS"])
 app = Celery("greetings", broker=f"sqs://{endpoint.netloc}")

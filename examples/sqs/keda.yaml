@@ -1,6 +1,16 @@
 # Scales the Deployment `worker` by the length of the queue `orders`, with KEDA's scaler for Amazon SQS.
 #
-# The SyncCluster `demo` in the namespace `default` needs `spec.protocols.sqs: true`, and KEDA has to trust its CA.
+# The SyncCluster `demo` in the namespace `default` needs `spec.protocols.sqs: true`.
+#
+# KEDA's operator has to trust the cluster's CA. This scaler uses the AWS SDK's own HTTP client, so a certificate in
+# /custom/ca is not enough. Copy `ca.crt` of the Secret `keda` into a ConfigMap `lockstep-ca` in KEDA's namespace, and
+# add this to the Deployment keda-operator:
+#
+#   env: [{name: SSL_CERT_DIR, value: "/etc/ssl/certs:/lockstep"}]
+#   volumeMounts: [{name: lockstep-ca, mountPath: /lockstep, readOnly: true}]
+#   volumes: [{name: lockstep-ca, configMap: {name: lockstep-ca}}]
+#
+# AWS_CA_BUNDLE would replace the public CAs, and so break the scalers that call Amazon.
 apiVersion: lockstep.dev/v1alpha1
 kind: SyncUser
 metadata:

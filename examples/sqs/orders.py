@@ -1,8 +1,11 @@
 """Sends and receives with boto3. Nothing here knows of Lockstep: AWS_ENDPOINT_URL_SQS says where the queue is."""
 
+import os
+
 import boto3
 
-sqs = boto3.client("sqs")
+# Before 1.28, boto3 does not read this variable by itself, and would call Amazon.
+sqs = boto3.client("sqs", endpoint_url=os.environ["AWS_ENDPOINT_URL_SQS"])
 url = sqs.create_queue(QueueName="orders")["QueueUrl"]
 for number in range(3):
     sqs.send_message(QueueUrl=url, MessageBody=f"order {number}")
