@@ -10,6 +10,7 @@
 pub mod borrow;
 pub mod coherence;
 pub mod convert;
+mod declare;
 pub mod definitions;
 pub mod entry;
 pub mod execute;

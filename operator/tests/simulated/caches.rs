@@ -60,6 +60,13 @@ impl CacheService for Door {
         Ok(Response::new(pb::CreateNamespaceResponse { namespace }))
     }
 
+    async fn declare_namespace(
+        &self,
+        _: Request<pb::DeclareNamespaceRequest>,
+    ) -> Result<Response<pb::DeclareNamespaceResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
     async fn update_namespace(
         &self,
         request: Request<pb::UpdateNamespaceRequest>,

@@ -55,6 +55,8 @@ pub enum Told {
     Unchanged,
     /// There was no number to add to; kept as above.
     NotANumber,
+    /// The key has no value, and is marked as being loaded. From cluster version 4 on.
+    Loading,
 }
 
 /// The latest answers, oldest first: up to [`MAX_ANSWERS`].
@@ -83,6 +85,25 @@ impl Answers {
     pub fn find(&self, client: ClientId, serial: Serial) -> Option<&KeptAnswer> {
         let is_it = |answer: &&KeptAnswer| answer.client == client && answer.serial == serial;
         self.kept.iter().rev().find(is_it)
+    }
+
+    /// True if the key, at this version, is marked as being loaded.
+    #[must_use]
+    pub fn is_loading(&self, version: Version) -> bool {
+        let last = self.kept.last();
+        last.is_some_and(|last| last.told == Told::Loading && last.version == version)
+    }
+
+    /// True if any of them is [`Told::Loading`], which older releases cannot decode.
+    pub(crate) const fn has_loading(&self) -> bool {
+        let mut rest = self.kept.as_slice();
+        while let [answer, later @ ..] = rest {
+            if matches!(answer.told, Told::Loading) {
+                return true;
+            }
+            rest = later;
+        }
+        false
     }
 
     /// True if an operation that is not found may have been carried out nevertheless.
@@ -232,6 +253,7 @@ tagged!(Told, "answer of the cache", {
     2 => Number(number),
     3 => Unchanged,
     4 => NotANumber,
+    5 => Loading,
 });
 
 fields!(Content {

@@ -52,6 +52,11 @@ pub enum Operation {
         /// Only if so.
         condition: Condition,
     },
+    /// A client loads the missing value from elsewhere. The key gets a new version, which even a delete changes.
+    MarkLoading {
+        /// Only if so, and only without a value.
+        condition: Condition,
+    },
     /// Its value is a number, which grows; without a value, from 0.
     Add {
         /// By so much.
@@ -192,7 +197,7 @@ impl KeptAnswer {
 impl Told {
     const fn reply(self, version: Version) -> CallReply {
         match self {
-            Self::Written => CallReply::Written { version },
+            Self::Written | Self::Loading => CallReply::Written { version },
             Self::Number(number) => CallReply::Number { number, version },
             Self::Unchanged => CallReply::Unchanged { version },
             Self::NotANumber => CallReply::NotANumber { version },
@@ -206,7 +211,11 @@ impl Operation {
     pub const fn only_reads(&self) -> bool {
         match self {
             Self::Get => true,
-            Self::Put { .. } | Self::Delete { .. } | Self::Add { .. } | Self::Touch { .. } => false,
+            Self::Put { .. }
+            | Self::Delete { .. }
+            | Self::MarkLoading { .. }
+            | Self::Add { .. }
+            | Self::Touch { .. } => false,
         }
     }
 }
@@ -247,6 +256,13 @@ impl Call {
             } => condition
                 .holds(content)
                 .then(|| (Store::Put(value.clone()), *ttl, Told::Written)),
+            // There is nothing to delete, but the new version voids the load.
+            Operation::Delete { condition } if content.answers.is_loading(version) => condition
+                .holds(content)
+                .then_some((Store::Keep, Ttl::Unchanged, Told::Unchanged)),
+            Operation::MarkLoading { condition } => (content.value.is_none()
+                && condition.holds(content))
+            .then_some((Store::Keep, Ttl::Unchanged, Told::Loading)),
             Operation::Delete { condition } => (content.value.is_some()
                 && condition.holds(content))
             .then_some((Store::Remove, Ttl::Unchanged, Told::Written)),

@@ -138,6 +138,7 @@ impl View {
                 version: entry.version,
                 value: entry.value.map(Value::Loaded),
                 expires: entry.ttl.map(|ttl| now.plus(ttl.max(Millis(1)))),
+                is_loading: false,
             };
             (key, found)
         });
@@ -248,14 +249,14 @@ impl View {
         Ok(())
     }
 
-    /// Deletes a key's value. True if it had one.
+    /// Deletes a key's value, or voids its load. True if it had one.
     ///
     /// # Errors
     /// If the key is not declared.
     pub fn delete(&mut self, key: &[u8]) -> Result<bool, WriteError> {
         let (at, slot) = self.declared(key)?;
         let has_value = slot.found.value.is_some();
-        if has_value {
+        if has_value || slot.found.is_loading {
             self.write(at, None, None, Change::Value);
         }
         Ok(has_value)
@@ -330,6 +331,7 @@ impl View {
                 version,
                 value,
                 expires,
+                is_loading: false,
             };
             let before = std::mem::replace(&mut slot.found, found);
             if before.version != version {

@@ -23,11 +23,12 @@ use crate::{naive::Naive, seed};
 
 const NAMESPACES: u64 = 2;
 const NAMES: [&str; 4] = ["a", "ab", "b", "c"];
-const TOLD: [Told; 4] = [
+const TOLD: [Told; 5] = [
     Told::Written,
     Told::Number(-1),
     Told::Unchanged,
     Told::NotANumber,
+    Told::Loading,
 ];
 
 /// What happens, as far as it does not depend on what is there.

@@ -86,6 +86,19 @@ pub struct CreateNamespaceResponse {
     pub namespace: ::core::option::Option<Namespace>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeclareNamespaceRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Ignored if the namespace exists.
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<NamespaceSettings>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeclareNamespaceResponse {
+    #[prost(message, optional, tag = "1")]
+    pub namespace: ::core::option::Option<Namespace>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateNamespaceRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -380,6 +393,12 @@ pub struct Put {
 pub struct Delete {
     #[prost(message, optional, tag = "1")]
     pub condition: ::core::option::Option<Condition>,
+    /// For read-through caches: deletes nothing, but marks a key without a value as being loaded, and answers `deleted`
+    /// with a new version. For a minute any write changes that version, even a delete: so put the loaded value on the
+    /// condition of it. Begin with the condition `absent`, and renew with `version`. Not in a transaction. Ignored below
+    /// cluster version 4.
+    #[prost(bool, tag = "2")]
+    pub mark_loading: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Increment {
@@ -986,6 +1005,34 @@ pub mod cache_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a namespace unless it exists: then it keeps its settings. Needs only the right to use it, unless it would
+        /// create one with `redis`.
+        pub async fn declare_namespace(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeclareNamespaceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeclareNamespaceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.cache.v1.CacheService/DeclareNamespace",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.cache.v1.CacheService", "DeclareNamespace"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Changes the settings of a namespace.
         pub async fn update_namespace(
             &mut self,
@@ -1437,6 +1484,15 @@ pub mod cache_service_server {
             tonic::Response<super::CreateNamespaceResponse>,
             tonic::Status,
         >;
+        /// Creates a namespace unless it exists: then it keeps its settings. Needs only the right to use it, unless it would
+        /// create one with `redis`.
+        async fn declare_namespace(
+            &self,
+            request: tonic::Request<super::DeclareNamespaceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeclareNamespaceResponse>,
+            tonic::Status,
+        >;
         /// Changes the settings of a namespace.
         async fn update_namespace(
             &self,
@@ -1677,6 +1733,52 @@ pub mod cache_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateNamespaceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.cache.v1.CacheService/DeclareNamespace" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeclareNamespaceSvc<T: CacheService>(pub Arc<T>);
+                    impl<
+                        T: CacheService,
+                    > tonic::server::UnaryService<super::DeclareNamespaceRequest>
+                    for DeclareNamespaceSvc<T> {
+                        type Response = super::DeclareNamespaceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeclareNamespaceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CacheService>::declare_namespace(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeclareNamespaceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -302,7 +302,11 @@ pub fn operation(
         }
         Some(Wire::Delete(delete)) => {
             let condition = condition(field, delete.condition.as_ref())?;
-            (Operation::Delete { condition }, Asked::Delete)
+            let operation = match delete.mark_loading {
+                true => Operation::MarkLoading { condition },
+                false => Operation::Delete { condition },
+            };
+            (operation, Asked::Delete)
         }
         Some(Wire::Increment(increment)) => {
             let operation = Operation::Add {

@@ -14,6 +14,8 @@ operations! {
 
     unary CreateNamespace create_namespace(pb::CreateNamespaceRequest) -> pb::CreateNamespaceResponse:
         Admin, |it, need| need.name(&it.name);
+    unary DeclareNamespace declare_namespace(pb::DeclareNamespaceRequest) -> pb::DeclareNamespaceResponse:
+        Use, |it, need| need.name(&it.name);
     unary UpdateNamespace update_namespace(pb::UpdateNamespaceRequest) -> pb::UpdateNamespaceResponse:
         Admin, |it, need| need.name(&it.name);
     unary DeleteNamespace delete_namespace(pb::DeleteNamespaceRequest) -> pb::DeleteNamespaceResponse:

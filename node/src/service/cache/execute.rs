@@ -121,11 +121,19 @@ pub async fn execute_one(
 async fn begin_in(
     context: &Arc<NodeContext>,
     namespace: &Namespace,
-    operations: Vec<pb::Operation>,
+    mut operations: Vec<pb::Operation>,
     field: fn(usize) -> String,
     sent: BootTime,
 ) -> Result<Execution, Fault> {
     let record = &namespace.record;
+    for operation in &mut operations {
+        if let Some(pb::operation::Operation::Delete(delete)) = &mut operation.operation
+            && delete.mark_loading
+        {
+            // Ignored as older nodes do: a refusal would fail the other operations of the request.
+            delete.mark_loading = context.directory().version() >= ClusterVersion::V4;
+        }
+    }
     let mut checked = Vec::with_capacity(operations.len());
     for (at, operation) in operations.iter().enumerate() {
         // The field's name costs as much as a hit, so only an error gets it.

@@ -69,7 +69,7 @@ impl CacheServer {
     }
 
     /// Makes or changes a namespace, and tells the shards of it.
-    async fn define(
+    pub(super) async fn define(
         &self,
         name: &str,
         manager: String,
@@ -145,7 +145,7 @@ async fn tell(context: &NodeContext, namespace: NamespaceId, record: Option<Name
     }
 }
 
-fn namespace_name(field: &str, text: &str) -> Result<NamespaceName, Fault> {
+pub(super) fn namespace_name(field: &str, text: &str) -> Result<NamespaceName, Fault> {
     NamespaceName::new(text).map_err(|bad| Fault::invalid(field, bad.to_string()))
 }
 
@@ -329,6 +329,7 @@ impl CacheServer {
     ) -> Result<pb::DeleteResponse, Fault> {
         let delete = Wire::Delete(pb::Delete {
             condition: request.condition,
+            mark_loading: false,
         });
         let outcome = self.one(&request.namespace, request.key, request.identity, delete);
         let Outcome::Delete(answer) = outcome.await? else {

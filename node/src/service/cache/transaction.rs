@@ -60,6 +60,10 @@ impl Steps {
                 let words = "must be left out: put it among the transaction's conditions";
                 return Err(Fault::invalid(format!("{field}condition"), words));
             }
+            if let Operation::MarkLoading { .. } = checked.operation {
+                let words = "must be left out: use Execute for it";
+                return Err(Fault::invalid(format!("{field}mark_loading"), words));
+            }
             operations.push((checked.key, checked.operation, asked));
         }
         Ok(Self {
@@ -141,6 +145,8 @@ fn apply(view: &mut View, key: &[u8], operation: Operation) -> Result<CallReply,
             true
         }
         Operation::Delete { .. } => view.delete(key)?,
+        // `Steps::new` refuses it.
+        Operation::MarkLoading { .. } => false,
         Operation::Add { by, ttl } => {
             let entry = view.get(key)?;
             let before = entry.value.as_ref().map_or(Some(0), CacheValue::number);

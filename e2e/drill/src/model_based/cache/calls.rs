@@ -219,6 +219,7 @@ pub(super) fn encode_operation(number: u16, operation: Operation) -> pb::Operati
         }),
         Operation::Delete(when) => Wire::Delete(pb::Delete {
             condition: condition(when),
+            mark_loading: false,
         }),
         Operation::Increment(by, ttl) => Wire::Increment(pb::Increment {
             by,

@@ -36,6 +36,7 @@ impl Task {
             Operation::Get
             | Operation::Add { .. }
             | Operation::Delete { .. }
+            | Operation::MarkLoading { .. }
             | Operation::Touch { .. } => 0,
         };
         size_of::<(Self, CallReply)>() + value

@@ -200,7 +200,9 @@ impl CacheCommand {
 
 impl RowWrite {
     const fn min_cluster_version(&self) -> ClusterVersion {
-        if matches!(self.ttl, Ttl::Until(_)) {
+        if self.answers.has_loading() {
+            ClusterVersion::V4
+        } else if matches!(self.ttl, Ttl::Until(_)) {
             V3
         } else {
             V2

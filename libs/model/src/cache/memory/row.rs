@@ -38,6 +38,11 @@ impl Row {
         remembered.map_or_else(Answers::default, |it| it.answers.clone())
     }
 
+    pub(super) fn is_loading(&self) -> bool {
+        let remembered = self.remembered.as_ref();
+        self.body.is_none() && remembered.is_some_and(|it| it.answers.is_loading(self.version))
+    }
+
     /// Keeps more answers, and all of them longer.
     pub(super) fn remember(&mut self, answers: &Answers, now: ShardTime) {
         if answers.is_empty() {

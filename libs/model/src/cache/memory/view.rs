@@ -86,7 +86,8 @@ impl Memory {
         )
     }
 
-    /// As [`Self::get`] without the answers, and with [`Version::NONE`] for a key of which nothing is remembered.
+    /// As [`Self::get`] without the answers, unless the key is being loaded, and with [`Version::NONE`] for a key of
+    /// which nothing is remembered.
     #[must_use]
     pub fn peek(&self, key: &CacheKey) -> KeyView {
         let row = self.rows.get(key);
@@ -95,7 +96,9 @@ impl Memory {
             body: row.and_then(|row| row.body),
             kind: row.map_or(Kind::Bytes, |row| row.kind),
             expires: row.and_then(|row| row.expires),
-            answers: Answers::default(),
+            answers: row
+                .filter(|row| row.is_loading())
+                .map_or_else(Answers::default, Row::answers),
         }
     }
 

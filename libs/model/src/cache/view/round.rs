@@ -33,6 +33,8 @@ pub struct Found {
     pub value: Option<Value>,
     /// When the value expires.
     pub expires: Option<ShardTime>,
+    /// True if it has no value, and a client is loading one.
+    pub is_loading: bool,
 }
 
 /// A value, or where it is.
@@ -61,6 +63,7 @@ impl From<KeyView> for Found {
             version: view.version,
             value: view.body.map(|body| Value::Stored(body, view.kind)),
             expires: view.expires,
+            is_loading: view.answers.is_loading(view.version),
         }
     }
 }

@@ -108,21 +108,20 @@ impl Session {
             max_value_bytes: MAX_VALUE_BYTES.try_into().unwrap_or_default(),
             ..pb::NamespaceSettings::default()
         };
-        let request = pb::CreateNamespaceRequest {
+        let request = pb::DeclareNamespaceRequest {
             name: name.clone(),
             settings: Some(settings),
-            manager: String::new(),
         };
         let caller = self
             .caller()
             .ok_or_else(|| Fault::unauthenticated("send AUTH first"))?;
-        match self.services.cache.create_namespace(caller, request).await {
+        match self.services.cache.declare_namespace(caller, request).await {
             Err(fault) if fault.code == Code::PermissionDenied => {
                 let words = format!("the namespace {name} does not exist, and {}", fault.message);
                 Err(Fault::permission_denied(words))
             }
-            Err(fault) if fault.code != Code::AlreadyExists => Err(fault),
-            Ok(_) | Err(_) => Database::open(&self.services.entry.context()?, name).await,
+            Err(fault) => Err(fault),
+            Ok(_) => Database::open(&self.services.entry.context()?, name).await,
         }
     }
 

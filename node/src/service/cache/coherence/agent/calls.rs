@@ -94,7 +94,7 @@ impl Agent {
     ) -> Result<Held, CallError> {
         let value = match operation {
             Operation::Put { value, .. } => Some(value.as_bytes().len()),
-            Operation::Add { .. } => Some(0),
+            Operation::Add { .. } | Operation::MarkLoading { .. } => Some(0),
             Operation::Get | Operation::Delete { .. } | Operation::Touch { .. } => None,
         };
         if value.is_some()
