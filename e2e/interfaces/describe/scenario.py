@@ -123,6 +123,7 @@ def _queues(shell: "_Shell") -> None:
     for verb in ["describe", "pause", "resume", "purge"]:
         shell.run(f"queue {verb}", "jobs")
     shell.run("queue create", "brief")
+    shell.run("queue declare", "brief")
     shell.run("queue rm", "brief")
 
 
@@ -131,6 +132,7 @@ def _cache(shell: "_Shell") -> None:
     shell.run("cache ns create", f"brief {limits}")
     shell.run("cache ns update", "brief --near-cache false")
     shell.run("cache ns create", "pages")
+    shell.run("cache ns declare", "pages")
     shell.run("cache put", "pages text value --ttl 1h")
     shell.run("cache put", "pages bytes", stdin=_NOT_TEXT)
     shell.run("cache get", "pages bytes")

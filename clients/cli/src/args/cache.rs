@@ -212,6 +212,16 @@ pub(crate) enum NamespaceAction {
         #[command(flatten)]
         settings: NamespaceOptions,
     },
+    /// Create a namespace unless it exists, which keeps its settings; needs only the right to use it
+    Declare {
+        /// Its name, 1 to 255 bytes
+        name: String,
+        /// Keep all keys in one shard, so that a transaction may have several. It cannot be changed later
+        #[arg(long)]
+        one_shard: bool,
+        #[command(flatten)]
+        settings: NamespaceOptions,
+    },
     /// Change settings of a namespace; the others keep their values
     Update {
         /// Its name

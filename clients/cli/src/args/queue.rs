@@ -23,6 +23,16 @@ pub(crate) enum QueueAction {
         #[command(flatten)]
         settings: SettingOptions,
     },
+    /// Create a queue unless it exists, which keeps its settings; needs only the right to use it
+    Declare {
+        /// Its name, 1 to 255 bytes
+        name: String,
+        /// How many partitions a new queue has, 1 to 1024 [default: the cluster's, usually 4]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_024))]
+        partitions: Option<u32>,
+        #[command(flatten)]
+        settings: SettingOptions,
+    },
     /// Change settings of a queue; the others keep their values
     Update {
         /// Its name

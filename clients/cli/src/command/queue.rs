@@ -35,6 +35,15 @@ pub(crate) async fn act(
             let queue = create(&queues, &name, partitions, &settings).await?;
             changed(&queue, "created", output)?;
         }
+        QueueAction::Declare {
+            name,
+            partitions,
+            settings,
+        } => {
+            let basic = set(settings.basic(), partitions, QueueOptions::partitions);
+            let all = settings.with_extra(basic);
+            changed(&queues.declare_with(&name, &all).await?, "exists", output)?;
+        }
         QueueAction::Update { name, settings } => {
             update(client, &name, &settings, output).await?;
         }

@@ -1,26 +1,40 @@
 //! Read-through: loading a missing value once for all processes.
 //!
-//! Invariants: a loader runs only under its key's lock, and only if the key had no value after that lock was granted. A
-//! loaded value never replaces one that was written meanwhile.
+//! Invariants: a loaded value is stored only under its key's lock, and only if the key was neither written nor deleted
+//! since the load began. A process waits for one load of another, never for a series of them.
 //!
 //! The Python client uses the same lock names, so programs in both languages share their loads.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+mod flight;
+mod lease;
+
+use std::{
+    convert::Infallible,
+    fmt::Display,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Mutex as AsyncMutex;
+use tonic::Code;
 
-use super::{Cache, CacheError};
+use self::{
+    flight::Flights,
+    lease::{LoadLease, Turn},
+};
+use super::{Cache, CacheError, write};
 use crate::{
     client::Client,
-    error::{AcquireError, RequestError},
+    error::{AcquireError, RequestError, ServerError},
     session::{Session, SessionOptions, SessionState},
 };
 
 /// Bytes of the key's SHA-256 in the name of its lock: a key may be longer than a lock name, and need not be text.
 const HASH_BYTES: usize = 16;
+/// A full namespace fails every miss, and must not flood the log.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why [`Cache::get_or_load`] has no value.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +43,7 @@ pub enum LoadError<E> {
     /// The loader failed. Nothing was stored.
     #[error("the loader failed: {0}")]
     Loader(E),
-    /// The key could not be read or written.
+    /// The key could not be read.
     #[error(transparent)]
     Cache(#[from] CacheError),
     /// No session could be opened for the key's lock.
@@ -38,6 +52,17 @@ pub enum LoadError<E> {
     /// The key's lock was refused.
     #[error(transparent)]
     Lock(#[from] AcquireError),
+    /// The call waited for another caller's loader, which failed. That caller has its error.
+    #[error("another caller's loader failed for this key: see its error")]
+    OtherLoader,
+}
+
+/// True for a wrong name, argument or right. Loading without the cache would hide that for good.
+const fn is_mistake(refusal: &ServerError) -> bool {
+    matches!(
+        refusal.code,
+        Code::InvalidArgument | Code::NotFound | Code::PermissionDenied
+    )
 }
 
 /// What the loads of a [`Cache`] and its clones share.
@@ -45,8 +70,10 @@ pub enum LoadError<E> {
 pub(super) struct Loads {
     /// Opened by the first miss.
     session: AsyncMutex<Option<Session>>,
-    /// One caller per key goes to the cluster's lock; the others wait here. Bounded by the calls in progress.
-    local_locks: Mutex<HashMap<String, Arc<AsyncMutex<()>>>>,
+    flights: Flights,
+    /// Apart from `flights`, whose callers need a value.
+    optional_flights: Flights,
+    last_warning: Mutex<Option<Instant>>,
 }
 
 impl Loads {
@@ -62,46 +89,21 @@ impl Loads {
     }
 }
 
-/// A reference to a key's local lock. The last one removes the lock from the map.
-struct LocalLock<'a> {
-    loads: &'a Loads,
-    name: &'a str,
-    mutex: Arc<AsyncMutex<()>>,
-}
-
-impl<'a> LocalLock<'a> {
-    fn new(loads: &'a Loads, name: &'a str) -> Self {
-        let mutex = Arc::clone(loads.local_locks.lock().entry(name.to_owned()).or_default());
-        Self { loads, name, mutex }
-    }
-}
-
-impl Drop for LocalLock<'_> {
-    fn drop(&mut self) {
-        let mut locks = self.loads.local_locks.lock();
-        // Dropped under the map's lock, so that of two last references one sees that it is alone.
-        drop(std::mem::take(&mut self.mutex));
-        if locks
-            .get(self.name)
-            .is_some_and(|it| Arc::strong_count(it) == 1)
-        {
-            locks.remove(self.name);
-        }
-    }
-}
-
 impl Cache {
     /// The value of a key. If it has none, one caller among all processes runs `load` and stores the result for `ttl`
-    /// (`None`: the namespace's default); the others wait for that value.
+    /// (`None`: the namespace's default); the others wait for that value. A write or a delete of the key during the load
+    /// keeps its result out of the cache.
     ///
-    /// If the loader fails or is cancelled, the next caller loads at once; if its process dies, after ten seconds, when
-    /// its session has expired. A loader that hangs holds the others up, so give it a timeout. Cancel safe.
+    /// If the cluster is down or refuses the value, the loaded value is returned all the same, and a warning is logged.
+    /// If a load stores nothing, each process that waited loads for itself. A loader that hangs holds the others up, so
+    /// give it a timeout. Cancel safe.
     ///
     /// A miss takes the lock `cache-load/NAMESPACE/HASH`, in a session that this value and its clones share. That needs
     /// the right `lock use cache-load/NAMESPACE/*`.
     ///
     /// # Errors
-    /// The loader's error, which only its own caller gets; or as [`Self::get`] and [`Self::put`].
+    /// The loader's error, and [`LoadError::OtherLoader`] for callers that waited for it on a clone of this value. Also if
+    /// the key or `ttl` is out of bounds, there is no such namespace, or a right is missing.
     pub async fn get_or_load<V, E, F>(
         &self,
         key: impl AsRef<[u8]>,
@@ -112,53 +114,123 @@ impl Cache {
         V: Into<Bytes>,
         F: Future<Output = Result<V, E>>,
     {
-        let (key, ttl) = (key.as_ref(), ttl.into());
-        match self.get(key).await? {
-            Some(entry) => Ok(entry.value),
-            // Boxed, so that hits do not carry the state of a miss.
-            None => Box::pin(self.load_once(key, ttl, load)).await,
-        }
+        let load = || async move { load().await.map(|value| Some(value.into())) };
+        let read = self.read_through(&self.loads.flights, key.as_ref(), ttl.into(), load);
+        Ok(read.await?.unwrap_or_default())
     }
 
-    async fn load_once<V, E, F>(
+    /// As [`Self::get_or_load`], for a loader that may find nothing. `None` is not stored.
+    ///
+    /// # Errors
+    /// As [`Self::get_or_load`].
+    pub async fn get_or_load_optional<V, E, F>(
         &self,
+        key: impl AsRef<[u8]>,
+        ttl: impl Into<Option<Duration>>,
+        load: impl FnOnce() -> F,
+    ) -> Result<Option<Bytes>, LoadError<E>>
+    where
+        V: Into<Bytes>,
+        F: Future<Output = Result<Option<V>, E>>,
+    {
+        let load = || async move { load().await.map(|value| value.map(Into::into)) };
+        let flights = &self.loads.optional_flights;
+        self.read_through(flights, key.as_ref(), ttl.into(), load)
+            .await
+    }
+
+    async fn read_through<E, F: Future<Output = Result<Option<Bytes>, E>>>(
+        &self,
+        flights: &Flights,
         key: &[u8],
         ttl: Option<Duration>,
         load: impl FnOnce() -> F,
-    ) -> Result<Bytes, LoadError<E>>
-    where
-        V: Into<Bytes>,
-        F: Future<Output = Result<V, E>>,
-    {
+    ) -> Result<Option<Bytes>, LoadError<E>> {
+        let read = match self.get(key).await {
+            Ok(Some(entry)) => return Ok(Some(entry.value)),
+            read => read.map(drop),
+        };
+        write::check_lifetime(Some(write::lifetime(ttl)))?;
         let name = lock_name(&self.namespace, key);
-        let local = LocalLock::new(&self.loads, &name);
-        let _turn = local.mutex.lock().await;
-        let guard = loop {
+        // Boxed, so that hits do not carry the state of a miss.
+        let miss = Box::pin(async {
+            let turn = match read {
+                Ok(()) => Box::pin(self.wait_for_turn(key, &name)).await,
+                Err(error) => Err(error.into()),
+            };
+            let turn = turn.or_else(|error| self.bypass::<E>(error))?;
+            let mut lease = match turn {
+                Turn::Found(value) => return Ok(Some(value)),
+                Turn::Uncached => return load().await.map_err(LoadError::Loader),
+                Turn::Leased(lease) => lease,
+            };
+            let loaded = lease
+                .during(Box::pin(load()))
+                .await
+                .map_err(LoadError::Loader)?;
+            let Some(value) = loaded else { return Ok(None) };
+            let stored = lease.store(value.clone(), ttl).await;
+            let newer = stored.inspect_err(|error| self.warn(error));
+            Ok(newer.unwrap_or_default().or(Some(value)))
+        });
+        flights.share(&name, miss).await
+    }
+
+    async fn wait_for_turn<'a>(
+        &'a self,
+        key: &'a [u8],
+        name: &str,
+    ) -> Result<Turn<'a>, LoadError<Infallible>> {
+        let mut has_waited = false;
+        loop {
             if let Some(entry) = self.get(key).await? {
-                return Ok(entry.value);
+                return Ok(Turn::Found(entry.value));
             }
             let session = self.loads.session(&self.client).await?;
-            let acquired = session.lock(name.as_str()).acquire().await;
-            if !matches!(acquired, Err(AcquireError::SessionLost(_))) {
-                break acquired?;
+            match session.lock(name).try_().acquire().await {
+                Ok(guard) => return Ok(LoadLease::take(self, key, guard).await?),
+                Err(AcquireError::Unavailable { .. }) if has_waited => return Ok(Turn::Uncached),
+                Err(AcquireError::Unavailable { .. }) => {}
+                Err(AcquireError::SessionLost(_)) => continue,
+                Err(error) => return Err(error.into()),
             }
-        };
-        if let Some(entry) = self.get(key).await? {
-            return Ok(entry.value);
+            // Passed on at once: if each waiter kept it for a load that fails, the last would wait for all of them.
+            let guard = session.lock(name).acquire().await?;
+            let _lost = guard.release().await;
+            has_waited = true;
         }
-        let value: Bytes = load().await.map_err(LoadError::Loader)?.into();
-        // After a long pause the value may be older than one that has come and gone since.
-        if !guard.is_held() {
-            return Ok(value);
+    }
+
+    /// Goes on without the cache, unless the error is the program's mistake.
+    fn bypass<E>(&self, error: LoadError<Infallible>) -> Result<Turn<'_>, LoadError<E>> {
+        match error {
+            LoadError::Cache(error @ CacheError::Invalid { .. }) => Err(error.into()),
+            LoadError::Cache(CacheError::Refused(it)) if is_mistake(&it) => {
+                Err(CacheError::Refused(it).into())
+            }
+            LoadError::Session(RequestError::Refused(it)) if is_mistake(&it) => {
+                Err(RequestError::Refused(it).into())
+            }
+            LoadError::Lock(AcquireError::Other(it)) if is_mistake(&it) => {
+                Err(AcquireError::Other(it).into())
+            }
+            LoadError::Loader(never) => match never {},
+            LoadError::Cache(_)
+            | LoadError::Session(_)
+            | LoadError::Lock(_)
+            | LoadError::OtherLoader => {
+                self.warn(&error);
+                Ok(Turn::Uncached)
+            }
         }
-        let mut put = self.put(key, value.clone()).if_absent();
-        if let Some(ttl) = ttl {
-            put = put.ttl(ttl);
+    }
+
+    fn warn(&self, error: &dyn Display) {
+        let mut last = self.loads.last_warning.lock();
+        if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            *last = Some(Instant::now());
+            tracing::warn!(namespace = &*self.namespace, %error, "a loaded value is not cached");
         }
-        if put.await?.is_written() {
-            return Ok(value);
-        }
-        Ok(self.get(key).await?.map_or(value, |entry| entry.value))
     }
 }
 
@@ -181,16 +253,5 @@ mod tests {
             lock_name("users", b"abc"),
             "cache-load/users/ba7816bf8f01cfea414140de5dae2223"
         );
-    }
-
-    #[test]
-    fn the_last_reference_removes_a_local_lock() {
-        let loads = Loads::default();
-        let (first, second) = (LocalLock::new(&loads, "a"), LocalLock::new(&loads, "a"));
-        assert!(Arc::ptr_eq(&first.mutex, &second.mutex));
-        drop(first);
-        assert_eq!(loads.local_locks.lock().len(), 1);
-        drop(second);
-        assert!(loads.local_locks.lock().is_empty());
     }
 }

@@ -128,6 +128,12 @@ impl Delete {
         }
     }
 
+    /// Marks a key without a value as being loaded, instead of deleting it.
+    pub(super) fn mark_loading(mut self) -> Self {
+        self.delete.mark_loading = true;
+        self.only_if(condition::Condition::Absent(true))
+    }
+
     /// Delete only if the key still has this version.
     pub fn if_version(self, version: Version) -> Self {
         self.only_if(condition::Condition::Version(to_wire(version)))
@@ -268,7 +274,7 @@ pub(super) fn if_new(ttl: Duration) -> wire::Lifetime {
     }
 }
 
-fn check_lifetime(lifetime: Option<wire::Lifetime>) -> Result<(), CacheError> {
+pub(super) fn check_lifetime(lifetime: Option<wire::Lifetime>) -> Result<(), CacheError> {
     match lifetime.and_then(|lifetime| lifetime.lifetime) {
         Some(lifetime::Lifetime::TtlMs(ttl) | lifetime::Lifetime::TtlIfNewMs(ttl))
             if !(1..=to_millis(MAX_TTL)).contains(&ttl) =>

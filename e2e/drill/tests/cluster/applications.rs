@@ -12,14 +12,14 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use lockstep_client::{
-    Cache, Client, Delivery, LoadError, Message, NamespaceSettings, QueueSettings, Release,
-    shutdown_signal,
+    Cache, Client, Delivery, LoadError, Message, NamespaceOptions, NamespaceSettings,
+    QueueSettings, Release, shutdown_signal,
 };
 use lockstep_harness::cluster::{ClusterOptions, with_cluster};
 use tokio::{
-    sync::{Notify, oneshot},
+    sync::{Barrier, Notify, oneshot},
     time::sleep,
 };
 
@@ -77,6 +77,38 @@ async fn a_failed_or_overtaken_load_stores_nothing(cache: &Cache) -> anyhow::Res
     Ok(())
 }
 
+async fn what_cannot_be_stored_is_returned(client: &Client) -> anyhow::Result<()> {
+    let cache = client.cache(NAME);
+    let deleted = || async { cache.delete("dan").await.map(|_| "old") };
+    ensure!(cache.get_or_load("dan", None, deleted).await? == "old");
+    let large = || async { Ok::<_, Infallible>(vec![0_u8; 1_100_000]) };
+    ensure!(cache.get_or_load("dan", None, large).await?.len() == 1_100_000);
+    let nothing = || async { Ok::<Option<Vec<u8>>, Infallible>(None) };
+    let read = tokio::spawn(async move { cache.get_or_load_optional("dan", None, nothing).await });
+    ensure!(read.await??.is_none());
+    let misspelt = client.cache("usres");
+    let read = tokio::spawn(async move { misspelt.get_or_load("dan", None, large).await });
+    ensure!(matches!(read.await?, Err(LoadError::Cache(_))));
+    Ok(())
+}
+
+async fn processes_do_not_fail_one_by_one(client: &Client) -> anyhow::Result<()> {
+    let caches: Vec<Cache> = (0..4).map(|_| client.cache(NAME)).collect();
+    let (loads, side_by_side) = (AtomicU32::new(0), Barrier::new(3));
+    let load = || async {
+        if loads.fetch_add(1, Ordering::Relaxed) == 0 {
+            waiters(client, 3).await?;
+        } else {
+            side_by_side.wait().await;
+        }
+        Err::<&str, _>(anyhow::anyhow!("down"))
+    };
+    for result in join_all(caches.iter().map(|it| it.get_or_load("eve", None, load))).await {
+        ensure!(matches!(result, Err(LoadError::Loader(_))), "{result:?}");
+    }
+    Ok(())
+}
+
 async fn a_waiter_takes_over_from_a_lost_loader(client: &Client) -> anyhow::Result<()> {
     let (first, second) = (client.cache(NAME), client.cache(NAME));
     let (began, loading) = oneshot::channel();
@@ -111,7 +143,11 @@ async fn a_missing_value_is_loaded_once() -> anyhow::Result<()> {
     with_cluster(options, LIMIT, async |cluster| {
         let client = connect_to(cluster.endpoints()).await?;
         let settings = NamespaceSettings::default();
-        client.namespaces().create(NAME, &settings).await?;
+        let namespace = client.namespaces().declare(NAME, &settings).await?;
+        let other = NamespaceOptions::new().one_shard(true);
+        ensure!(client.namespaces().declare_with(NAME, &other).await? == namespace);
+        Box::pin(what_cannot_be_stored_is_returned(&client)).await?;
+        Box::pin(processes_do_not_fail_one_by_one(&client)).await?;
         Box::pin(callers_share_one_load(&client)).await?;
         Box::pin(a_failed_or_overtaken_load_stores_nothing(
             &client.cache(NAME),

@@ -29,8 +29,14 @@ pub(super) async fn act(
     output: &Output,
 ) -> Result<(), Failure> {
     let namespaces = client.namespaces();
+    let declares = matches!(action, NamespaceAction::Declare { .. });
     match action {
         NamespaceAction::Create {
+            name,
+            one_shard,
+            settings: options,
+        }
+        | NamespaceAction::Declare {
             name,
             one_shard,
             settings: options,
@@ -44,8 +50,21 @@ pub(super) async fn act(
                 false => redis.namespaces(client),
             };
             let eviction = options.eviction().unwrap_or_default();
-            let created = namespaces.create_with_eviction(&name, &settings, eviction);
-            changed(&created.await?, (eviction, one_shard), "created", output)?;
+            if declares {
+                namespaces
+                    .declare_with_eviction(&name, &settings, eviction)
+                    .await?;
+                let found = namespaces.describe(&name).await?;
+                changed(
+                    &found.info.namespace,
+                    (found.eviction, found.one_shard),
+                    "exists",
+                    output,
+                )?;
+            } else {
+                let created = namespaces.create_with_eviction(&name, &settings, eviction);
+                changed(&created.await?, (eviction, one_shard), "created", output)?;
+            }
             redis.check(client, &name, output).await;
             Ok(())
         }

@@ -3,7 +3,7 @@
 //! Invariant: what [`NamespaceOptions`] ask for is applied, or the call fails.
 
 use lockstep_proto::cache::v1::{
-    self as wire, CreateNamespaceRequest, UpdateNamespaceRequest,
+    self as wire, CreateNamespaceRequest, DeclareNamespaceRequest, UpdateNamespaceRequest,
     cache_service_client::CacheServiceClient,
 };
 
@@ -27,6 +27,47 @@ impl Namespaces {
     ) -> Result<Namespace, RequestError> {
         self.send_create(name, NamespaceSettings::default(), options)
             .await
+    }
+
+    /// Creates a namespace unless one of this name exists, which keeps its settings: for a program's start. Needs only
+    /// the right to use the namespace, unless it would create one with a Redis behind it.
+    ///
+    /// # Errors
+    /// If the settings of a new namespace are refused, or if the cluster does not answer.
+    pub async fn declare_with(
+        &self,
+        name: &str,
+        options: &NamespaceOptions,
+    ) -> Result<Namespace, RequestError> {
+        self.send_declare(name, NamespaceSettings::default(), options)
+            .await
+    }
+
+    /// As [`Self::declare_with`], from whole settings.
+    ///
+    /// # Errors
+    /// As [`Self::declare_with`].
+    pub async fn declare(
+        &self,
+        name: &str,
+        settings: &NamespaceSettings,
+    ) -> Result<Namespace, RequestError> {
+        self.declare_with_eviction(name, settings, Eviction::None)
+            .await
+    }
+
+    /// As [`Self::declare`], and says what happens when a new namespace is full.
+    ///
+    /// # Errors
+    /// As [`Self::declare_with`].
+    pub async fn declare_with_eviction(
+        &self,
+        name: &str,
+        settings: &NamespaceSettings,
+        eviction: Eviction,
+    ) -> Result<Namespace, RequestError> {
+        let options = NamespaceOptions::new().eviction(eviction);
+        self.send_declare(name, settings.clone(), &options).await
     }
 
     /// Changes the settings that `options` name, in one step. The others stay, even if somebody else changes them at the
@@ -136,6 +177,23 @@ impl Namespaces {
             return Err(ServerError::too_old(message).into());
         }
         confirmed(namespace, options.eviction)
+    }
+
+    async fn send_declare(
+        &self,
+        name: &str,
+        mut settings: NamespaceSettings,
+        options: &NamespaceOptions,
+    ) -> Result<Namespace, RequestError> {
+        options.apply(&mut settings)?;
+        let request = DeclareNamespaceRequest {
+            name: name.to_owned(),
+            settings: Some(self.to_wire(&settings, options)),
+        };
+        let declared = self
+            .client
+            .unary(CacheServiceClient::declare_namespace, request);
+        Ok(declared.await?.namespace.unwrap_or_default().into())
     }
 
     async fn modify(
