@@ -16,7 +16,7 @@ def query(user: str) -> str:
 
 
 with lockstep.connect() as client:
-    client.cache("profiles").create(default_ttl=600)
+    client.cache("profiles").declare(default_ttl=600)
     profiles = client.cache("profiles").with_near_cache(16 << 20)
     for user in map(str.strip, sys.stdin):
         profile = json.loads(profiles.get_or_load(user, functools.partial(query, user)))

@@ -13,7 +13,8 @@ logging.basicConfig(level=logging.INFO, format="%(process)d %(message)s")
 
 def handle(job: lockstep.Delivery) -> None:
     """Do one job. After an exception it is tried again later, five times in all."""
-    time.sleep(0.05)
+    logging.info("began %s", job.data.decode())
+    time.sleep(float(os.environ.get("JOB_SECONDS", "0.05")))
     logging.info("done %s", job.data.decode())
 
 

@@ -1,23 +1,36 @@
 """The worker pool in two processes, for jobs that keep a processor busy."""
 
+import itertools
 import multiprocessing
 import signal
+import threading
+from collections.abc import Callable
 
 from worker_pool import declare, work
 
+
+def on_signal(first: Callable[[], object], later: Callable[[], object]) -> None:
+    """Handle SIGTERM and Ctrl-C."""
+    count = itertools.count()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: later() if next(count) else first())
+
+
+def child() -> None:
+    """Ignore further signals: one may come from systemd or the terminal, and another from the parent."""
+    stop = threading.Event()
+    on_signal(stop.set, lambda: None)
+    work(stop)  # connects by itself: a client does not survive a fork
+
+
 if __name__ == "__main__":
     declare()
-    # Each connects by itself: a client does not survive a fork.
-    workers = [multiprocessing.Process(target=work) for _ in range(2)]
+    workers = [multiprocessing.Process(target=child) for _ in range(2)]
     for worker in workers:
         worker.start()
-
-    def stop(*_: object) -> None:
-        """Pass SIGTERM on, so that each finishes its running jobs."""
-        for worker in workers:
-            worker.terminate()
-
-    signal.signal(signal.SIGTERM, stop)
+    # The first signal lets running jobs finish, and the second does not.
+    terminate, kill = multiprocessing.Process.terminate, multiprocessing.Process.kill
+    on_signal(lambda: list(map(terminate, workers)), lambda: list(map(kill, workers)))
     for worker in workers:
         worker.join()
     raise SystemExit(any(worker.exitcode for worker in workers))

@@ -1,7 +1,9 @@
 // Takes an order from a queue, and counts it in the cache under a lock: Lockstep's gRPC interface through Connect.
 // It talks to one node and retries nothing. docs/use/sdk.md says what a lasting client has to add.
 
-import { Code, ConnectError, createClient } from "@connectrpc/connect";
+import { readFileSync } from "node:fs";
+
+import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 
 import { CacheService } from "./gen/lockstep/cache/v1/cache_pb.js";
@@ -9,9 +11,15 @@ import { LockMode, LockService } from "./gen/lockstep/lock/v1/lock_pb.js";
 import { QueueService } from "./gen/lockstep/queue/v1/queue_pb.js";
 import { SessionService } from "./gen/lockstep/session/v1/session_pb.js";
 
-const baseUrl = `http://${process.env.LOCKSTEP_ENDPOINTS?.split(",")[0] ?? "127.0.0.1:7400"}`;
-const sessionManager = new Http2SessionManager(baseUrl);
-const transport = createGrpcTransport({ baseUrl, sessionManager, defaultTimeoutMs: 30_000 });
+const { LOCKSTEP_ENDPOINTS: endpoints, LOCKSTEP_CA: ca, LOCKSTEP_TOKEN_FILE: tokenFile } = process.env;
+const baseUrl = `${ca ? "https" : "http"}://${endpoints?.split(",")[0] ?? "127.0.0.1:7400"}`;
+const sessionManager = new Http2SessionManager(baseUrl, {}, ca ? { ca: readFileSync(ca) } : {});
+/** Reads the token for each call, so that it can be rotated. */
+const authenticate: Interceptor = (next) => (request) => {
+  if (tokenFile) request.header.set("authorization", `Bearer ${readFileSync(tokenFile, "utf8").trim()}`);
+  return next(request);
+};
+const transport = createGrpcTransport({ baseUrl, sessionManager, interceptors: [authenticate], defaultTimeoutMs: 30_000 });
 const sessions = createClient(SessionService, transport);
 const locks = createClient(LockService, transport);
 const queues = createClient(QueueService, transport);
@@ -37,8 +45,8 @@ async function withLock(name: string, work: (token: bigint, lost: AbortSignal) =
 }
 
 const [queue, namespace] = ["typescript-orders", "typescript-counts"];
-await queues.createQueue({ name: queue });
-await cache.createNamespace({ name: namespace });
+await queues.declareQueue({ name: queue });
+await cache.declareNamespace({ name: namespace });
 const { results } = await queues.publish({ queue, messages: [{ data: Buffer.from("orders/42") }] });
 if (results[0].result.case === "failure") throw new Error(results[0].result.value.message);
 

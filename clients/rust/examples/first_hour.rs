@@ -11,7 +11,10 @@ use lockstep_client::{Client, ClientConfig, NamespaceSettings, QueueSettings, Se
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let endpoints = env::var("LOCKSTEP_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:7400".into());
-    let client = Client::connect(ClientConfig::new(endpoints.split(','))).await?;
+    let mut config = ClientConfig::new(endpoints.split(','));
+    config.authority = env::var_os("LOCKSTEP_CA").map(Into::into);
+    config.token_file = env::var_os("LOCKSTEP_TOKEN_FILE").map(Into::into);
+    let client = Client::connect(config).await?;
     locks(&client).await?;
     queue(&client).await?;
     cache(&client).await
@@ -33,7 +36,7 @@ async fn locks(client: &Client) -> Result<(), Box<dyn Error>> {
 
 async fn queue(client: &Client) -> Result<(), Box<dyn Error>> {
     let queues = client.queues();
-    queues.create("letters", &QueueSettings::default()).await?;
+    queues.declare("letters", &QueueSettings::default()).await?;
     queues.producer("letters").publish("hello").await?;
 
     let mut consumer = queues.consumer("letters", 1);
@@ -47,7 +50,7 @@ async fn queue(client: &Client) -> Result<(), Box<dyn Error>> {
 
 async fn cache(client: &Client) -> Result<(), Box<dyn Error>> {
     let settings = NamespaceSettings::default();
-    client.namespaces().create("themes", &settings).await?;
+    client.namespaces().declare("themes", &settings).await?;
     let themes = client.cache("themes");
     themes.put("ada", "light").await?;
 
