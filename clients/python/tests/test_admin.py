@@ -1,5 +1,6 @@
 """What operators do, and tokens that are passed as strings."""
 
+import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
@@ -88,6 +89,27 @@ def test_the_right_to_use_a_queue_declares_it_and_changes_nothing(guarded: dict[
             ):
                 with pytest.raises(RefusedError, match="PERMISSION_DENIED"):
                     refused()
+
+
+def test_the_right_to_use_a_namespace_declares_it_and_changes_nothing(guarded: dict[str, Any]) -> None:
+    with connect(**guarded) as ops:
+        ops.admin().put_user("app", rules=["cache use app/*"])
+        with connect_as(guarded, ops.admin().add_token("app")) as app, ThreadPoolExecutor(8) as pool:
+            pages = app.cache("app/pages")
+            first, *rest = pool.map(lambda nth: pages.declare(default_ttl=nth), range(1, 9))
+            assert (rest, first.settings["default_ttl"] in range(1, 9)) == ([first] * 7, True)
+            tuned = ops.cache("app/pages").update(default_ttl=50)
+            assert pages.declare(default_ttl=3) == tuned
+            with pytest.raises(RefusedError, match="INVALID_ARGUMENT"):
+                app.cache("app/new").declare(eviction="lru")
+            with socket.create_server(("127.0.0.1", 0)) as redis:
+                url = f"redis://127.0.0.1:{redis.getsockname()[1]}"
+                for refused in (
+                    app.cache("elsewhere").declare,
+                    lambda: app.cache("app/new").declare(redis={"url": url}),
+                ):
+                    with pytest.raises(RefusedError, match="PERMISSION_DENIED"):
+                        refused()
 
 
 def test_a_missing_value_is_loaded_with_the_right_to_its_lock(guarded: dict[str, Any]) -> None:

@@ -1,12 +1,13 @@
 """The Python that the documents tell a reader to run works."""
 
+import os
 import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from cluster import Cluster
+from deployment import Deployment, User
 
 PACKAGE = Path(__file__).parents[1]
 DOCUMENTS = [*sorted((PACKAGE / "../../docs").rglob("*.md")), PACKAGE / "README.md"]
@@ -19,9 +20,17 @@ EXAMPLES = [
 ]
 
 
+@pytest.fixture(scope="module")
+def reader(deployment: Deployment) -> User:
+    return deployment.user("reader", "lock use *", "queue use *", "cache use *")
+
+
 @pytest.mark.parametrize("example", EXAMPLES)
-def test_an_example_runs(cluster: Cluster, example: str) -> None:
-    code = example.replace("127.0.0.1:7400", cluster.endpoints[0])
-    ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, check=False)
+def test_an_example_runs(deployment: Deployment, reader: User, example: str) -> None:
+    code = example.replace("127.0.0.1:7400", deployment.endpoint)
+    environment = os.environ | reader.environment
+    ran = subprocess.run(
+        [sys.executable, "-c", code], env=environment, capture_output=True, text=True, timeout=60, check=False
+    )
     assert (ran.returncode, ran.stderr) == (0, ""), ran.stderr
     assert ran.stdout

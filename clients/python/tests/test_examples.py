@@ -1,68 +1,23 @@
-"""The applications in examples/ work, while one node after another is killed."""
+"""The examples work with TLS, one address and the least rights, while one node after another is killed."""
 
 import contextlib
 import os
 import re
 import signal
 import subprocess
-import sys
 import urllib.request
-from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
-from cluster import NODES, Cluster, until
+from cluster import NODES, Cluster, program, until
+from deployment import Deployment
+from programs import EXAMPLES, Program, killed, options_of
 
 import lockstep
 
-EXAMPLES = Path(__file__).parents[3] / "examples"
 # Jobs before each kill: more than the workers finish at once.
 JOBS = 40
-
-
-class Program:
-    """An example that runs, in a process group of its own."""
-
-    def __init__(self, cluster: Cluster, log: Path, *arguments: str, **variables: str) -> None:
-        self._log = log
-        environment = os.environ | variables | {"LOCKSTEP_ENDPOINTS": ",".join(cluster.endpoints)}
-        with log.open("wb") as output:
-            self.process = subprocess.Popen(
-                [sys.executable, "-B", *arguments],
-                cwd=EXAMPLES / "python",
-                env=environment,
-                stdin=subprocess.PIPE,
-                stdout=output,
-                stderr=output,
-                bufsize=0,
-                process_group=0,
-            )
-
-    def said(self, pattern: str) -> list[str]:
-        return re.findall(pattern + "\n", self._log.read_text())
-
-    def stop(self) -> None:
-        self.process.send_signal(signal.SIGTERM)
-        assert self.process.wait(60) == 0
-        assert "Traceback" not in self._log.read_text()
-
-    def __enter__(self) -> "Program":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        with self.process:
-            if self.process.poll() is None:
-                os.killpg(self.process.pid, signal.SIGKILL)
-        print(self._log.read_text()[-4_000:])  # shown after a failure
-
-
-@contextlib.contextmanager
-def killed(cluster: Cluster, node: int) -> Iterator[None]:
-    cluster.kill(node)
-    try:
-        yield
-    finally:
-        cluster.restart(node)
 
 
 def test_each_is_under_40_lines() -> None:
@@ -70,38 +25,44 @@ def test_each_is_under_40_lines() -> None:
     assert max(lines.values()) < 40, lines
 
 
-def test_worker_pools(cluster: Cluster, name: str, tmp_path: Path) -> None:
+def test_worker_pools(deployment: Deployment, name: str, tmp_path: Path) -> None:
+    user = deployment.user("pools", f"queue use {name}/*")
     commands = {
         "plain": ["worker_pool.py"],
         "multiprocessing": ["worker_processes.py"],
         "gunicorn": ["-m", "gunicorn", "--bind", "127.0.0.1:0", "web_app:app"],
+        "gevent": ["-m", "gunicorn", "--bind", "127.0.0.1:0", "-k", "gevent", "web_app:app"],
     }
     with contextlib.ExitStack() as stack:
-        client = stack.enter_context(lockstep.connect(*cluster.endpoints, request_timeout=30))
+        client = stack.enter_context(lockstep.connect(deployment.endpoint, **options_of(deployment, deployment.admin)))
         queues = {kind: client.queue(f"{name}/{kind}") for kind in commands}
         pools = {
             kind: stack.enter_context(
-                Program(cluster, tmp_path / kind, *command, JOBS_QUEUE=queues[kind].name, HOME=str(tmp_path))
+                Program(user.environment, tmp_path / kind, *command, JOBS_QUEUE=queues[kind].name, HOME=str(tmp_path))
             )
             for kind, command in commands.items()
         }
-        (url,) = until("gunicorn listens", lambda: pools["gunicorn"].said(r"Listening at: (\S+) .*"))
+        urls = [
+            until("it listens", partial(pools[kind].said, r"Listening at: (\S+) .*"))[0]
+            for kind in ("gunicorn", "gevent")
+        ]
         names = {queue.name for queue in queues.values()}
         until("the queues exist", lambda: names <= {it.name for it in client.list_queues(page_size=1_000).items})
-        until("all processes consume", lambda: [queue.depth().consumers for queue in queues.values()] == [1, 2, 2])
+        until("all processes consume", lambda: [queue.depth().consumers for queue in queues.values()] == [1, 2, 2, 2])
         producers = [queues[kind].producer() for kind in ("plain", "multiprocessing")]
         sent: list[str] = []
 
         def publish(count: int) -> None:
             for job in map(str, range(len(sent), len(sent) + count)):
                 answers = [producer.send(job) for producer in producers]
-                urllib.request.urlopen(url, job.encode(), timeout=60).close()
+                for url in urls:
+                    urllib.request.urlopen(url, job.encode(), timeout=60).close()
                 assert all(answer.result() for answer in answers)
                 sent.append(job)
 
         for node in range(NODES):
             publish(JOBS)
-            with killed(cluster, node):
+            with killed(deployment, node):
                 publish(JOBS // 4)
                 until(
                     "all jobs are done", lambda: all(set(it.said(r"done (\d+)")) == set(sent) for it in pools.values())
@@ -115,8 +76,12 @@ def test_worker_pools(cluster: Cluster, name: str, tmp_path: Path) -> None:
 
 def test_cron_singleton(cluster: Cluster, tmp_path: Path) -> None:
     with (
-        Program(cluster, tmp_path / "first", "cron_singleton.py", PERIOD="0.2") as first,
-        Program(cluster, tmp_path / "second", "cron_singleton.py", PERIOD="0.2") as second,
+        Program(
+            {"LOCKSTEP_ENDPOINTS": ",".join(cluster.endpoints)}, tmp_path / "first", "cron_singleton.py", PERIOD="0.2"
+        ) as first,
+        Program(
+            {"LOCKSTEP_ENDPOINTS": ",".join(cluster.endpoints)}, tmp_path / "second", "cron_singleton.py", PERIOD="0.2"
+        ) as second,
         lockstep.connect(*cluster.endpoints, request_timeout=30) as client,
     ):
 
@@ -144,9 +109,31 @@ def test_cron_singleton(cluster: Cluster, tmp_path: Path) -> None:
         assert tokens[-1] > token
 
 
-def test_read_through_cache(cluster: Cluster, tmp_path: Path) -> None:
+@pytest.mark.parametrize("signals", [1, 2])
+def test_a_signal_to_all_processes_counts_once(deployment: Deployment, name: str, tmp_path: Path, signals: int) -> None:
+    user = deployment.user("processes", f"queue use {name}")
+    variables = {"JOBS_QUEUE": name, "JOB_SECONDS": "1" if signals == 1 else "600"}
+    with (
+        Program(user.environment, tmp_path / "log", "worker_processes.py", **variables) as pool,
+        lockstep.connect(deployment.endpoint, **options_of(deployment, user)) as client,
+    ):
+        queue = client.queue(name)
+        queue.declare()
+        until("both consume", lambda: queue.depth().consumers == 2)
+        queue.producer().publish("1")
+        until("the job runs", lambda: pool.said("began 1"))
+        os.killpg(pool.process.pid, signal.SIGTERM)
+        if signals == 2:
+            os.killpg(pool.process.pid, signal.SIGINT)
+        assert (pool.process.wait(60), pool.said("done (1)")) == ((0, ["1"]) if signals == 1 else (1, []))
+
+
+def test_read_through_cache(deployment: Deployment, tmp_path: Path) -> None:
+    environment = deployment.user("profiles", "cache use profiles", "lock use cache-load/profiles/*").environment
     with contextlib.ExitStack() as stack:
-        readers = [stack.enter_context(Program(cluster, tmp_path / str(n), "read_through_cache.py")) for n in range(3)]
+        readers = [
+            stack.enter_context(Program(environment, tmp_path / str(n), "read_through_cache.py")) for n in range(3)
+        ]
         asked: list[str] = []
 
         def ask(*users: str) -> None:
@@ -162,17 +149,26 @@ def test_read_through_cache(cluster: Cluster, tmp_path: Path) -> None:
         await_answers()
         for node in range(NODES):
             ask(f"early{node}")
-            with killed(cluster, node):
+            with killed(deployment, node):
                 ask("ann", f"late{node}", f"early{node}")
                 await_answers()
         assert sorted(user for reader in readers for user in reader.said(r"querying (\w+)")) == sorted(set(asked))
 
 
-def test_typescript(cluster: Cluster) -> None:
-    program = EXAMPLES / "typescript/dist/orders.js"
-    if not program.exists():
+def test_typescript(deployment: Deployment) -> None:
+    script = EXAMPLES / "typescript/dist/orders.js"
+    if not script.exists():
         pytest.skip("it is not built: make typescript-example")
-    environment = os.environ | {"LOCKSTEP_ENDPOINTS": cluster.endpoints[0]}
-    said = subprocess.run(["node", program], env=environment, capture_output=True, text=True, timeout=90, check=False)
+    rules = ["queue use typescript-orders", "cache use typescript-counts", "lock use orders/*"]
+    environment = os.environ | deployment.user("typescript", *rules).environment
+    said = subprocess.run(["node", script], env=environment, capture_output=True, text=True, timeout=90, check=False)
     expected = r"orders/42 is number 1, under token \d+\na second holder is refused\nacknowledged\n"
     assert (said.returncode, bool(re.fullmatch(expected, said.stdout))) == (0, True), said
+
+
+def test_rust(deployment: Deployment) -> None:
+    if not (example := program("examples/first_hour")).exists():
+        pytest.skip("it is not built: make test-programs")
+    user = deployment.user("rust", "lock use invoices/*", "queue use letters", "cache use themes")
+    said = subprocess.check_output([example], env=os.environ | user.environment, text=True, timeout=90)
+    assert '"hello", try 2' in said

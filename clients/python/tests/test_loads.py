@@ -1,6 +1,7 @@
 """`get_or_load` runs one loader for all processes."""
 
 import asyncio
+import socket
 import subprocess
 import sys
 import threading
@@ -8,9 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cluster import Cluster, until
+from deployment import Deployment
+from programs import options_of
 
 import lockstep
 from lockstep import InvalidArgumentError, LockTimeoutError, aio
+from lockstep.caches import load_lease
 from lockstep.caches.load import lock_name
 
 HANGING_LOADER = """
@@ -43,7 +47,7 @@ async def test_callers_of_several_clients_share_one_load(cluster: Cluster, clien
         assert await asyncio.wait_for(asyncio.gather(*calls), 60) == [b"blue"] * 60
     assert loads == 1
     assert await client.cache(name).ttl("key") <= 600
-    assert not client._loads.local_locks
+    assert not client._loads.flights
 
 
 async def test_a_loader_that_fails_is_cancelled_or_is_overtaken_stores_nothing(client: aio.Client, name: str) -> None:
@@ -58,8 +62,8 @@ async def test_a_loader_that_fails_is_cancelled_or_is_overtaken_stores_nothing(c
     async def fail() -> str:
         raise ConnectionError("the database is down")
 
-    async def forget() -> None:
-        pass
+    async def number() -> int:
+        return 7
 
     async def overtaken() -> str:
         await cache.put("key", "new")
@@ -73,7 +77,7 @@ async def test_a_loader_that_fails_is_cancelled_or_is_overtaken_stores_nothing(c
     with pytest.raises(ConnectionError, match="database"):
         await cache.get_or_load("key", fail, timeout=60)
     with pytest.raises(InvalidArgumentError, match="loader returns"):
-        await cache.get_or_load("key", forget)
+        await cache.get_or_load("key", number)
     assert await cache.get_or_load("key", overtaken) == b"new"
 
 
@@ -113,3 +117,112 @@ def test_one_waiter_takes_over_when_the_loader_is_killed(cluster: Cluster, name:
                 first.kill()
         assert [value.result(60) for value in values] == [b"green"] * 4
     assert [loader.partition("_")[0] for loader in loaders] == ["caller"]
+
+
+async def arrived(client: aio.Client, namespace: str, callers: int) -> None:
+    while client._loads.flights[lock_name(namespace, b"key")].arrivals < callers:  # noqa: ASYNC110 - no event tells
+        await asyncio.sleep(0.01)
+
+
+def test_what_cannot_be_stored_is_returned(cluster: Cluster, name: str, caplog: pytest.LogCaptureFixture) -> None:
+    with lockstep.connect(*cluster.endpoints) as client:
+        cache = client.cache(name)
+        with pytest.raises(lockstep.RefusedError, match="NAMESPACE_NOT_FOUND"):
+            cache.get_or_load("key", lambda: "value")
+        cache.create(max_bytes=1_000)
+        for value in (bytes(1_100_000), bytes(2_000), None):
+            assert cache.get_or_load("key", lambda value=value: value) == value
+        assert (cache.scan().items, cache.describe().keys) == ([], 0)
+        assert caplog.text.count("not cached") == 1
+        with pytest.raises(InvalidArgumentError, match="ttl"):
+            cache.get_or_load("key", lambda: "value", ttl=0)
+
+
+async def test_waiters_share_a_failure_and_other_clients_load_side_by_side(
+    cluster: Cluster, client: aio.Client, name: str
+) -> None:
+    await client.cache(name).create()
+    side_by_side, loads = asyncio.Barrier(2), 0
+
+    async def fail() -> str:
+        nonlocal loads
+        loads += 1
+        if loads > 1:
+            await side_by_side.wait()
+            raise ConnectionError
+        while len((await client.get_lock(lock_name(name, b"key"))).waiters) != 2:  # noqa: ASYNC110 - no event tells
+            await asyncio.sleep(0.02)
+        for one in (client, second, third):
+            await arrived(one, name, 4)
+        raise ConnectionError
+
+    async with aio.connect(*cluster.endpoints) as second, aio.connect(*cluster.endpoints) as third:
+        calls = [one.cache(name).get_or_load("key", fail) for one in (client, second, third) * 4]
+        errors = await asyncio.wait_for(asyncio.gather(*calls, return_exceptions=True), 60)
+    assert (list(map(type, errors)), loads) == ([ConnectionError] * 12, 3)
+
+
+@pytest.mark.parametrize("policy", ["back", "through", "back-local"])
+async def test_a_delete_voids_a_load(cluster: Cluster, client: aio.Client, name: str, policy: str) -> None:
+    cache, later = client.cache(name), []
+    await cache.create(write_policy=policy)
+
+    async def new() -> str:
+        return "new"
+
+    async def old() -> str:
+        async with aio.connect(cluster.endpoints[0], only_endpoints=True) as other:
+            assert not await other.cache(name).delete("key")
+        later.append(asyncio.create_task(cache.get_or_load("key", new)))
+        await arrived(client, name, 2)
+        return "old"
+
+    assert (await cache.get_or_load("key", old), await later[0]) == (b"old", b"new")
+    assert (await cache.get("key")).value == b"new"
+
+
+def test_a_delete_by_any_protocol_voids_a_load(deployment: Deployment) -> None:
+    host, port = deployment.redis_address.split(":")
+    with (
+        lockstep.connect(deployment.endpoint, **options_of(deployment, deployment.admin)) as client,
+        deployment.tls.wrap_socket(socket.create_connection((host, int(port))), server_hostname=host) as connection,
+        connection.makefile("rb") as replies,
+    ):
+
+        def redis(command: str) -> bytes:
+            connection.sendall(f"{command}\r\n".encode())
+            return replies.readline().strip()
+
+        deployment.ctl("cache", "ns", "declare", "redis-0", "--one-shard")
+        cache = client.cache("redis-0")
+        assert redis(f"AUTH {deployment.admin.token}") == b"+OK"
+        for command, reply in (("DEL key", b":0"), ("UNLINK other key", b":0"), ("GETDEL key", b"$-1")):
+            assert (cache.get_or_load("key", lambda command=command: redis(command)), cache.get("key")) == (reply, None)
+        cache.get_or_load("key", lambda: str(cache.transact(lockstep.Transaction().delete("key"))))
+        assert cache.get("key") is None
+        assert cache.get_or_load("key", lambda: redis("DEL other")) == cache.get("key").value
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_long_load_renews_its_mark_unless_that_is_void(
+    client: aio.Client, name: str, monkeypatch: pytest.MonkeyPatch, is_deleted: bool
+) -> None:
+    cache, marks, mark = client.cache(name), asyncio.Queue(), load_lease.LoadLease.mark
+    await cache.create()
+
+    async def counted(lease: load_lease.LoadLease) -> bool:
+        marks.put_nowait(is_marked := await mark(lease))
+        return is_marked
+
+    async def load() -> str:
+        assert [await marks.get() for _ in range(3)] == [True] * 3
+        if is_deleted:
+            await cache.delete("key")
+            while await marks.get():
+                pass
+        return "value"
+
+    monkeypatch.setattr(load_lease, "_RENEWAL", 0.01)
+    monkeypatch.setattr(load_lease.LoadLease, "mark", counted)
+    assert await cache.get_or_load("key", load) == b"value"
+    assert (await cache.get("key") is None) == is_deleted

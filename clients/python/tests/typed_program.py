@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Mapping
 from concurrent.futures import Future
 from contextlib import AsyncExitStack, ExitStack, closing
+from datetime import timedelta
 from typing import assert_never, assert_type
 
 import lockstep
@@ -76,6 +77,9 @@ def cache(client: lockstep.Client) -> None:
     flags.put("a", 1)  # type: ignore[arg-type]
     assert_type(flags.get_many(key for key in "ab"), list[lockstep.Entry | None])
     assert_type(flags.get_or_load("a", lambda: "b"), bytes)
+    assert_type(flags.get_or_load("a", lambda: {"a": "b"}.get("a"), ttl=timedelta(hours=1)), bytes | None)
+    assert_type([row.key for row in flags.scan()], list[bytes])
+    assert_type(lockstep.Message("a", delay=timedelta(hours=1)).delay, float)
     assert_type(flags.scan().items, list[lockstep.Row])
     assert_type(flags.transact(lockstep.Transaction().if_version("a", written.version).get("a")), lockstep.Transacted)
 

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, get_overloads
 
 _MODULES = ["lockstep", "lockstep.aio", "lockstep.errors", "lockstep.events"]
 _PROTOCOLS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__iter__", "__next__", "__aiter__", "__anext__"}
@@ -69,6 +69,11 @@ def _is_public(name: str) -> bool:
 
 
 def _function(path: str, function: Any, skip: int) -> Iterator[str]:
+    for variant in get_overloads(function) or [function]:
+        yield from _signature(path, variant, skip)
+
+
+def _signature(path: str, function: Any, skip: int) -> Iterator[str]:
     signature = inspect.signature(function)
     awaited = "async " * (inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function))
     yield f"{path}() -> {awaited}{_type(signature.return_annotation)}"
@@ -76,8 +81,9 @@ def _function(path: str, function: Any, skip: int) -> Iterator[str]:
         kind, name = parameter.kind, parameter.name
         stars = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(kind, "")
         annotation = _type(parameter.annotation)
-        # A parameter that also takes None still takes all that it did without.
-        for accepted in {annotation, annotation.removesuffix(" | None")}:
+        # A parameter that also takes None or a timedelta still takes all that it did without.
+        forms = {annotation, annotation.replace(" | timedelta", "")}
+        for accepted in forms | {form.removesuffix(" | None") for form in forms}:
             yield f"{path}({stars}{name}: {accepted})"
         if kind in {parameter.POSITIONAL_ONLY, parameter.POSITIONAL_OR_KEYWORD}:
             yield f"{path}({name}) at position {position}"

@@ -85,6 +85,8 @@ from lockstep.errors import (
     UnreachableError,
 )
 
+__version__ = "0.3.0"
+
 __all__ = [
     "UNLIMITED",
     "Admin",

@@ -13,8 +13,9 @@ from lockstep.locks.election import Candidate, Leader, Observer
 from lockstep.locks.hold import Hold, Leadership
 from lockstep.locks.job import Job, Run
 from lockstep.locks.lock import Lock
-from lockstep.locks.view import Deadlock, Holder, LockInfo, Page, SessionInfo, Waiter
+from lockstep.locks.view import Deadlock, Holder, LockInfo, SessionInfo, Waiter
 from lockstep.locks.watch import Watch
+from lockstep.paging import Page
 from lockstep.queues.consumer import Consumer
 from lockstep.queues.dead_letter import DeadLetter, Origin, Redriven
 from lockstep.queues.delivery import Delivery

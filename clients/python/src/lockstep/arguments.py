@@ -6,11 +6,14 @@ that rounds to 0 often stands for a default or for ever.
 
 import math
 from collections.abc import Mapping
-from typing import Any
+from datetime import timedelta
+from typing import Any, TypeVar
 
 from lockstep.errors import InvalidArgumentError
 
-__all__ = ["WrongTypeError", "as_bytes", "choice", "flag", "integer", "millis", "text"]
+__all__ = ["WrongTypeError", "as_bytes", "choice", "flag", "integer", "millis", "seconds", "text"]
+
+T = TypeVar("T", float, float | None)
 
 
 class WrongTypeError(InvalidArgumentError, TypeError):
@@ -56,12 +59,18 @@ def integer(what: str, value: Any, least: int, most: int) -> int:
     return int(value)
 
 
-def millis(what: str, seconds: Any, most: float = 2**53) -> int:
-    """A time in seconds, as milliseconds. Only 0 gives 0."""
-    if not hasattr(seconds, "__float__"):
-        raise WrongTypeError(f"{what} must be a number of seconds, not {type(seconds).__name__}")
-    if not (math.isfinite(seconds) and seconds >= 0):
-        raise InvalidArgumentError(f"{what} must be 0 or more seconds, and finite, not {seconds}")
-    if seconds > most:
-        raise InvalidArgumentError(f"{what} must be at most {most:,} seconds, not {seconds}")
-    return max(1, round(float(seconds) * 1000)) if seconds else 0
+def seconds(duration: T | timedelta) -> T:
+    """A `timedelta` as seconds, and anything else as it is."""
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def millis(what: str, duration: Any, most: float = 2**53) -> int:
+    """Seconds or a `timedelta`, as milliseconds. Only 0 gives 0."""
+    duration = seconds(duration)
+    if not hasattr(duration, "__float__"):
+        raise WrongTypeError(f"{what} must be a number of seconds or a timedelta, not {type(duration).__name__}")
+    if not (math.isfinite(duration) and duration >= 0):
+        raise InvalidArgumentError(f"{what} must be 0 or more seconds, and finite, not {duration}")
+    if duration > most:
+        raise InvalidArgumentError(f"{what} must be at most {most:,} seconds, not {duration}")
+    return max(1, round(float(duration) * 1000)) if duration else 0

@@ -13,9 +13,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from typing import Concatenate, Generic, ParamSpec, TypeVar
 
-from lockstep.connection import fork
+from lockstep.connection import fork, green
+from lockstep.errors import LockstepError
 
-__all__ = ["Face", "begin", "blocking", "each", "wait_for"]
+__all__ = ["Face", "begin", "blocking", "each", "is_loop_thread", "wait_for"]
 
 # Covariant, because the face of a lock is also that of a hold, whose methods it inherits.
 A = TypeVar("A", covariant=True)  # noqa: PLC0105 - released signatures show this name
@@ -33,11 +34,15 @@ class _Background:
 
     def loop(self) -> asyncio.AbstractEventLoop:
         with self._starting:
-            if self._loop is None:
-                self._loop = asyncio.new_event_loop()
-                self.thread = threading.Thread(target=self._loop.run_forever, name="lockstep", daemon=True)
-                self.thread.start()
-            return self._loop
+            if self._loop is not None:
+                if green.is_patched() and not isinstance(self._loop, green.GreenLoop):
+                    raise LockstepError("threads were monkey-patched after lockstep.connect(): patch first")
+                return self._loop
+            self._loop = green.GreenLoop() if green.is_patched() else asyncio.new_event_loop()
+            self.thread = threading.Thread(target=self._loop.run_forever, name="lockstep", daemon=True)
+        # Outside the lock, which may be a real one from before a monkey patch: starting switches greenlets.
+        self.thread.start()
+        return self._loop
 
 
 _background = _Background()
@@ -53,6 +58,11 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_after_fork)
 
 
+def is_loop_thread() -> bool:
+    """True on the loop of the blocking client."""
+    return threading.current_thread() is _background.thread
+
+
 def begin(awaitable: Awaitable[R]) -> Future[R]:
     """Have something happen on the loop."""
 
@@ -64,7 +74,7 @@ def begin(awaitable: Awaitable[R]) -> Future[R]:
 
 def wait_for(awaitable: Awaitable[R]) -> R:
     """Wait for something that happens on the loop. If the wait is interrupted, it is cancelled."""
-    if threading.current_thread() is _background.thread:
+    if is_loop_thread():
         raise RuntimeError("the blocking client cannot be called from the callback of one of its futures")
     future = begin(awaitable)
     try:

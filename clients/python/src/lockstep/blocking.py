@@ -5,19 +5,22 @@ Invariant: nothing is decided here. Any thread may use any of these objects.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from concurrent.futures import Future
+from datetime import timedelta
 from pathlib import Path
 from threading import BoundedSemaphore
 from threading import Event as StopEvent
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Self, overload
 
 from lockstep import aio, thread_worker
 from lockstep.arguments import as_bytes
 from lockstep.background import Face, begin, blocking, each, wait_for
 from lockstep.blocking_locks import Candidate, Hold, Job, Leadership, Lock, Observer, Run, Session, Watch, take
 from lockstep.closable import Closable
+from lockstep.errors import LockstepError
 from lockstep.events import CacheEvent, Position
-from lockstep.queues.worker import check_handler
+from lockstep.handlers import check_handler
+from lockstep.queues.producer import send_and_wait
 
 __all__ = [
     "Admin",
@@ -59,13 +62,13 @@ class Producer(Closable[aio.Producer]):
     def send(self, message: aio.Message | bytes | str) -> Future[aio.Published]:
         """Give a message to the producer, and return what resolves when it is stored.
 
-        For throughput, send many before you look at what became of them.
+        For throughput, send many before you look at what became of them. Failures are logged too.
         """
         inner = self.inner
         if not isinstance(message, aio.Message):
             message = as_bytes("a message", message)
         self._places.acquire()
-        answer = begin(inner.publish(message))
+        answer = begin(send_and_wait(inner, message))
         answer.add_done_callback(lambda _: self._places.release())
         return answer
 
@@ -138,12 +141,14 @@ class Consumer(Closable[aio.Consumer]):
 
     drain = blocking(aio.Consumer.drain)
 
-    def receive(self, timeout: float | None = None) -> Delivery | None:
+    def receive(self, timeout: float | timedelta | None = None) -> Delivery | None:
         """The next message; None if none comes within `timeout` seconds."""
         delivery = wait_for(self.inner.receive(timeout))
         return None if delivery is None else Delivery(delivery)
 
-    def receive_many(self, limit: int, timeout: float | None = None, *, linger: float = 0.05) -> list[Delivery]:
+    def receive_many(
+        self, limit: int, timeout: float | timedelta | None = None, *, linger: float | timedelta = 0.05
+    ) -> list[Delivery]:
         """Up to `limit` messages; see `lockstep.aio.Consumer.receive_many`."""
         return list(map(Delivery, wait_for(self.inner.receive_many(limit, timeout, linger=linger))))
 
@@ -206,7 +211,7 @@ class Queue(Face[aio.Queue]):
         and tried again later.
 
         When it stops, what was not begun is given back and running handlers are awaited. A second signal does not wait.
-        Signals reach only the main thread: in another, pass `stop`.
+        One signal stops all workers of the process, provided that one runs in the main thread; otherwise pass `stop`.
         """
         check_handler(handler, is_blocking=True)
         thread_worker.work(self.inner, lambda delivery: handler(Delivery(delivery)), concurrency, stop)
@@ -238,6 +243,7 @@ class Cache(Face[aio.Cache]):
     """The keys of one namespace; see `lockstep.aio.Cache`."""
 
     create = blocking(aio.Cache.create)
+    declare = blocking(aio.Cache.declare)
     describe = blocking(aio.Cache.describe)
     update = blocking(aio.Cache.update)
     delete_namespace = blocking(aio.Cache.delete_namespace)
@@ -284,32 +290,59 @@ class Cache(Face[aio.Cache]):
         self,
         entries: Mapping[Any, bytes | str] | Iterable[tuple[bytes | str, bytes | str]],
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
     ) -> None:
         """Give several keys their values. Each is written by itself: after an error, the others may be written."""
         wait_for(self.inner.put_many(list(entries.items() if isinstance(entries, Mapping) else entries), ttl=ttl))
 
+    @overload
     def get_or_load(
         self,
         key: bytes | str,
         load: Callable[[], bytes | str],
         *,
-        ttl: float | None = None,
-        timeout: float | None = None,
-    ) -> bytes:
+        ttl: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> bytes: ...
+
+    @overload
+    def get_or_load(
+        self,
+        key: bytes | str,
+        load: Callable[[], bytes | str | None],
+        *,
+        ttl: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> bytes | None: ...
+
+    def get_or_load(
+        self,
+        key: bytes | str,
+        load: Callable[[], bytes | str | None],
+        *,
+        ttl: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> bytes | None:
         """The value of a key. If it has none, one caller among all processes runs `load`, in its own thread.
 
         See `lockstep.aio.Cache.get_or_load`.
         """
-        if (entry := self.get(key)) is not None:
-            return entry.value
+        unreadable = failure = None
+        try:
+            if (entry := self.get(key)) is not None:
+                return entry.value
+        except LockstepError as error:
+            unreadable = error
         miss = self.inner.begin_load(key, ttl, timeout)
         try:
-            if (entry := wait_for(miss.wait())) is not None:
+            if (entry := wait_for(miss.wait(unreadable))) is not None:
                 return entry.value
-            return wait_for(miss.store(load()))
+            return wait_for(miss.store(load())) if miss.must_load else None
+        except Exception as error:
+            failure = error
+            raise
         finally:
-            wait_for(miss.end())
+            wait_for(miss.end(failure))
 
     def watch(self, prefix: bytes | str = b"") -> CacheWatch:
         """Follow the keys that begin with a prefix. Scan once this has returned, and no change slips through."""
@@ -359,9 +392,9 @@ class Client(Closable[aio.Client]):
         self,
         *names: str,
         shared: bool | Set[str] = False,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         owner: str | None = None,
-        max_hold: float | None = None,
+        max_hold: float | timedelta | None = None,
     ) -> Lock:
         """Take a lock, or several at once, as this thread; see `lockstep.aio.Client.lock`."""
         return Lock(take(self.inner.lock(*names, shared=shared, timeout=timeout, owner=owner, max_hold=max_hold)))
@@ -372,9 +405,9 @@ class Client(Closable[aio.Client]):
         size: int,
         *,
         permits: int = 1,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         owner: str = "",
-        max_hold: float | None = None,
+        max_hold: float | timedelta | None = None,
     ) -> Hold:
         """Take permits of a semaphore, in the same session as `lock`."""
         return Hold(
@@ -382,12 +415,20 @@ class Client(Closable[aio.Client]):
         )
 
     def job(
-        self, name: str, *, every: float, offset: float = 0, catch_up: int = 100, max_hold: float | None = None
+        self,
+        name: str,
+        *,
+        every: float | timedelta,
+        offset: float | timedelta = 0,
+        catch_up: int = 100,
+        max_hold: float | timedelta | None = None,
     ) -> Job:
         """A job that runs once for each period, across all processes; see `lockstep.aio.Client.job`."""
         return Job(self.inner.job(name, every=every, offset=offset, catch_up=catch_up, max_hold=max_hold))
 
-    def session(self, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0) -> Session:
+    def session(
+        self, *, ttl: float | timedelta = 10, labels: Mapping[str, str] | None = None, priority: int = 0
+    ) -> Session:
         """Open a session, which holds locks; see `lockstep.aio.Client.session`."""
         return Session(wait_for(self.inner.session(ttl=ttl, labels=labels, priority=priority)))
 
@@ -400,7 +441,7 @@ class Client(Closable[aio.Client]):
         return Observer(wait_for(self.inner.observe(election)))
 
     def candidate(
-        self, election: str, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0
+        self, election: str, *, ttl: float | timedelta = 10, labels: Mapping[str, str] | None = None, priority: int = 0
     ) -> Candidate:
         """A candidate that leads whenever it can. It opens sessions by itself, with these options."""
         return Candidate(self.inner.candidate(election, ttl=ttl, labels=labels, priority=priority))
@@ -425,7 +466,7 @@ class Client(Closable[aio.Client]):
 def connect(
     *endpoints: str,
     only_endpoints: bool = False,
-    request_timeout: float = 10,
+    request_timeout: float | timedelta = 10,
     authority: Path | str | None = None,
     certificate: Path | str | None = None,
     key: Path | str | None = None,

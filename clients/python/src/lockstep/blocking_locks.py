@@ -8,7 +8,7 @@ import inspect
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
 from contextlib import nullcontext
-from datetime import datetime
+from datetime import datetime, timedelta
 from types import TracebackType
 from typing import Self, TypeVar
 
@@ -17,8 +17,9 @@ from lockstep.arguments import WrongTypeError
 from lockstep.background import Face, begin, blocking, each, wait_for
 from lockstep.closable import Closable
 from lockstep.events import Event, Position
+from lockstep.handlers import check_handler
 from lockstep.locks.job import log_failure
-from lockstep.queues.worker import check_handler, on_shutdown
+from lockstep.signals import on_shutdown
 
 __all__ = ["Candidate", "Hold", "Job", "Leadership", "Lock", "Observer", "Run", "Session", "Watch", "take"]
 
@@ -139,9 +140,9 @@ class Session(Closable[aio.Session]):
         self,
         *names: str,
         shared: bool | Set[str] = False,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         owner: str = "",
-        max_hold: float | None = None,
+        max_hold: float | timedelta | None = None,
     ) -> Lock:
         """Take a lock, or several at once, all or nothing. A shared one excludes exclusive ones only."""
         return Lock(take(self.inner.lock(*names, shared=shared, timeout=timeout, owner=owner, max_hold=max_hold)))
@@ -152,9 +153,9 @@ class Session(Closable[aio.Session]):
         size: int,
         *,
         permits: int = 1,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         owner: str = "",
-        max_hold: float | None = None,
+        max_hold: float | timedelta | None = None,
     ) -> Hold:
         """Take permits of a semaphore. All its users must name the same `size`, unless it was resized."""
         return Hold(
@@ -162,7 +163,7 @@ class Session(Closable[aio.Session]):
         )
 
     def lead(
-        self, election: str, value: bytes | str = b"", *, timeout: float | None = None, owner: str = ""
+        self, election: str, value: bytes | str = b"", *, timeout: float | timedelta | None = None, owner: str = ""
     ) -> Leadership:
         """Wait to lead an election, and publish a value from that moment, such as an address: at most 4,096 bytes."""
         return Leadership(take(self.inner.lead(election, value, timeout=timeout, owner=owner)))

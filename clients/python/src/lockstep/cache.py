@@ -8,13 +8,14 @@ import asyncio
 import math
 import weakref
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, Literal, Self, Unpack
+from datetime import timedelta
+from typing import Any, Literal, Self, Unpack, overload
 
-from lockstep.arguments import WrongTypeError, as_bytes, integer, millis
+from lockstep.arguments import WrongTypeError, as_bytes, integer, millis, seconds
 from lockstep.caches.caller import Caller
 from lockstep.caches.copies import Copy
 from lockstep.caches.entry import Entry, KeyInfo, Row, Version, Written, entry_of, version_of
-from lockstep.caches.load import LoadLock, Loads, lock_name
+from lockstep.caches.load import Load, Loads
 from lockstep.caches.namespace import (
     NamespaceDefinition,
     NamespaceInfo,
@@ -28,9 +29,9 @@ from lockstep.caches.options import condition_of, lifetime_of
 from lockstep.caches.transaction import Transacted, Transaction, commit
 from lockstep.caches.watch import CacheWatch
 from lockstep.connection.wire import CACHE, cache
-from lockstep.errors import InvalidArgumentError
-from lockstep.locks.view import Page
+from lockstep.errors import InvalidArgumentError, LockstepError
 from lockstep.opening import Opening
+from lockstep.paging import Page, paged
 from lockstep.revisions import change
 
 __all__ = ["Cache", "Caller", "Entry", "Load", "RedisSettings", "Version", "Written"]
@@ -40,6 +41,7 @@ _HITS_PER_YIELD = 64
 # How long deleting a namespace may take at least, in seconds: a node answers after two, and has a third of this.
 _DELETING = 10.0
 _MAX_KEY_BYTES = 1_024
+_MAX_TTL = 365 * 24 * 3_600
 
 
 class Cache:
@@ -62,12 +64,12 @@ class Cache:
     async def create(
         self,
         *,
-        default_ttl: float = 0,
+        default_ttl: float | timedelta = 0,
         write_policy: Literal["back", "back-local", "through"] | None = None,
         max_bytes: int = 0,
         eviction: Literal["none", "lru"] = "none",
         redis: RedisSettings | None = None,
-        write_back_delay: float = 0,
+        write_back_delay: float | timedelta = 0,
         max_value_bytes: int = 0,
         near_cache: bool = True,
         require_encryption: bool = False,
@@ -80,12 +82,12 @@ class Cache:
         recently used keys to make room. `redis` puts a Redis behind it. docs/use/cache.md explains the others.
         """
         wanted = NamespaceSettings(
-            default_ttl=default_ttl,
+            default_ttl=seconds(default_ttl),
             write_policy=write_policy,
             max_bytes=max_bytes,
             eviction=eviction,
             redis=redis,
-            write_back_delay=write_back_delay,
+            write_back_delay=seconds(write_back_delay),
             max_value_bytes=max_value_bytes,
             near_cache=near_cache,
             require_encryption=require_encryption,
@@ -93,6 +95,17 @@ class Cache:
         )
         request = cache.CreateNamespaceRequest(name=self.namespace, settings=apply(wanted, cache.NamespaceSettings()))
         confirm(wanted, (await self._caller.nodes.call(CACHE.CreateNamespace, request)).namespace)
+
+    async def declare(self, **settings: Unpack[NamespaceSettings]) -> NamespaceDefinition:
+        """Create the namespace unless it exists, in which case it keeps its settings: for a program's start.
+
+        It takes the arguments of `create`, and needs only the right to use the namespace; creating one with `redis`
+        needs `cache admin`.
+        """
+        request = cache.DeclareNamespaceRequest(
+            name=self.namespace, settings=apply(settings, cache.NamespaceSettings())
+        )
+        return NamespaceDefinition.from_wire((await self._caller.nodes.call(CACHE.DeclareNamespace, request)).namespace)
 
     async def describe(self) -> NamespaceInfo:
         """The settings of the namespace, and what it holds."""
@@ -166,36 +179,68 @@ class Cache:
             found[key] = self._missed(key, answer)
         return [found[key] for key in wanted]
 
+    @overload
     async def get_or_load(
         self,
         key: bytes | str,
         load: Callable[[], Awaitable[bytes | str]],
         *,
-        ttl: float | None = None,
-        timeout: float | None = None,
-    ) -> bytes:
+        ttl: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> bytes: ...
+
+    @overload
+    async def get_or_load(
+        self,
+        key: bytes | str,
+        load: Callable[[], Awaitable[bytes | str | None]],
+        *,
+        ttl: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> bytes | None: ...
+
+    async def get_or_load(
+        self,
+        key: bytes | str,
+        load: Callable[[], Awaitable[bytes | str | None]],
+        *,
+        ttl: float | timedelta | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> bytes | None:
         """The value of a key. If it has none, one caller among all processes runs `load` and stores the result.
 
         The others wait for that value, for `timeout` seconds at most: then `LockTimeoutError` is raised. What `load`
-        raises reaches only its own caller, and the next one loads at once; if its process dies, after ten seconds.
-        A miss needs the right `lock use cache-load/NAMESPACE/*`.
+        raises also reaches the callers of this client that waited for it. If it returns None, so does this call.
+
+        Nothing is stored if the key is written or deleted during the load. If the cluster is down or refuses the value,
+        the value is returned all the same, and a warning is logged. A miss needs `lock use cache-load/NAMESPACE/*`.
         """
-        if (entry := await self.get(key)) is not None:
-            return entry.value
+        unreadable = failure = None
+        try:
+            if (entry := await self.get(key)) is not None:
+                return entry.value
+        except LockstepError as error:
+            unreadable = error
         miss = self.begin_load(key, ttl, timeout)
         try:
-            if (entry := await miss.wait()) is not None:
+            if (entry := await miss.wait(unreadable)) is not None:
                 return entry.value
-            return await miss.store(await load())
+            return await miss.store(await load()) if miss.must_load else None
+        except Exception as error:
+            failure = error
+            raise
         finally:
-            await miss.end()
+            await miss.end(failure)
 
-    def begin_load(self, key: bytes | str, ttl: float | None, timeout: float | None) -> "Load":
+    def begin_load(self, key: bytes | str, ttl: float | timedelta | None, timeout: float | timedelta | None) -> Load:
         """The steps of `get_or_load` after a miss, for a caller that loads in another thread."""
-        lifetime_of(ttl)
+        if ttl is not None and ttl != math.inf and not millis("ttl", ttl, _MAX_TTL):
+            raise InvalidArgumentError("ttl must be more than 0 seconds")
         if timeout is not None and timeout != math.inf:
             millis("timeout", timeout)
-        return Load(self, _bytes(key), ttl, LoadLock(self._loads, lock_name(self.namespace, _bytes(key)), timeout))
+        return Load(
+            self._loads, self._caller, self.namespace, _bytes(key), lifetime=lifetime_of(ttl), timeout=seconds(timeout)
+        )
 
     async def ttl(self, key: bytes | str) -> float | None:
         """For how many seconds a key lives on: `math.inf` if for ever, None if it has no value."""
@@ -204,10 +249,14 @@ class Cache:
         rows = (await self.scan(key, page_size=1, keys_only=True)).items
         return rows[0].ttl if rows and rows[0].key == key else None
 
+    @paged
     async def scan(
         self, prefix: bytes | str = b"", *, page_size: int = 100, page_token: str = "", keys_only: bool = False
     ) -> Page[Row]:
-        """A page of the keys that begin with a prefix, in the order of their bytes: at most 1,000, and 1 MiB."""
+        """The keys that begin with a prefix, in the order of their bytes: iterate over the result to get all.
+
+        Its `items` are one page: at most 1,000 keys, and 1 MiB.
+        """
         request = cache.ScanRequest(
             namespace=self.namespace,
             prefix=as_bytes("prefix", prefix),
@@ -239,7 +288,7 @@ class Cache:
         self,
         entries: Mapping[Any, bytes | str] | Iterable[tuple[bytes | str, bytes | str]],
         *,
-        ttl: float | None = None,
+        ttl: float | timedelta | None = None,
     ) -> None:
         """Give several keys their values. Each is written by itself: after an error, the others may be written."""
         pairs = entries.items() if isinstance(entries, Mapping) else entries
@@ -254,8 +303,8 @@ class Cache:
         key: bytes | str,
         value: bytes | str,
         *,
-        ttl: float | None = None,
-        ttl_if_new: float | None = None,
+        ttl: float | timedelta | None = None,
+        ttl_if_new: float | timedelta | None = None,
         clear_ttl: bool = False,
         if_absent: bool = False,
         if_present: bool = False,
@@ -290,8 +339,8 @@ class Cache:
         key: bytes | str,
         by: int = 1,
         *,
-        ttl: float | None = None,
-        ttl_if_new: float | None = None,
+        ttl: float | timedelta | None = None,
+        ttl_if_new: float | timedelta | None = None,
         clear_ttl: bool = False,
     ) -> int:
         """Add to a key that has a number in decimal digits, or none; return the sum.
@@ -303,7 +352,7 @@ class Cache:
         request = cache.IncrementRequest(namespace=self.namespace, key=_bytes(key), by=by, lifetime=lifetime)
         return int((await self._caller.write(CACHE.Increment, request)).value)
 
-    async def touch(self, key: bytes | str, ttl: float | None) -> Written:
+    async def touch(self, key: bytes | str, ttl: float | timedelta | None) -> Written:
         """Change how long a key lives from now on; None or `math.inf` is for ever."""
         lifetime = lifetime_of(math.inf if ttl is None else ttl)
         request = cache.TouchRequest(namespace=self.namespace, key=_bytes(key), lifetime=lifetime)
@@ -326,42 +375,6 @@ class Cache:
         if self._near is not None:
             self._near.missed(key, entry)
         return entry
-
-
-class Load:
-    """A miss of `get_or_load`: `wait`, then load and `store` if that gave no value, and always `end`.
-
-    A loader runs only if the key had no value after its lock was granted. Its value never replaces one that was written
-    meanwhile.
-    """
-
-    def __init__(self, of: Cache, key: bytes, ttl: float | None, lock: LoadLock) -> None:
-        """Nothing is held yet."""
-        self._cache = of
-        self._key = key
-        self._ttl = ttl
-        self._lock = lock
-
-    async def wait(self) -> Entry | None:
-        """Wait for the value that somebody else has loaded; None if it is this caller's turn."""
-        await self._lock.acquire_locally()
-        if (entry := await self._cache.get(self._key)) is not None:
-            return entry
-        await self._lock.acquire()
-        return await self._cache.get(self._key)
-
-    async def store(self, loaded: bytes | str) -> bytes:
-        """Store what was loaded, and return the key's value."""
-        value = as_bytes("what the loader returns", loaded)
-        # After a long pause the value may be older than one that has come and gone since.
-        if not self._lock.is_held or await self._cache.put(self._key, value, ttl=self._ttl, if_absent=True):
-            return value
-        entry = await self._cache.get(self._key)
-        return value if entry is None else entry.value
-
-    async def end(self) -> None:
-        """Let the next caller go on."""
-        self._lock.release()
 
 
 def _bytes(text: bytes | str) -> bytes:

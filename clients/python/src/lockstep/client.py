@@ -11,12 +11,13 @@ import socket
 import sys
 import weakref
 from collections.abc import Mapping, Sequence, Set
+from datetime import timedelta
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
 from lockstep.admin import Admin
-from lockstep.arguments import integer, millis
+from lockstep.arguments import integer, millis, seconds
 from lockstep.cache import Cache, Caller
 from lockstep.caches.entry import CacheActivity
 from lockstep.caches.load import Loads
@@ -36,9 +37,10 @@ from lockstep.locks.job import Job
 from lockstep.locks.lock import Lock
 from lockstep.locks.request import Request
 from lockstep.locks.session import SessionCore
-from lockstep.locks.view import Deadlock, LockInfo, Page, SessionInfo
+from lockstep.locks.view import Deadlock, LockInfo, SessionInfo
 from lockstep.locks.watch import Watch
 from lockstep.opening import Opening
+from lockstep.paging import Page, paged
 from lockstep.queues.info import QueueDefinition
 from lockstep.queues.queue import Queue
 from lockstep.queues.topic import Topic, TopicInfo, list_topics
@@ -59,7 +61,7 @@ _FALSE = ("", "0", "f", "false", "n", "no", "off")
 def connect(
     *endpoints: str,
     only_endpoints: bool = False,
-    request_timeout: float = 10,
+    request_timeout: float | timedelta = 10,
     authority: Path | str | None = None,
     certificate: Path | str | None = None,
     key: Path | str | None = None,
@@ -89,7 +91,7 @@ def connect(
 
     async def opening() -> Client:
         channels = Channels(Credentials.of(authority, certificate, key, token_file, token))
-        nodes = Nodes(chosen, channels, only_endpoints=only_endpoints, request_timeout=request_timeout)
+        nodes = Nodes(chosen, channels, only_endpoints=only_endpoints, request_timeout=seconds(request_timeout))
         client = Client(nodes, channels)
         try:
             await nodes.first_contact()
@@ -120,9 +122,9 @@ class Client:
         self,
         *names: str,
         shared: bool | Set[str] = False,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         owner: str | None = None,
-        max_hold: float | None = None,
+        max_hold: float | timedelta | None = None,
     ) -> Opening[Lock]:
         """Take a lock, or several at once, in a session that the client opens, and replaces when it is lost.
 
@@ -138,9 +140,9 @@ class Client:
         size: int,
         *,
         permits: int = 1,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         owner: str = "",
-        max_hold: float | None = None,
+        max_hold: float | timedelta | None = None,
     ) -> Opening[Hold]:
         """Take permits of a semaphore, in the same session as `lock`."""
         return Opening(self._default_session.semaphore(Request.permits(name, size, permits, max_hold), timeout, owner))
@@ -151,7 +153,13 @@ class Client:
         await self._nodes.call(LOCKS.ResizeSemaphore, request)
 
     def job(
-        self, name: str, *, every: float, offset: float = 0, catch_up: int = 100, max_hold: float | None = None
+        self,
+        name: str,
+        *,
+        every: float | timedelta,
+        offset: float | timedelta = 0,
+        catch_up: int = 100,
+        max_hold: float | timedelta | None = None,
     ) -> Job:
         """A job that runs once for each period, across all processes that use its name.
 
@@ -161,7 +169,7 @@ class Client:
         return Job(self._default_session, name, every=every, offset=offset, catch_up=catch_up, max_hold=max_hold)
 
     def session(
-        self, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0
+        self, *, ttl: float | timedelta = 10, labels: Mapping[str, str] | None = None, priority: int = 0
     ) -> Opening[Session]:
         """Open a session, which holds locks.
 
@@ -182,6 +190,7 @@ class Client:
         """A topic, whose messages go to all queues that subscribe to it."""
         return Topic(self._nodes, name, self._users)
 
+    @paged
     async def list_topics(self, *, page_size: int = 100, page_token: str = "") -> Page[TopicInfo]:
         """Topics and their subscriptions, by name; at most 1,000 a page."""
         return await list_topics(self._nodes, page_size, page_token)
@@ -194,6 +203,7 @@ class Client:
         """The cluster's status, its nodes, and its users."""
         return Admin(self._nodes)
 
+    @paged
     async def list_queues(
         self, prefix: str = "", *, page_size: int = 100, page_token: str = ""
     ) -> Page[QueueDefinition]:
@@ -204,6 +214,7 @@ class Client:
         queues = [QueueDefinition.from_wire(queue) for queue in found.queues if queue.name.startswith(prefix)]
         return Page(queues, found.next_page_token)
 
+    @paged
     async def list_namespaces(self, *, page_size: int = 100, page_token: str = "") -> Page[NamespaceDefinition]:
         """Namespaces of the cache, by name; at most 1,000 a page."""
         request = CACHE.ListNamespaces.request(page_size=page_size, page_token=page_token)
@@ -228,7 +239,7 @@ class Client:
         return Opening(opening())
 
     def candidate(
-        self, election: str, *, ttl: float = 10, labels: Mapping[str, str] | None = None, priority: int = 0
+        self, election: str, *, ttl: float | timedelta = 10, labels: Mapping[str, str] | None = None, priority: int = 0
     ) -> Candidate:
         """A candidate that leads whenever it can. It opens sessions by itself, with these options."""
         candidate = Candidate(election, lambda: self.session(ttl=ttl, labels=labels, priority=priority))
@@ -255,6 +266,7 @@ class Client:
         """Who holds a lock, and who waits."""
         return LockInfo.from_wire((await self._nodes.call(LOCKS.GetLock, lock.GetLockRequest(name=name))).lock)
 
+    @paged
     async def list_locks(self, prefix: str = "", *, page_size: int = 100, page_token: str = "") -> Page[LockInfo]:
         """Locks that are held or waited for, by name; at most 1,000 a page."""
         request = lock.ListLocksRequest(prefix=prefix, page_size=page_size, page_token=page_token)
@@ -266,6 +278,7 @@ class Client:
         found = await self._nodes.call(LOCKS.GetSession, lock.GetSessionRequest(session_id=_session_id(session)))
         return SessionInfo.from_wire(found.session), list(map(LockInfo.from_wire, found.locks))
 
+    @paged
     async def list_sessions(self, *, page_size: int = 100, page_token: str = "") -> Page[SessionInfo]:
         """Open sessions, by id; at most 1,000 a page."""
         request = sessions.ListSessionsRequest(page_size=page_size, page_token=page_token)
@@ -311,7 +324,7 @@ class Client:
         """Close it."""
         await self.close()
 
-    async def _open_session(self, ttl: float, labels: Mapping[str, str], priority: int) -> SessionCore:
+    async def _open_session(self, ttl: float | timedelta, labels: Mapping[str, str], priority: int) -> SessionCore:
         ttl_ms = millis("ttl", ttl)
         request = sessions.OpenSessionRequest(ttl_ms=ttl_ms, labels=_with_origin(labels), priority=priority)
         tried_at = 0.0

@@ -122,6 +122,15 @@ class LeaseLostError(RefusedError):
     """The lease of the message was over, or it was settled before: it may be delivered again."""
 
 
+class TokenLapseError(RefusedError):
+    """The token in the client's file was refused. The file may be about to get a new one."""
+
+    @property
+    def is_transient(self) -> bool:
+        """Always."""
+        return True
+
+
 _KINDS: dict[str, type[RefusedError]] = {
     "DEADLOCK": DeadlockError,
     "LEASE_LOST": LeaseLostError,
@@ -142,7 +151,7 @@ def refusal(failure: Any) -> RefusedError:
     )
 
 
-def refusal_of_call(error: grpc.aio.AioRpcError) -> RefusedError:
+def refusal_of_call(error: grpc.aio.AioRpcError, kind: type[RefusedError] = RefusedError) -> RefusedError:
     """The error of a call that failed. Without Lockstep's details it comes from the connection."""
     reason, metadata, retry_after = "", {}, 0.0
     trailers = error.trailing_metadata() or ()
@@ -154,7 +163,7 @@ def refusal_of_call(error: grpc.aio.AioRpcError) -> RefusedError:
         elif detail.Unpack(retry):
             retry_after = retry.retry_delay.ToTimedelta().total_seconds()
     code = _CODES[error.code().value[0]]  # a forked process has a `grpc` of its own
-    return _KINDS.get(reason, RefusedError)(
+    return _KINDS.get(reason, kind)(
         error.details() or (_UNKNOWN_CALL if code is grpc.StatusCode.UNIMPLEMENTED else "the call failed"),
         reason=reason,
         code=code,

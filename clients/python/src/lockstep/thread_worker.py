@@ -3,15 +3,15 @@
 Invariant: handlers never run on the client's event loop, so a slow one does not delay the extension of leases.
 """
 
-import inspect
 import threading
 from collections.abc import Callable
 from contextlib import nullcontext
 
 from lockstep import aio
-from lockstep.arguments import WrongTypeError
 from lockstep.background import wait_for
-from lockstep.queues.worker import log_failure, on_shutdown
+from lockstep.handlers import check_finished
+from lockstep.queues.worker import log_failure
+from lockstep.signals import on_shutdown
 
 __all__ = ["work"]
 
@@ -61,7 +61,7 @@ def work(
 def _handle(queue_name: str, handler: Callable[[aio.Delivery], object], delivery: aio.Delivery) -> None:
     failure: Exception | None = None
     try:
-        _call(handler, delivery)
+        check_finished(handler(delivery))
     except BaseException as error:  # no signal reaches this thread, so whatever it is comes from the handler
         log_failure(queue_name, delivery)
         failure = error if isinstance(error, Exception) else RuntimeError(f"the handler ended with {error!r}")
@@ -69,9 +69,3 @@ def _handle(queue_name: str, handler: Callable[[aio.Delivery], object], delivery
         wait_for(delivery.leave(failure))
     except Exception:
         log_failure(queue_name, delivery)
-
-
-def _call(handler: Callable[[aio.Delivery], object], delivery: aio.Delivery) -> None:
-    if inspect.iscoroutine(result := handler(delivery)):
-        result.close()
-        raise WrongTypeError("the blocking client cannot await a handler: use lockstep.aio")

@@ -51,6 +51,11 @@ class Caller:
         await self._homes.wrote(request.namespace, request.key)
         return answer
 
+    async def write_one(self, namespace: str, operation: Any) -> Any:
+        """Carry out a write that has no call of its own, and return its `OperationResult`."""
+        self._identify(operation)
+        return (await self._execute(namespace, [operation], self._homes.of(namespace, operation.key, writes=True)))[0]
+
     async def read_all(self, namespace: str, keys: Sequence[bytes], *, at_own_node: bool) -> dict[bytes, Any]:
         """Read different keys in few requests, and return a `GetResponse` for each."""
         found: dict[bytes, Any] = {}

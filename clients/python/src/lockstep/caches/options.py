@@ -4,6 +4,7 @@ Invariant: options that exclude each other are refused here.
 """
 
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import Any
 
 from lockstep.arguments import WrongTypeError, as_bytes, millis
@@ -14,7 +15,9 @@ from lockstep.errors import InvalidArgumentError
 __all__ = ["condition_of", "lifetime_of"]
 
 
-def lifetime_of(ttl: float | None, ttl_if_new: float | None = None, *, clear_ttl: bool = False) -> Any:
+def lifetime_of(
+    ttl: float | timedelta | None, ttl_if_new: float | timedelta | None = None, *, clear_ttl: bool = False
+) -> Any:
     """The `Lifetime` of a write; None if it names no TTL."""
     if (ttl is not None) + (ttl_if_new is not None) + clear_ttl > 1:
         raise InvalidArgumentError("a write takes only one of ttl, ttl_if_new and clear_ttl")

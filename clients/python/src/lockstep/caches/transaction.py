@@ -5,6 +5,7 @@ Invariant: a transaction is sent again only if it has surely changed nothing.
 
 import math
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any, NoReturn, Self
 
 from lockstep.arguments import WrongTypeError, as_bytes, integer
@@ -57,8 +58,8 @@ class Transaction:
         key: bytes | str,
         value: bytes | str,
         *,
-        ttl: float | None = None,
-        ttl_if_new: float | None = None,
+        ttl: float | timedelta | None = None,
+        ttl_if_new: float | timedelta | None = None,
         clear_ttl: bool = False,
     ) -> Self:
         """Give a key a value."""
@@ -74,8 +75,8 @@ class Transaction:
         key: bytes | str,
         by: int = 1,
         *,
-        ttl: float | None = None,
-        ttl_if_new: float | None = None,
+        ttl: float | timedelta | None = None,
+        ttl_if_new: float | timedelta | None = None,
         clear_ttl: bool = False,
     ) -> Self:
         """Add to a key. If its value is no number, the whole transaction is refused."""
@@ -83,7 +84,7 @@ class Transaction:
         lifetime = lifetime_of(ttl, ttl_if_new, clear_ttl=clear_ttl)
         return self._then(key, increment=cache.Increment(by=by, lifetime=lifetime))
 
-    def touch(self, key: bytes | str, ttl: float | None) -> Self:
+    def touch(self, key: bytes | str, ttl: float | timedelta | None) -> Self:
         """Change how long a key lives from now on; None or `math.inf` is for ever."""
         return self._then(key, touch=cache.Touch(lifetime=lifetime_of(math.inf if ttl is None else ttl)))
 

@@ -4,6 +4,7 @@ Invariant: there is one connection per node. Files are read again while the clie
 need no restart; connections that were opened with the old ones go on.
 """
 
+import asyncio
 import contextlib
 import os
 from collections.abc import Callable
@@ -72,6 +73,8 @@ class Channels:
         self._replaced: list[grpc.aio.Channel] = []
         self._is_closed = False
         self._process = os.getpid()
+        self._loop = asyncio.get_running_loop()
+        self.has_token_file = credentials.token_file is not None
         self.grpc = fork.grpc_for(self)
         """The module that the connections, and their errors, are of."""
 
@@ -87,6 +90,13 @@ class Channels:
         if self.is_inherited:
             raise RuntimeError(fork.FORKED)
 
+    def check_loop(self) -> None:
+        """Raise an error on another event loop than the client's, where no answer would ever come."""
+        if self.is_inherited:
+            raise RuntimeError(fork.FORKED)
+        if asyncio.get_running_loop() is not self._loop:
+            raise RuntimeError("this client belongs to another event loop: connect in each, or use the blocking client")
+
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """What every call carries."""
         return self._metadata.get()
@@ -94,6 +104,7 @@ class Channels:
     def to(self, address: str) -> grpc.aio.Channel:
         """The connection to a node."""
         self.check()
+        self.check_loop()
         tls = self._tls.get()
         present = self._open.get(address)
         if present is not None:

@@ -23,6 +23,8 @@ from typing import Any
 
 import grpc
 
+from lockstep.connection import green
+
 __all__ = ["FORKED", "grpc_for", "leak"]
 
 FORKED = "this client was made before a fork: connect again in each process"
@@ -52,6 +54,8 @@ def grpc_for(user: object) -> Any:
     with _process.lock:
         if _process.module is None:
             _process.module = _load_again()
+        if green.is_patched():
+            green.start_poller(_process.module)
         _process.is_used = True
         _process.users[user] = asyncio.get_running_loop()
         return _process.module

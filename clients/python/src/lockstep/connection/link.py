@@ -57,6 +57,7 @@ async def keep_linked(nodes: Nodes, serve: Callable[[Link], Awaitable[bool]]) ->
             words = "the node ended the stream"
         except TimeoutError:
             words = "no answer"
+            nodes.outage.failed(f"{link.address}: {words}")
         except RefusedError as error:
             if not error.is_transient:
                 raise

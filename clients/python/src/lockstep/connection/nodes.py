@@ -13,9 +13,10 @@ from typing import Any
 from lockstep.arguments import text
 from lockstep.connection import backoff, clock
 from lockstep.connection.channels import Channels
+from lockstep.connection.outage import Outage
 from lockstep.connection.ring import VERSION, Ring
 from lockstep.connection.wire import CLUSTER, Method, cluster
-from lockstep.errors import InvalidArgumentError, RefusedError, UnreachableError, refusal_of_call
+from lockstep.errors import InvalidArgumentError, RefusedError, TokenLapseError, UnreachableError, refusal_of_call
 
 __all__ = ["Nodes"]
 
@@ -41,6 +42,8 @@ class Nodes:
         self.request_timeout = request_timeout
         self.patience = request_timeout / _ATTEMPTS_PER_TIMEOUT
         """How long one node's answer is awaited."""
+        self.outage = Outage()
+        self.check_loop = channels.check_loop
         self._channels = channels
         self._only_endpoints = only_endpoints
         self._order: list[str] = []
@@ -158,8 +161,8 @@ class Nodes:
                     # A try that the deadline has cut short says less than the refusal before it.
                     if error.reason or clock.now() < deadline or last == _NOBODY:
                         last = f"{address}: {error}"
-                    if error.reason == "LIMIT_EXCEEDED":
-                        # The node is well, and says when to come back.
+                    if error.reason in ("LIMIT_EXCEEDED", "UNAUTHENTICATED"):
+                        # The node is well, and another would say the same.
                         limited, pause = error, max(pause, error.retry_after)
                         if clock.now() + pause >= deadline:
                             raise
@@ -177,12 +180,13 @@ class Nodes:
         except (TimeoutError, ConnectionError):
             self.check()
             self.suspect(address)
+            self.outage.failed(f"{address}: no connection")
             raise UnreachableError(f"{address}: no connection") from None
         call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
         try:
-            return await call(request, timeout=patience, metadata=self._channels.metadata())
+            answer = await call(request, timeout=patience, metadata=self._channels.metadata())
         except self._channels.grpc.aio.AioRpcError as error:
-            refused = refusal_of_call(error)
+            refused = self._refusal(address, error)
             if not refused.reason:
                 self.suspect(address)
             raise refused from None
@@ -191,6 +195,8 @@ class Nodes:
             if (task := asyncio.current_task()) is not None and not task.cancelling():
                 self.check()
             raise
+        self.outage.served()
+        return answer
 
     async def advice(self, address: str, method: Method, request: Any) -> Any:
         """Ask what only saves time; None without an answer. An old or a slow node is not suspected for that."""
@@ -219,13 +225,23 @@ class Nodes:
             if on_open is not None and await answers.initial_metadata():
                 await on_open()
             async for answer in answers:
+                if method is not CLUSTER.WatchPlacement:
+                    self.outage.served()
                 yield answer
         except self._channels.grpc.aio.AioRpcError as error:
-            raise refusal_of_call(error) from None
+            raise self._refusal(address, error) from None
         finally:
             answers.cancel()
             if is_queue:
                 requests.put_nowait(None)
+
+    def _refusal(self, address: str, error: Any) -> RefusedError:
+        refused = refusal_of_call(error)
+        if refused.reason == "UNAUTHENTICATED" and self._channels.has_token_file and self.outage.token_refused():
+            refused = refusal_of_call(error, TokenLapseError)
+        if refused.is_transient:
+            self.outage.failed(f"{address}: {refused}")
+        return refused
 
     async def _race(self) -> None:
         """Put the endpoint first that connects first, so that a silent one costs no timeout."""
@@ -259,6 +275,9 @@ class Nodes:
             raise ConnectionError from None
 
     def _learn(self, news: Any) -> None:
+        # A node without a majority answers this too, and serves nothing else.
+        if not self._contact.done() or any(shard.leader for shard in news.shards):
+            self.outage.served()
         if not self._contact.done():
             self._contact.set_result(None)
         if self._only_endpoints:

@@ -4,10 +4,11 @@ Invariant: a request that fails or is cancelled holds nothing.
 """
 
 from collections.abc import Set
+from datetime import timedelta
 from types import TracebackType
 from typing import Self, TypeVar
 
-from lockstep.arguments import as_bytes
+from lockstep.arguments import as_bytes, seconds
 from lockstep.connection.wire import lock
 from lockstep.locks.hold import Hold, Leadership
 from lockstep.locks.lock import Lock
@@ -47,9 +48,9 @@ class Session:
         self,
         *names: str,
         shared: bool | Set[str] = False,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         owner: str = "",
-        max_hold: float | None = None,
+        max_hold: float | timedelta | None = None,
     ) -> Opening[Lock]:
         """Take a lock, or several at once, all or nothing.
 
@@ -63,22 +64,22 @@ class Session:
         size: int,
         *,
         permits: int = 1,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         owner: str = "",
-        max_hold: float | None = None,
+        max_hold: float | timedelta | None = None,
     ) -> Opening[Hold]:
         """Take permits of a semaphore. All its users must name the same `size`, unless it was resized."""
         return Opening(self._take(Hold, Request.permits(name, size, permits, max_hold), timeout, owner))
 
     def lead(
-        self, election: str, value: bytes | str = b"", *, timeout: float | None = None, owner: str = ""
+        self, election: str, value: bytes | str = b"", *, timeout: float | timedelta | None = None, owner: str = ""
     ) -> Opening[Leadership]:
         """Wait to lead an election, and publish a value from that moment, such as an address: at most 4,096 bytes."""
         spec = lock.LockSpec(name=election, mode="LOCK_MODE_LEAD")
         data = as_bytes("value", value)
         return Opening(self._take(Leadership, Request([spec], value=data), timeout, owner))
 
-    async def barrier(self, name: str, parties: int, *, timeout: float | None = None) -> int:
+    async def barrier(self, name: str, parties: int, *, timeout: float | timedelta | None = None) -> int:
         """Wait until so many parties have arrived; the number must be the same for everybody who uses the name.
 
         Return a number that all who pass together share.
@@ -87,9 +88,9 @@ class Session:
         granted = await Request([spec]).acquire(self._core, timeout, "")
         return granted[0].token
 
-    async def wait_lost(self, timeout: float | None = None) -> bool:
+    async def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait until the session is over. False if it still lives after `timeout`."""
-        return await self._core.wait_lost(timeout)
+        return await self._core.wait_lost(seconds(timeout))
 
     async def close(self) -> None:
         """End the session, and release everything that it holds."""
@@ -105,5 +106,5 @@ class Session:
         """Close it."""
         await self.close()
 
-    async def _take(self, kind: type[H], request: Request, timeout: float | None, owner: str) -> H:
+    async def _take(self, kind: type[H], request: Request, timeout: float | timedelta | None, owner: str) -> H:
         return kind(self._core, await request.acquire(self._core, timeout, owner))

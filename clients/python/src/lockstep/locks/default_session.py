@@ -7,6 +7,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Awaitable, Callable
+from datetime import timedelta
 from typing import TypeVar
 
 from lockstep.connection import backoff, clock
@@ -44,7 +45,7 @@ class DefaultSession:
         self._owners = Owners()
         self.closed = asyncio.Event()
 
-    def lock(self, request: Request, timeout: float | None, owner: str | None) -> Opening[Lock]:
+    def lock(self, request: Request, timeout: float | timedelta | None, owner: str | None) -> Opening[Lock]:
         """Take locks; without an `owner`, as the thread or task that calls this."""
 
         async def as_named(name: str) -> Lock:
@@ -56,19 +57,19 @@ class DefaultSession:
 
         return _OwnedOpening(self._owners, as_caller) if owner is None else Opening(as_named(owner))
 
-    async def semaphore(self, request: Request, timeout: float | None, owner: str) -> Hold:
+    async def semaphore(self, request: Request, timeout: float | timedelta | None, owner: str) -> Hold:
         """Take permits."""
         grants = await self.acquire(request, timeout, owner)
         return Hold(grants[0].session, grants)
 
-    async def acquire(self, request: Request, timeout: float | None, owner: str) -> list[Grant]:
+    async def acquire(self, request: Request, timeout: float | timedelta | None, owner: str) -> list[Grant]:
         """Wait for grants."""
         return await self._retry(lambda session, left: request.acquire(session, left, owner), timeout)
 
     async def _retry(
         self,
         take: Callable[[SessionCore, float | None], Awaitable[T]],
-        timeout: float | None,
+        timeout: float | timedelta | None,
         caller: Owner | None = None,
     ) -> T:
         """Call `take` with one session after another and the time that is left, for as long as they are lost."""

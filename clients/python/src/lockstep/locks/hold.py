@@ -10,10 +10,11 @@ import math
 import os
 import sys
 from collections.abc import Sequence
+from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self
 
-from lockstep.arguments import as_bytes
+from lockstep.arguments import as_bytes, seconds
 from lockstep.connection import clock
 from lockstep.connection.wire import lock
 from lockstep.errors import LockstepError, RefusedError, SessionLostError, UnknownOutcomeError
@@ -78,10 +79,10 @@ class Hold:
             return None
         return RefusedError(f"{self.name!r} was held for longer than its max_hold", reason="STALE_TOKEN")
 
-    async def wait_lost(self, timeout: float | None = None) -> bool:
+    async def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait until it is lost, because its session or its `max_hold` is over. False if not within `timeout`."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(seconds(timeout)):
                 while self._loss is None:
                     await self._session.wait_lost(None if self._ends == math.inf else self._ends - clock.now())
         return self._loss is not None

@@ -15,12 +15,13 @@ from lockstep.arguments import integer, millis
 from lockstep.connection import backoff, clock
 from lockstep.connection.wire import LOCKS
 from lockstep.errors import InvalidArgumentError, LockstepError, RefusedError, SessionLostError, UnknownOutcomeError
+from lockstep.handlers import check_handler
 from lockstep.locks.default_session import DefaultSession, is_outage
 from lockstep.locks.grant import Grant, span_millis
 from lockstep.locks.hold import Hold
 from lockstep.locks.request import Request
 from lockstep.opening import Opening
-from lockstep.queues.worker import check_handler, on_shutdown
+from lockstep.signals import on_shutdown
 
 __all__ = ["Job", "Run", "log_failure"]
 
@@ -78,7 +79,14 @@ class Job:
     """A job. A period whose run was cut short is run again, so the work should be safe to repeat."""
 
     def __init__(
-        self, session: DefaultSession, name: str, *, every: float, offset: float, catch_up: int, max_hold: float | None
+        self,
+        session: DefaultSession,
+        name: str,
+        *,
+        every: float | timedelta,
+        offset: float | timedelta,
+        catch_up: int,
+        max_hold: float | timedelta | None,
     ) -> None:
         """Nothing happens before a run is asked for."""
         period_ms, offset_ms = span_millis("every", every), millis("offset", offset)

@@ -6,6 +6,7 @@ end even if its caller goes, so the lock is always released under the right toke
 
 import asyncio
 from collections.abc import Sequence
+from datetime import timedelta
 from typing import Any, Self
 
 from lockstep.connection.wire import lock
@@ -35,7 +36,7 @@ class Lock(Hold):
         self._is_released = True
         return [type(self)(self._session, [grant]) for grant in self._grants]
 
-    async def upgrade(self, timeout: float | None = None) -> int:
+    async def upgrade(self, timeout: float | timedelta | None = None) -> int:
         """Make a shared lock exclusive, and return its new token. It stays shared until the other readers have left.
 
         A second reader that tries this gets `DeadlockError` at once: each would wait for the other.

@@ -4,6 +4,7 @@ Invariant: a request that fails or is cancelled holds nothing.
 """
 
 from collections.abc import Sequence, Set
+from datetime import timedelta
 from typing import Any, Self
 
 from lockstep.arguments import as_bytes
@@ -21,7 +22,7 @@ __all__ = ["Request"]
 class Request:
     """What is asked for, and for how long."""
 
-    def __init__(self, specs: list[Any], max_hold: float | None = None, value: bytes = b"") -> None:
+    def __init__(self, specs: list[Any], max_hold: float | timedelta | None = None, value: bytes = b"") -> None:
         """Check `max_hold` before anything is acquired."""
         self._specs = specs
         self._value = value
@@ -30,7 +31,9 @@ class Request:
         self.max_hold_ms = None if max_hold is None else span_millis("max_hold", max_hold)
 
     @classmethod
-    def locks(cls, names: Sequence[str], max_hold: float | None, *, shared: bool | Set[str] = False) -> Self:
+    def locks(
+        cls, names: Sequence[str], max_hold: float | timedelta | None, *, shared: bool | Set[str] = False
+    ) -> Self:
         """One or several locks."""
         for name in names:
             as_bytes("the name of a lock", name)
@@ -39,12 +42,12 @@ class Request:
         return cls([lock.LockSpec(name=name, mode=mode) for name, mode in zip(names, modes, strict=True)], max_hold)
 
     @classmethod
-    def permits(cls, name: str, size: int, permits: int, max_hold: float | None) -> Self:
+    def permits(cls, name: str, size: int, permits: int, max_hold: float | timedelta | None) -> Self:
         """Permits of a semaphore."""
         return cls([lock.LockSpec(name=name, mode="LOCK_MODE_SEMAPHORE", permits=permits, size=size)], max_hold)
 
     async def acquire(
-        self, session: SessionCore, timeout: float | None, owner: str, *, is_nested: bool = False
+        self, session: SessionCore, timeout: float | timedelta | None, owner: str, *, is_nested: bool = False
     ) -> list[Grant]:
         """Wait for the grants. `is_nested` says that the caller holds other locks."""
         wait = Wait(timeout)

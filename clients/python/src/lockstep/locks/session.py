@@ -132,6 +132,7 @@ class SessionCore:
         self, kind: str, request: Any, given_up: asyncio.Event | None = None, *, is_nested: bool = False
     ) -> Any:
         """Carry out an operation. Once `given_up` is set, the cluster is asked to end its wait."""
+        self.nodes.check_loop()
         room = self._room if kind == "acquire" else self._release_room
         if is_nested or kind == "upgrade":
             room = self._nested_room
@@ -218,7 +219,8 @@ class SessionCore:
 
     @property
     def _silence(self) -> str:
-        return f"no keep-alive was confirmed within {self._lease.ttl:g} s"
+        cause = self.nodes.outage.cause
+        return f"no keep-alive was confirmed within {self._lease.ttl:g} s{cause and f' ({cause})'}"
 
     async def _run(self) -> None:
         try:

@@ -6,11 +6,10 @@ Invariant: these are plain values. Sessions are named as `lockstepctl` names the
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Generic, Literal, Self, TypeVar
+from typing import Any, Literal, Self
 
-__all__ = ["Deadlock", "Holder", "LockInfo", "Mode", "Page", "SessionInfo", "Waiter", "constant", "moment", "session"]
+__all__ = ["Deadlock", "Holder", "LockInfo", "Mode", "SessionInfo", "Waiter", "constant", "moment", "session"]
 
-T = TypeVar("T")
 
 Mode = Literal["shared", "exclusive", "semaphore", "barrier", "lead", "unspecified"]
 
@@ -29,15 +28,6 @@ def moment(milliseconds: int) -> datetime:
 def session(number: int) -> str:
     """The id of a session."""
     return f"{number:016x}"
-
-
-@dataclass(frozen=True)
-class Page(Generic[T]):
-    """Part of a list."""
-
-    items: list[T]
-    next_page_token: str
-    """Empty on the last page."""
 
 
 @dataclass(frozen=True)

@@ -3,8 +3,10 @@
 Invariant: the cluster ends the wait; the client gives up only a request timeout later.
 """
 
+from datetime import timedelta
 from typing import Any
 
+from lockstep.arguments import seconds
 from lockstep.connection.wire import lock
 
 __all__ = ["Wait"]
@@ -16,8 +18,9 @@ _MAX_WAIT = 86_400
 class Wait:
     """A timeout in seconds: None for ever, 0 not at all."""
 
-    def __init__(self, timeout: float | None) -> None:
+    def __init__(self, timeout: float | timedelta | None) -> None:
         """Take what the caller said."""
+        timeout = seconds(timeout)
         self._timeout = None if timeout is None or timeout > _MAX_WAIT else max(0, timeout)
 
     def to_wire(self) -> Any:

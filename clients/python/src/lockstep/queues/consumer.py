@@ -11,10 +11,11 @@ import logging
 import secrets
 import zlib
 from collections.abc import Iterable
+from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self
 
-from lockstep.arguments import integer, millis
+from lockstep.arguments import integer, millis, seconds
 from lockstep.connection.link import Link, keep_linked
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, queue
@@ -44,20 +45,22 @@ class Consumer:
         self._subscription = subscription
         self._loop = asyncio.get_running_loop()
 
-    async def receive(self, timeout: float | None = None) -> Delivery | None:
+    async def receive(self, timeout: float | timedelta | None = None) -> Delivery | None:
         """The next message; None if none comes within `timeout` seconds."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(seconds(timeout)):
                 return await self._subscription.next()
         return None
 
-    async def receive_many(self, limit: int, timeout: float | None = None, *, linger: float = 0.05) -> list[Delivery]:
+    async def receive_many(
+        self, limit: int, timeout: float | timedelta | None = None, *, linger: float | timedelta = 0.05
+    ) -> list[Delivery]:
         """Up to `limit` messages, at most the consumer's `concurrency`; empty if none comes within `timeout` seconds.
 
         After the first, it waits `linger` seconds at most for the rest.
         """
         limit = integer("limit", limit, 1, MAX_CONCURRENCY)
-        return await self._subscription.next_batch(limit, timeout, millis("linger", linger) / 1000)
+        return await self._subscription.next_batch(limit, seconds(timeout), millis("linger", linger) / 1000)
 
     async def ack_many(self, deliveries: Iterable[Delivery]) -> None:
         """Acknowledge several messages at once. If that fails for some, raise the first error."""
@@ -124,6 +127,7 @@ class Subscription:
 
     async def next(self, wanted: int = 1) -> Delivery | None:
         """Wait for a message, the first of so many; None once the consumer is closed."""
+        self._nodes.check_loop()
         self._waiting += wanted
         try:
             self._grow()

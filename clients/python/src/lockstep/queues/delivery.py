@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import logging
 import traceback
+from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self
 
@@ -72,7 +73,7 @@ class Delivery:
         """The message is done. Return once a majority has that on disk."""
         await self._leases.settle(self._lease, ack=queue.Ack())
 
-    async def nack(self, delay: float | None = None, *, error: str | BaseException = "") -> None:
+    async def nack(self, delay: float | timedelta | None = None, *, error: str | BaseException = "") -> None:
         """The try failed: the message is delivered again after `delay` seconds, or given up if it was tried too often.
 
         The default delay grows with each try: 1 s, 2 s, 4 s and so on, at most a minute. The message keeps the first

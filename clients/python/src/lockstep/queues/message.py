@@ -7,9 +7,10 @@ Its data travels with a checksum from the producer to the consumer.
 import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Self
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Self
 
-from lockstep.arguments import as_bytes, integer, millis, text
+from lockstep.arguments import as_bytes, integer, millis, seconds, text
 from lockstep.connection.wire import queue
 from lockstep.errors import InvalidArgumentError
 
@@ -24,7 +25,7 @@ MAX_SPAN = 365 * 24 * 3600
 
 @dataclass(frozen=True)
 class Message:
-    """A message. Times are in seconds."""
+    """A message. Times are in seconds; a `timedelta` is converted."""
 
     data: bytes | str
     """At most 1 MiB, with the headers. Text is sent as UTF-8, and arrives as bytes."""
@@ -43,6 +44,25 @@ class Message:
     """
     headers: Mapping[str, str] = field(default_factory=dict)
     content_type: str = ""
+
+    if TYPE_CHECKING:
+
+        def __init__(  # noqa: PLR0917 - the fields of the class
+            self,
+            data: bytes | str,
+            key: str = "",
+            priority: int = 0,
+            delay: float | timedelta = 0,
+            ttl: float | timedelta = 0,
+            id: str = "",  # noqa: A002 - the name of the field
+            headers: Mapping[str, str] = ...,
+            content_type: str = "",
+        ) -> None:
+            """Take more types than the fields have."""
+
+    def __post_init__(self) -> None:
+        """Keep the times as seconds."""
+        vars(self).update(delay=seconds(self.delay), ttl=seconds(self.ttl))
 
     def to_wire(self) -> Any:
         """Check it, and add the checksum."""

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from lockstep.connection import clock
 from lockstep.connection.wire import QUEUES, TOPICS
 from lockstep.errors import LockstepError, RefusedError, UnknownOutcomeError, UnreachableError, refusal
+from lockstep.queues.send_log import SendLog
 
 __all__ = ["Outbox", "Published"]
 
@@ -45,6 +46,8 @@ class _Pending:
     size: int
     started: float
     answer: asyncio.Future[Published]
+    is_awaited: bool
+    """True if its caller is sure to hear of a failure."""
     producer: int = 0
     """The id under which it has its number; 0 before it is sent."""
     in_doubt: bool = False
@@ -61,6 +64,7 @@ class Outbox:
         self.service = TOPICS if is_topic else QUEUES
         """Where its requests go."""
         self._destination = {"topic" if is_topic else "queue": name}
+        self.log = SendLog(f"{'topic' if is_topic else 'queue'} {name!r}")
         self._producer = _new_id()
         self._next_number = 1
         self._pending: deque[_Pending] = deque()
@@ -74,10 +78,10 @@ class Outbox:
         """How many messages have no answer."""
         return len(self._pending)
 
-    def put(self, message: Any) -> asyncio.Future[Published]:
+    def put(self, message: Any, *, is_awaited: bool = False) -> asyncio.Future[Published]:
         """Take a message, and return what will say that it is stored."""
         answer: asyncio.Future[Published] = asyncio.get_running_loop().create_future()
-        pending = _Pending(message, message.ByteSize() + _FRAMING, clock.now(), answer)
+        pending = _Pending(message, message.ByteSize() + _FRAMING, clock.now(), answer, is_awaited)
         self._pending.append(pending)
         self.size += pending.size + _OVERHEAD
         return answer
@@ -200,10 +204,13 @@ class Outbox:
     def _conclude(self, pending: _Pending, result: Published | LockstepError) -> None:
         self._pending.remove(pending)
         self.size -= pending.size + _OVERHEAD
+        if isinstance(result, LockstepError) and (pending.answer.done() or not pending.is_awaited):
+            self.log.failed(result)
         if pending.answer.done():
             return
         if isinstance(result, LockstepError):
             pending.answer.set_exception(result)
+            pending.answer.exception()  # or asyncio would log each one again
         else:
             pending.answer.set_result(result)
 

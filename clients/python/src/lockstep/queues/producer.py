@@ -1,17 +1,23 @@
 """Sending messages.
 
 Invariants: a message is stored once, however often it is sent; messages are stored in the order in which they were
-given, also if some have to wait for room; what waits is bounded.
+given, also if some have to wait for room; what waits is bounded. A failure that no caller waits for is logged.
 
 One request is under way at a time, and the next one fills meanwhile: batches grow with the load, and a lone message
 waits for nobody.
 """
 
 import asyncio
+import atexit
 import contextlib
+import functools
+import os
+import sys
+import weakref
 from types import TracebackType
 from typing import Any, Self
 
+from lockstep import background
 from lockstep.connection import backoff
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, Method, queue
@@ -19,7 +25,7 @@ from lockstep.errors import LockstepError
 from lockstep.queues.message import Message
 from lockstep.queues.outbox import Outbox, Published
 
-__all__ = ["Producer"]
+__all__ = ["Producer", "send_and_wait"]
 
 # Several full requests, so that the next one is always ready.
 _ROOM_BYTES = 16 << 20
@@ -30,6 +36,8 @@ _LEAVE_LIMIT = 2.0
 
 # The last requests of producers that were dropped: the loop itself keeps no task alive.
 _leaving: set[asyncio.Task[None]] = set()
+# Those of this process, for its exit.
+_producers: "weakref.WeakSet[Producer]" = weakref.WeakSet()
 
 
 class Producer:
@@ -48,28 +56,42 @@ class Producer:
         self._sending: asyncio.Task[None] | None = None
         self._is_closed = False
         self._loop = asyncio.get_running_loop()
+        self._is_blocking = background.is_loop_thread()
+        self._waiting = 0
+        """Messages that wait for room."""
+        _watch_exit()
+        _producers.add(self)
 
     async def send(self, message: Message | bytes | str) -> asyncio.Future[Published]:
         """Give a message to the producer once there is room, and return what resolves when it is stored.
 
-        For throughput, send many before you look at what became of them.
+        For throughput, send many before you look at what became of them. Failures are logged too.
         """
+        return await self._put(message, is_awaited=False)
+
+    async def _put(self, message: Message | bytes | str, *, is_awaited: bool) -> asyncio.Future[Published]:
         if self._is_closed:
             raise LockstepError("the producer is closed")
         self._nodes.check()
+        self._nodes.check_loop()
         wire = (message if isinstance(message, Message) else Message(message)).to_wire()
-        async with self._turn:  # fair: first come, first served
-            while self._outbox.size >= _ROOM_BYTES:
-                self._has_room.clear()
-                await self._has_room.wait()
-            answer = self._outbox.put(wire)
+        self._waiting += 1
+        try:
+            async with self._turn:  # fair: first come, first served
+                while self._outbox.size >= _ROOM_BYTES:
+                    self._has_room.clear()
+                    await self._has_room.wait()
+                answer = self._outbox.put(wire, is_awaited=is_awaited)
+        finally:
+            self._waiting -= 1
         if self._sending is None or self._sending.done():
             self._sending = asyncio.create_task(self._send_all())
+            self._sending.add_done_callback(self._stopped)
         return answer
 
     async def publish(self, message: Message | bytes | str) -> Published:
         """Send a message, and wait until it is stored."""
-        return await (await self.send(message))
+        return await (await self._put(message, is_awaited=True))
 
     async def flush(self) -> None:
         """Wait until everything that was sent before is answered; what `send` returned says how."""
@@ -77,6 +99,7 @@ class Producer:
             answers = self._outbox.answers()
         if answers:
             await asyncio.wait(answers)
+        self._outbox.log.write()
 
     async def close(self) -> None:
         """Take no more messages, wait until all are answered, and free the producer's place in the queue."""
@@ -98,9 +121,20 @@ class Producer:
 
     def __del__(self) -> None:
         """Free its place, unless that was done. This may run in any thread."""
+        self._outbox.log.write()
         if not self._outbox and (farewell := self._outbox.farewell()) is not None:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(_leave_later, self._nodes, self._outbox.service.CloseProducer, farewell)
+
+    def _stopped(self, sending: asyncio.Task[None]) -> None:
+        if sending.cancelled():
+            self._log_unconfirmed("the event loop ended first; close the producer or its client before")
+
+    def _log_unconfirmed(self, why: str) -> None:
+        _producers.discard(self)
+        self._outbox.log.write()
+        self._outbox.log.failed(f"they may not be stored, because {why}", len(self._outbox) + self._waiting)
+        self._outbox.log.write()
 
     async def _locate(self) -> None:
         """Ask once for an id and a shard. Without an answer, any id and any node do."""
@@ -118,6 +152,7 @@ class Producer:
         failures, publish = 0, self._outbox.service.Publish
         while True:
             self._outbox.expire()
+            self._outbox.log.write_soon()
             self._has_room.set()
             if not self._outbox:
                 return
@@ -138,6 +173,48 @@ class Producer:
             if failures % _FAILURES_BEFORE_DETOUR == 0:
                 self._nodes.suspect(address)
             await asyncio.sleep(max(pause, backoff.pause(failures)))
+
+
+async def send_and_wait(producer: Producer, message: Message | bytes) -> Published:
+    """The blocking client's `send`, whose caller does not even wait to hear that a message is invalid."""
+    try:
+        answer = await producer.send(message)
+    except Exception as error:
+        producer._outbox.log.failed(error)
+        producer._outbox.log.write_soon()
+        raise
+    return await answer
+
+
+@atexit.register
+def _at_exit() -> None:
+    """Flush the blocking client's producers. The loops of the others do not run any more."""
+    producers = list(_producers)
+    try:
+        if running := [producer for producer in producers if producer._is_blocking]:
+            background.wait_for(_flush_all(running))
+    finally:
+        for producer in producers:
+            producer._log_unconfirmed("the process ended first; close the producer or its client before")
+
+
+async def _flush_all(producers: list[Producer]) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(max(producer._nodes.request_timeout for producer in producers)):
+            for producer in producers:
+                await producer.flush()
+
+
+@functools.cache
+def _watch_exit() -> None:
+    """The children of `multiprocessing` skip `atexit`, and have finalizers of their own."""
+    if (util := sys.modules.get("multiprocessing.util")) and sys.modules["multiprocessing"].parent_process():
+        util.Finalize(None, _at_exit, exitpriority=0)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_producers.clear)
+    os.register_at_fork(after_in_child=_watch_exit.cache_clear)
 
 
 async def _leave(nodes: Nodes, method: Method, farewell: Any) -> None:

@@ -9,12 +9,14 @@ import sys
 import weakref
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import nullcontext
+from datetime import timedelta
 from typing import Any, Literal, Unpack
 
-from lockstep.arguments import integer
+from lockstep.arguments import integer, seconds
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, queue
 from lockstep.errors import InvalidArgumentError
+from lockstep.handlers import check_handler
 from lockstep.opening import Opening
 from lockstep.queues import worker
 from lockstep.queues.consumer import MAX_CONCURRENCY, Consumer, Subscription
@@ -32,6 +34,7 @@ from lockstep.queues.info import (
 )
 from lockstep.queues.producer import Producer
 from lockstep.revisions import change
+from lockstep.signals import on_shutdown
 
 __all__ = ["Depth", "Queue"]
 
@@ -54,7 +57,7 @@ class Queue:
         self,
         *,
         partitions: int = 0,
-        visibility: float = 0,
+        visibility: float | timedelta = 0,
         max_deliveries: int = 0,
         dead_letter_queue: str = "",
         max_length: int = 0,
@@ -63,10 +66,10 @@ class Queue:
         paused: bool = False,
         overflow: Literal["reject", "drop-oldest"] = "reject",
         max_message_bytes: int = 0,
-        id_window: float = 0,
+        id_window: float | timedelta = 0,
         max_in_flight: int = 0,
         require_encryption: bool = False,
-        retention: float | None = None,
+        retention: float | timedelta | None = None,
         count_timeouts: bool | None = None,
         labels: Mapping[str, str] | None = None,
     ) -> None:
@@ -77,7 +80,7 @@ class Queue:
         """
         wanted = QueueSettings(
             partitions=partitions,
-            visibility=visibility,
+            visibility=seconds(visibility),
             max_deliveries=max_deliveries,
             dead_letter_queue=dead_letter_queue,
             max_length=max_length,
@@ -86,7 +89,7 @@ class Queue:
             paused=paused,
             overflow=overflow,
             max_message_bytes=max_message_bytes,
-            id_window=id_window,
+            id_window=seconds(id_window),
             max_in_flight=max_in_flight,
             require_encryption=require_encryption,
         )
@@ -220,9 +223,9 @@ class Queue:
         When it stops, what was not begun is given back and running handlers are awaited. A second signal does not wait.
         If this call is cancelled, so are the handlers, and their messages are given back.
         """
-        worker.check_handler(handler, is_blocking=False)
+        check_handler(handler, is_blocking=False)
         loop, stopping = asyncio.get_running_loop(), stop or asyncio.Event()
-        with worker.on_shutdown(lambda: loop.call_soon_threadsafe(stopping.set)) if stop is None else nullcontext():
+        with on_shutdown(lambda: loop.call_soon_threadsafe(stopping.set)) if stop is None else nullcontext():
             async with self.consumer(concurrency) as consumer:
                 await worker.work(self.name, consumer, handler, concurrency, stopping)
 

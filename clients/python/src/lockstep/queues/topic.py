@@ -12,8 +12,8 @@ from typing import Any, Self
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import TOPICS, queue
 from lockstep.errors import InvalidArgumentError
-from lockstep.locks.view import Page
 from lockstep.opening import Opening
+from lockstep.paging import Page
 from lockstep.queues.producer import Producer
 
 __all__ = ["Topic", "TopicInfo", "list_topics"]
