@@ -1,15 +1,17 @@
-//! The JSON protocol of Amazon SQS, on the same queues as gRPC: `POST /` with `X-Amz-Target: AmazonSQS.Action`.
+//! Amazon SQS, on the same queues as gRPC. Actions speak its JSON protocol; `query` and `xml` translate the older one.
 //!
 //! Invariants: every action goes through the queues' typed entry, with its rights, limits and audit. No body is read
 //! before its caller is known. What is not served is refused by name.
 
 mod attributes;
 mod batch;
+mod body;
 mod error;
 mod handle;
 mod headers;
 mod message;
 mod polls;
+mod query;
 mod queues;
 mod receive;
 mod request;
@@ -17,15 +19,13 @@ mod send;
 mod settle;
 #[cfg(test)]
 mod tests;
+mod xml;
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Instant};
 
 use axum::{
     Router as Routes,
-    body::{Body, HttpBody as _, to_bytes},
+    body::Body,
     extract::{ConnectInfo, State},
     http::{HeaderValue, header, request::Parts},
     middleware::from_fn,
@@ -33,14 +33,14 @@ use axum::{
 };
 use lockstep_model::{ClusterId, ClusterVersion};
 use serde::Serialize;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::{
     error::{Error, Kind},
-    headers::{Credentials, JSON},
+    headers::{Credentials, Protocol},
     polls::Polls,
-    request::{Action, MAX_REQUEST_BYTES, Request},
+    request::{Action, Request},
 };
 use super::http::{gateway::host_check::HostCheck, unread};
 use crate::{
@@ -57,8 +57,6 @@ const ROOM_BYTES: usize = 128 << 20;
 const SHARE_BYTES: usize = ROOM_BYTES / 4;
 /// What a request counts at least, so that there are at most 32,768.
 const MIN_REQUEST_BYTES: usize = 4 << 10;
-/// How long a body may take to arrive.
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The one account that URLs and ARNs name.
 const ACCOUNT: &str = "000000000000";
 
@@ -79,6 +77,15 @@ struct Call<'a> {
     head: &'a Parts,
     remote: &'a Remote,
     region: &'a str,
+    protocol: Protocol,
+}
+
+/// What a response needs to know of its request, also after a failure.
+struct Exchange {
+    id: String,
+    protocol: Protocol,
+    /// In the query protocol, it is known only after the body.
+    action: Option<Action>,
 }
 
 /// The JSON of a response.
@@ -116,21 +123,25 @@ async fn respond(
     body: Body,
 ) -> Response {
     let began = Instant::now();
-    let (name, result) = match headers::action(&head) {
-        Ok(action) => {
-            let serving = Box::pin(server.serve(action, &remote, &head, body));
-            (action.name(), serving.await)
-        }
-        Err(error) => ("unknown", Err(error)),
+    let mut exchange = Exchange {
+        id: message::uuid(rand::random()),
+        protocol: Protocol::of(&head),
+        action: None,
     };
+    let result = Box::pin(server.serve(&mut exchange, &remote, &head, body)).await;
+    let Exchange {
+        id,
+        protocol,
+        action,
+    } = exchange;
+    let name = action.map_or("unknown", Action::name);
     let code = result
         .as_ref()
         .map_or_else(|error| error.kind.name(), |_| "OK");
     metrics::get().sqs.request(name, code, began.elapsed());
-    let id = message::uuid(rand::random());
     let mut response = match result {
-        Ok(body) => ([(header::CONTENT_TYPE, JSON)], body).into_response(),
-        Err(error) => error.into_response(&id),
+        Ok(body) => ([(header::CONTENT_TYPE, protocol.media_type())], body).into_response(),
+        Err(error) => error.into_response(protocol, &id),
     };
     if let Ok(id) = HeaderValue::try_from(id) {
         response.headers_mut().insert("x-amzn-requestid", id);
@@ -141,28 +152,31 @@ async fn respond(
 impl Server {
     async fn serve(
         &self,
-        action: Action,
+        exchange: &mut Exchange,
         remote: &Remote,
         head: &Parts,
         body: Body,
     ) -> Result<Body, Error> {
+        let protocol = exchange.protocol;
+        exchange.action = headers::action(head)?;
         self.host_check.admit(head.headers.get(header::HOST))?;
-        let Credentials { token, region } = Credentials::of(&head.headers, &remote.origin);
-        let identifying = self
-            .services
-            .authorizer
-            .identify(remote, token, action.name());
-        let caller = identifying.await?;
-        self.services.entry.admit_client(remote)?;
-        let length = body.size_hint().exact().map(usize::try_from);
-        let length = length.map_or(MAX_REQUEST_BYTES, |length| length.unwrap_or(usize::MAX));
-        if length > MAX_REQUEST_BYTES {
-            return Err(unreadable());
+        let Credentials { token, region } = Credentials::of(head, &remote.origin);
+        let authorizer = &self.services.authorizer;
+        if protocol == Protocol::Query && !(authorizer.authenticates() && token.is_some()) {
+            headers::refuse_cross_site(&head.headers)?;
         }
-        let _room = self.reserve(&caller, length)?;
-        let body = timeout(BODY_TIMEOUT, to_bytes(body, MAX_REQUEST_BYTES)).await;
-        let body = body.ok().and_then(Result::ok).ok_or_else(unreadable)?;
-        let request = Request::decode(action, &body)?;
+        let method = exchange.action.map_or("SqsQuery", Action::name);
+        let caller = authorizer
+            .identify(remote, token.as_deref(), method)
+            .await?;
+        self.services.entry.admit_client(remote)?;
+        let _room = self.reserve(&caller, body::needed_bytes(&body))?;
+        let body = body::read(body).await?;
+        let request = match exchange.action {
+            Some(action) => Request::decode(action, &body)?,
+            None => query::decode(&head.uri, &body)?,
+        };
+        let action = *exchange.action.insert(request.action());
         drop(body);
         let call = Call {
             server: self,
@@ -171,9 +185,13 @@ impl Server {
             cluster: self.cluster()?,
             head,
             remote,
-            region,
+            region: &region,
+            protocol,
         };
-        let reply = call.execute(request).await?;
+        let mut reply = call.execute(request).await?;
+        if protocol == Protocol::Query {
+            reply = xml::response(action, &reply, &exchange.id)?;
+        }
         if reply.len() < LARGE_ANSWER_BYTES {
             return Ok(reply.into());
         }
@@ -204,12 +222,6 @@ impl Server {
             room.map_err(|_| Kind::RequestThrottled.because(words))?,
         ))
     }
-}
-
-fn unreadable() -> Error {
-    Kind::RequestEntityTooLarge.because(format!(
-        "A request must have at most {MAX_REQUEST_BYTES} bytes, and arrive within {BODY_TIMEOUT:?}."
-    ))
 }
 
 impl Call<'_> {

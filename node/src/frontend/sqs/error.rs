@@ -10,7 +10,7 @@ use lockstep_proto::queue::v1 as pb;
 use serde_json::json;
 use tonic::Code;
 
-use super::headers::JSON;
+use super::{headers::Protocol, xml};
 use crate::{
     error::{fault::Fault, reason::Reason},
     telemetry::metrics,
@@ -73,6 +73,8 @@ kinds! {
     InvalidMessageContents = BAD_REQUEST,
     InvalidParameterValue = BAD_REQUEST,
     InvalidSecurity = FORBIDDEN,
+    MalformedQueryString = BAD_REQUEST,
+    MissingAction = BAD_REQUEST,
     MissingParameter = BAD_REQUEST,
     OverLimit = FORBIDDEN,
     QueueDoesNotExist = BAD_REQUEST as "AWS.SimpleQueueService.NonExistentQueue",
@@ -84,7 +86,6 @@ kinds! {
     ServiceUnavailable = SERVICE_UNAVAILABLE,
     TooManyEntriesInBatchRequest = BAD_REQUEST as "AWS.SimpleQueueService.TooManyEntriesInBatchRequest",
     UnsupportedOperation = BAD_REQUEST as "AWS.SimpleQueueService.UnsupportedOperation",
-    UnsupportedProtocol = BAD_REQUEST,
 }
 
 impl Kind {
@@ -99,6 +100,15 @@ impl Kind {
     pub(super) fn is_senders_fault(self) -> bool {
         !self.status().is_server_error()
             && !matches!(self, Self::RequestThrottled | Self::OverLimit)
+    }
+
+    /// Whose error it is, in the words of the query protocol.
+    pub(super) fn side(self) -> &'static str {
+        if self.status().is_server_error() {
+            "Receiver"
+        } else {
+            "Sender"
+        }
     }
 
     fn of(code: Code, reason: &str) -> Self {
@@ -143,24 +153,15 @@ impl Error {
         kind.because(format!("{message} ({reason})"))
     }
 
-    pub(super) fn into_response(self, request_id: &str) -> Response {
-        let Self { kind, message } = self;
-        let (name, code) = (kind.name(), kind.code());
-        if kind == Kind::UnsupportedProtocol {
-            // Such a client reads only XML. The message is ours alone, and has no markup.
-            let xml = format!(
-                "<?xml version=\"1.0\"?><ErrorResponse><Error><Type>Sender</Type><Code>{code}</Code>\
-                 <Message>{message}</Message></Error><RequestId>{request_id}</RequestId></ErrorResponse>"
-            );
-            return (kind.status(), [(header::CONTENT_TYPE, "text/xml")], xml).into_response();
+    pub(super) fn into_response(self, protocol: Protocol, request_id: &str) -> Response {
+        if protocol == Protocol::Query {
+            let headers = [(header::CONTENT_TYPE, protocol.media_type())];
+            return (self.kind.status(), headers, xml::error(&self, request_id)).into_response();
         }
-        let side = if kind.status().is_server_error() {
-            "Receiver"
-        } else {
-            "Sender"
-        };
+        let Self { kind, message } = self;
+        let (name, code, side) = (kind.name(), kind.code(), kind.side());
         let headers = [
-            ("content-type", JSON.to_owned()),
+            ("content-type", protocol.media_type().to_owned()),
             ("x-amzn-query-error", format!("{code};{side}")),
         ];
         let body = json!({"__type": format!("com.amazonaws.sqs#{name}"), "message": message});

@@ -7,17 +7,18 @@ use axum::http::{HeaderMap, Method, header, request::Parts, uri::Authority};
 
 use super::{
     ACCOUNT, Call,
-    error::{Error, Kind, quoted},
+    error::{Error, Kind},
+    message, query,
     request::Action,
 };
 use crate::net::transport::origin::Origin;
 
-/// The media type of requests and responses.
-pub(super) const JSON: &str = "application/x-amz-json-1.0";
 /// For ARNs, where a request names no region.
 const DEFAULT_REGION: &str = "us-east-1";
 /// Longest region: more than twice AWS's longest.
 const MAX_REGION_BYTES: usize = 32;
+/// Longest trace header that is kept: four times what X-Ray allows.
+const MAX_TRACE_BYTES: usize = 1 << 10;
 /// Longest host with its port, as DNS allows: a list has it a thousand times.
 const MAX_HOST_BYTES: usize = 260;
 
@@ -26,42 +27,82 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     value.filter(|value| !value.is_empty())
 }
 
-/// The action that a request asks for. A page of another site cannot set its header without asking first.
-pub(super) fn action(head: &Parts) -> Result<Action, Error> {
-    let target = text(&head.headers, "x-amz-target").filter(|_| head.method == Method::POST);
-    let Some(target) = target else {
-        return Err(Kind::UnsupportedProtocol.because(
-            "Lockstep serves only the JSON protocol of SQS: update the AWS SDK to a release from 2024 or later.",
-        ));
-    };
-    let name = target.strip_prefix("AmazonSQS.").unwrap_or_default();
-    let unserved = |instead: &str| {
-        Kind::UnsupportedOperation.because(format!("Lockstep does not serve {name}: {instead}."))
-    };
-    Action::named(name).ok_or_else(|| match name {
-        "AddPermission" | "RemovePermission" => unserved("grant rights with `lockstepctl role`"),
-        "StartMessageMoveTask" | "CancelMessageMoveTask" | "ListMessageMoveTasks" => {
-            unserved("send dead letters back with `lockstepctl queue redrive`")
+/// The two encodings of SQS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protocol {
+    /// `X-Amz-Target: AmazonSQS.Action`, and JSON both ways.
+    Json,
+    /// A form in the URL or the body, and XML in return.
+    Query,
+}
+
+impl Protocol {
+    pub(super) fn of(head: &Parts) -> Self {
+        target(head).map_or(Self::Query, |_| Self::Json)
+    }
+
+    /// The media type of responses.
+    pub(super) const fn media_type(self) -> &'static str {
+        match self {
+            Self::Json => "application/x-amz-json-1.0",
+            Self::Query => "text/xml",
         }
-        _ => Kind::InvalidAction.because(format!("{} is not an action of SQS.", quoted(target))),
-    })
+    }
+
+    /// True if a response can hold this text unchanged. Native producers may send what XML cannot.
+    pub(super) fn carries(self, text: &str) -> bool {
+        self == Self::Json || message::is_allowed(text)
+    }
 }
 
-/// What is used of a request's signature.
+fn target(head: &Parts) -> Option<&str> {
+    text(&head.headers, "x-amz-target").filter(|_| head.method == Method::POST)
+}
+
+/// The action of a request in the JSON protocol; none in the query protocol.
+pub(super) fn action(head: &Parts) -> Result<Option<Action>, Error> {
+    if head.method != Method::POST && head.method != Method::GET {
+        return Err(Kind::InvalidAction.because("A request to SQS must be a GET or a POST."));
+    }
+    let name = target(head).map(|target| target.strip_prefix("AmazonSQS.").unwrap_or(target));
+    name.map(Action::named).transpose()
+}
+
+/// Refuses what a page of any site could have a browser send, as a form or an image, with the browser's place in the
+/// network and its client certificate. A page cannot add a signature or `X-Amz-Target` without asking first.
+pub(super) fn refuse_cross_site(headers: &HeaderMap) -> Result<(), Error> {
+    let begins =
+        |name, prefix: &str| text(headers, name).is_some_and(|value| value.starts_with(prefix));
+    // An image from a plain HTTP address comes with neither of the first two.
+    let is_browser = headers.contains_key("origin")
+        || headers.contains_key("sec-fetch-site")
+        || begins("user-agent", "Mozilla/");
+    if is_browser && !begins("authorization", "AWS") {
+        return Err(Kind::AccessDenied.because(
+            "Any site could have forged this request of a browser: use an AWS SDK, which adds an Authorization header.",
+        ));
+    }
+    Ok(())
+}
+
+/// What is used of a request's signature, which is in its headers or in a presigned URL.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Credentials<'a> {
-    pub(super) token: Option<&'a str>,
-    pub(super) region: &'a str,
+pub(super) struct Credentials {
+    pub(super) token: Option<String>,
+    pub(super) region: String,
 }
 
-impl<'a> Credentials<'a> {
+impl Credentials {
     /// The token is the session token. Without one it is the access key id, unless there is a client certificate: an SDK
     /// always sends some key.
-    pub(super) fn of(headers: &'a HeaderMap, origin: &Origin) -> Self {
+    pub(super) fn of(head: &Parts, origin: &Origin) -> Self {
+        let headers = &head.headers;
+        let presigned = query::url_parameter(&head.uri, "X-Amz-Credential");
         // Credential=KEY/DATE/REGION/sqs/aws4_request
         let scope = text(headers, "authorization")
             .and_then(|value| value.split_once("Credential="))
-            .and_then(|(_, rest)| rest.split([',', ' ']).next());
+            .and_then(|(_, rest)| rest.split([',', ' ']).next())
+            .or(presigned.as_deref());
         let mut parts = scope.unwrap_or_default().rsplitn(5, '/');
         let (region, key) = (parts.nth(2), parts.nth(1));
         let key = key.filter(|_| !matches!(origin, Origin::Certified(_)));
@@ -72,13 +113,24 @@ impl<'a> Credentials<'a> {
                     .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
         };
         Self {
-            token: text(headers, "x-amz-security-token").or(key),
-            region: region.filter(is_region).unwrap_or(DEFAULT_REGION),
+            token: text(headers, "x-amz-security-token")
+                .map(str::to_owned)
+                .or_else(|| query::url_parameter(&head.uri, "X-Amz-Security-Token"))
+                .or_else(|| key.map(str::to_owned)),
+            region: region
+                .filter(is_region)
+                .unwrap_or(DEFAULT_REGION)
+                .to_owned(),
         }
     }
 }
 
 impl Call<'_> {
+    /// The trace that an agent has added to the request.
+    pub(super) fn trace_header(&self) -> Option<&str> {
+        text(&self.head.headers, "x-amzn-trace-id").filter(|trace| trace.len() <= MAX_TRACE_BYTES)
+    }
+
     /// A queue's URL, by the way that the caller came: some SDKs send their requests there.
     pub(super) fn url(&self, name: &str) -> String {
         let headers = &self.head.headers;

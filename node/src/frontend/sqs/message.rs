@@ -32,12 +32,16 @@ const TYPE: &str = "sqs:type:";
 /// Most attributes of a message, as in SQS.
 const MAX_ATTRIBUTES: usize = 10;
 /// Longest name or type of an attribute, as in SQS.
-const MAX_NAME_BYTES: usize = 256;
+const MAX_NAME_LENGTH: usize = 256;
 
 /// True if a text has only the characters of XML 1.0, as SQS demands.
 pub(super) fn is_allowed(text: &str) -> bool {
-    let is_forbidden = |c| matches!(c, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}');
     !text.contains(is_forbidden)
+}
+
+/// True if XML 1.0 has no way to write a character.
+pub(super) const fn is_forbidden(character: char) -> bool {
+    matches!(character, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}')
 }
 
 fn is_binary(data_type: &str) -> bool {
@@ -51,6 +55,11 @@ impl Attribute {
             string_value: Some(value),
             ..Self::default()
         }
+    }
+
+    /// Its type, and its value unless that is binary.
+    pub(super) fn texts(&self) -> impl Iterator<Item = &String> {
+        self.string_value.iter().chain([&self.data_type])
     }
 
     /// The bytes of its value; none if it has none of its type.
@@ -69,7 +78,7 @@ impl Attribute {
         let base = self.data_type.split('.').next().unwrap_or_default();
         let text = self.string_value.as_deref().unwrap_or_default();
         let lists = [&self.string_list_values, &self.binary_list_values];
-        if !["String", "Number", "Binary"].contains(&base) || self.data_type.len() > MAX_NAME_BYTES
+        if !["String", "Number", "Binary"].contains(&base) || self.data_type.len() > MAX_NAME_LENGTH
         {
             Some(
                 "has an invalid message attribute type, the set of supported type prefixes is Binary, Number, and String",
@@ -100,9 +109,10 @@ pub(super) fn check(attributes: &Attributes) -> Result<(), Error> {
         ));
     }
     for (name, attribute) in attributes {
+        // SQS takes letters beyond ASCII, although its error names only these.
         if !name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
+            .chars()
+            .all(|c| c.is_alphanumeric() || "_-.".contains(c))
         {
             return invalid(format!(
                 "The message attribute name '{}' is invalid. Attribute name can contain A-Z, a-z, 0-9, underscore (_), \
@@ -114,9 +124,12 @@ pub(super) fn check(attributes: &Attributes) -> Result<(), Error> {
             .split_once('.')
             .map(|(first, _)| first.to_ascii_lowercase());
         let is_reserved = matches!(first.as_deref(), Some("aws" | "amazon"));
-        if name.len() > MAX_NAME_BYTES || name.split('.').any(str::is_empty) || is_reserved {
+        if name.chars().count() > MAX_NAME_LENGTH
+            || name.split('.').any(str::is_empty)
+            || is_reserved
+        {
             return invalid(format!(
-                "The message attribute name '{}' is invalid. It must have 1 to {MAX_NAME_BYTES} characters, with \
+                "The message attribute name '{}' is invalid. It must have 1 to {MAX_NAME_LENGTH} characters, with \
                  periods only between others, and not begin with AWS. or Amazon.",
                 quoted(name)
             ));

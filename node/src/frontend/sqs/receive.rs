@@ -172,9 +172,11 @@ impl Call<'_> {
             .unwrap_or_default();
         let is_wanted = |name: &str| names.iter().any(|pattern| matches(pattern, name));
         let mut message_attributes = message::of_headers(&content.headers, is_wanted);
+        let carries = |text: &String| self.protocol.carries(text);
+        message_attributes.retain(|name, value| carries(name) && value.texts().all(carries));
         let body = match str::from_utf8(&content.data) {
-            Ok(text) => text.to_owned(),
-            Err(_) => {
+            Ok(text) if self.protocol.carries(text) => text.to_owned(),
+            Ok(_) | Err(_) => {
                 message_attributes
                     .insert(ENCODING.to_owned(), Attribute::text("base64".to_owned()));
                 STANDARD.encode(&content.data)

@@ -1,7 +1,7 @@
 //! The actions that are served, and their requests as JSON.
 //!
-//! Invariants: a parameter that is not known is refused. A body is measured before it is parsed, so that what it decodes
-//! to is hardly larger than itself.
+//! Invariants: a parameter that is not known is ignored, as in SQS. A body is measured before it is parsed, so that what
+//! it decodes to is hardly larger than itself.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use super::error::{Error, Kind, quoted};
 /// Largest request: 1 MiB of messages, of which JSON may write each byte as six.
 pub(super) const MAX_REQUEST_BYTES: usize = 7 << 20;
 /// Deepest nesting. The attributes of a batch's messages need six levels.
-const MAX_DEPTH: usize = 8;
+pub(super) const MAX_DEPTH: usize = 8;
 /// Most members and elements. A batch of ten messages with ten attributes each has some 700.
-const MAX_VALUES: usize = 2_048;
+pub(super) const MAX_VALUES: usize = 2_048;
 
 pub(super) type Pairs = BTreeMap<String, String>;
 
@@ -47,6 +47,18 @@ macro_rules! actions {
                     $(Action::$name => parse(body).map(Self::$name),)*
                 }
             }
+
+            pub(super) fn from_value(action: Action, value: serde_json::Value) -> Result<Self, Error> {
+                match action {
+                    $(Action::$name => serde_json::from_value(value).map(Self::$name).map_err(unreadable),)*
+                }
+            }
+
+            pub(super) const fn action(&self) -> Action {
+                match self {
+                    $(Self::$name(_) => Action::$name,)*
+                }
+            }
         }
     };
 }
@@ -73,20 +85,25 @@ actions! {
 }
 
 impl Action {
-    pub(super) fn named(name: &str) -> Option<Self> {
-        Self::ALL
-            .iter()
-            .copied()
-            .find(|action| action.name() == name)
+    pub(super) fn named(name: &str) -> Result<Self, Error> {
+        let found = Self::ALL.iter().find(|action| action.name() == name);
+        found.copied().ok_or_else(|| match name {
+            "AddPermission" | "RemovePermission" => Kind::UnsupportedOperation.because(format!(
+                "Lockstep does not serve {name}: grant rights with `lockstepctl role`."
+            )),
+            _ => Kind::InvalidAction.because(format!("{} is not an action of SQS.", quoted(name))),
+        })
     }
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let body: &[u8] = if body.is_empty() { b"{}" } else { body };
-    serde_json::from_slice(body).map_err(|error| {
-        let words = format!("The request cannot be read: {}", quoted(&error.to_string()));
-        Kind::SerializationException.because(words)
-    })
+    serde_json::from_slice(body).map_err(unreadable)
+}
+
+fn unreadable(error: serde_json::Error) -> Error {
+    let words = format!("The request cannot be read: {}", quoted(&error.to_string()));
+    Kind::SerializationException.because(words)
 }
 
 /// Refuses a body that nests too deeply or has too many values. Whether it is JSON is for the parser to say.
@@ -128,7 +145,7 @@ macro_rules! requests {
     ($($(#[$doc:meta])* $name:ident { $($(#[$attribute:meta])* $field:ident: $kind:ty,)* })*) => {$(
         $(#[$doc])*
         #[derive(Debug, Default, Deserialize)]
-        #[serde(default, deny_unknown_fields, rename_all = "PascalCase")]
+        #[serde(default, rename_all = "PascalCase")]
         pub(super) struct $name {
             $($(#[$attribute])* pub(super) $field: $kind,)*
         }
@@ -166,9 +183,6 @@ requests! {
         max_number_of_messages: Option<i64>,
         visibility_timeout: Option<i64>,
         wait_time_seconds: Option<i64>,
-        /// A repeated request is served as a new one, which SQS also does once a message has changed.
-        #[serde(rename = "ReceiveRequestAttemptId")]
-        _attempt: Option<String>,
     }
     CreateQueue {
         queue_name: String,
@@ -181,9 +195,6 @@ requests! {
     }
     GetQueueUrl {
         queue_name: String,
-        /// There is one account, by whatever number.
-        #[serde(rename = "QueueOwnerAWSAccountId")]
-        _owner: Option<String>,
     }
     ListQueues {
         queue_name_prefix: Option<String>,
@@ -214,7 +225,7 @@ requests! {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "PascalCase")]
+#[serde(default, rename_all = "PascalCase")]
 pub(super) struct Batch<T: Default> {
     pub(super) queue_url: String,
     pub(super) entries: Vec<T>,
@@ -224,7 +235,7 @@ pub(super) struct Batch<T: Default> {
 pub(super) type Attributes = BTreeMap<String, Attribute>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields, rename_all = "PascalCase")]
+#[serde(default, rename_all = "PascalCase")]
 pub(super) struct Attribute {
     pub(super) data_type: String,
     #[serde(skip_serializing_if = "Option::is_none")]

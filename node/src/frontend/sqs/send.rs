@@ -48,6 +48,8 @@ pub(super) struct Envelope<'a> {
     pub(super) definition: &'a Definition,
     pub(super) sender: Option<&'a str>,
     pub(super) sent: String,
+    /// For messages without an `AWSTraceHeader` of their own.
+    pub(super) trace: Option<&'a str>,
 }
 
 impl Call<'_> {
@@ -85,6 +87,7 @@ impl Call<'_> {
             definition: &queue.record.definition,
             sender: self.caller.name().map(|name| &**name),
             sent: clock::now().0.to_string(),
+            trace: self.trace_header(),
         };
         // As in SQS, these fail a whole batch: the rest of a group would overtake the message.
         entries
@@ -177,7 +180,10 @@ impl Envelope<'_> {
         let own = [
             (message::SENT, Some(self.sent.clone())),
             (message::SENDER, self.sender.map(str::to_owned)),
-            (message::TRACE, trace_header(system)?),
+            (
+                message::TRACE,
+                trace_header(system)?.or_else(|| self.trace.map(str::to_owned)),
+            ),
         ];
         let own = own
             .into_iter()

@@ -1,6 +1,5 @@
 //! The decoder under damaged input, and the parts whose bytes clients depend on.
 
-use axum::http::HeaderMap;
 use lockstep_model::{ClusterId, queue::Definition};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
@@ -60,7 +59,7 @@ const PIECES: [&str; 12] = [
     "\u{fffe}é",
 ];
 
-fn damage(body: &mut Vec<u8>, rng: &mut StdRng) {
+pub(super) fn damage(body: &mut Vec<u8>, pieces: &[&str], rng: &mut StdRng) {
     let at = rng.random_range(0..=body.len());
     let end = body.len().min(at + rng.random_range(0..6));
     let with = match rng.random_range(0..5) {
@@ -68,7 +67,7 @@ fn damage(body: &mut Vec<u8>, rng: &mut StdRng) {
         1 => vec![rng.random()],
         2 => vec![rng.random_range(b'0'..=b'z')],
         3 => body[at..end].repeat(rng.random_range(2..3_000)),
-        _ => PIECES.choose(rng).unwrap().as_bytes().to_vec(),
+        _ => pieces.choose(rng).unwrap().as_bytes().to_vec(),
     };
     body.splice(at..end, with);
 }
@@ -80,6 +79,7 @@ fn send(entry: Outgoing) {
         name: "q",
         definition: &definition,
         sender: None,
+        trace: None,
         sent: "1".to_owned(),
     };
     let digest = entry
@@ -92,12 +92,30 @@ fn send(entry: Outgoing) {
     }
 }
 
-#[test]
-fn damaged_requests_are_refused_briefly_or_taken_whole() {
+/// Takes a request as far as it goes without a cluster.
+pub(super) fn exercise(request: Request) {
+    if let Request::SendMessage(entry) = request {
+        send(entry);
+    } else if let Request::SendMessageBatch(batch) = request {
+        batch.entries.into_iter().for_each(send);
+    } else if let Request::CreateQueue(it) = request
+        && let Ok(settings) = Settings::new(&it.queue_name, &it.attributes.unwrap_or_default(), 1)
+    {
+        let again = Settings::of(&it.queue_name, settings.clone().into_native());
+        assert_eq!(again.attributes("r"), settings.attributes("r"));
+    }
+}
+
+pub(super) fn seeded() -> StdRng {
     let seed = std::env::var("LOCKSTEP_SEED")
         .map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("LOCKSTEP_SEED={seed}");
-    let mut rng = StdRng::seed_from_u64(seed);
+    StdRng::seed_from_u64(seed)
+}
+
+#[test]
+fn damaged_requests_are_refused_briefly_or_taken_whole() {
+    let mut rng = seeded();
     let mut accepted = 0;
     for (action, body) in CORPUS {
         Request::decode(action, body.as_bytes()).unwrap();
@@ -108,7 +126,7 @@ fn damaged_requests_are_refused_briefly_or_taken_whole() {
             action = *Action::ALL.choose(&mut rng).unwrap();
         }
         let mut body = body.as_bytes().to_vec();
-        (0..rng.random_range(1..3)).for_each(|_| damage(&mut body, &mut rng));
+        (0..rng.random_range(1..3)).for_each(|_| damage(&mut body, &PIECES, &mut rng));
         let request = match Request::decode(action, &body) {
             Ok(request) => request,
             Err(error) => {
@@ -118,17 +136,7 @@ fn damaged_requests_are_refused_briefly_or_taken_whole() {
             }
         };
         accepted += 1;
-        if let Request::SendMessage(entry) = request {
-            send(entry);
-        } else if let Request::SendMessageBatch(batch) = request {
-            batch.entries.into_iter().for_each(send);
-        } else if let Request::CreateQueue(it) = request
-            && let Ok(settings) =
-                Settings::new(&it.queue_name, &it.attributes.unwrap_or_default(), 1)
-        {
-            let again = Settings::of(&it.queue_name, settings.clone().into_native());
-            assert_eq!(again.attributes("r"), settings.attributes("r"));
-        }
+        exercise(request);
     }
     assert!(accepted > 1_000, "only {accepted} got past the parser");
 }
@@ -160,20 +168,19 @@ fn a_handle_opens_only_unchanged_and_in_its_own_cluster() {
 
 #[test]
 fn the_session_token_goes_before_the_access_key() {
-    let mut headers = HeaderMap::new();
+    let (mut head, ()) = axum::http::Request::new(()).into_parts();
     let signed = "AWS4-HMAC-SHA256 Credential=k/ey/20260101/eu-west-1/sqs/aws4_request, SignedHeaders=host, Signature=0";
-    headers.insert("authorization", signed.parse().unwrap());
-    let expected = |token| Credentials {
-        token: Some(token),
-        region: "eu-west-1",
+    head.headers
+        .insert("authorization", signed.parse().unwrap());
+    let expected = |token: &str| Credentials {
+        token: Some(token.to_owned()),
+        region: "eu-west-1".to_owned(),
     };
+    assert_eq!(Credentials::of(&head, &Origin::Anonymous), expected("k/ey"));
+    head.headers
+        .insert("x-amz-security-token", "token".parse().unwrap());
     assert_eq!(
-        Credentials::of(&headers, &Origin::Anonymous),
-        expected("k/ey")
-    );
-    headers.insert("x-amz-security-token", "token".parse().unwrap());
-    assert_eq!(
-        Credentials::of(&headers, &Origin::Anonymous),
+        Credentials::of(&head, &Origin::Anonymous),
         expected("token")
     );
 }
