@@ -108,6 +108,21 @@ impl Authorizer {
         self.gate.is_some()
     }
 
+    /// Whether a user has a right now, for work that goes on after the call that began it.
+    pub(crate) fn allows(
+        &self,
+        user: Option<&str>,
+        service: Service,
+        verb: Verb,
+        name: &str,
+    ) -> bool {
+        let what = lockstep_model::rule::What::Name(name.as_bytes());
+        self.gate.as_ref().is_none_or(|gate| {
+            let rules = gate.rules.borrow();
+            user.is_some_and(|user| rules.of(user).any(|rule| rule.allows(service, verb, &what)))
+        })
+    }
+
     /// Follows the directory until cancelled.
     pub async fn follow(self, stop: CancellationToken) {
         let Some(gate) = self.gate else {

@@ -46,6 +46,7 @@ use crate::{
         context::{EntryPoint, NodeContext},
         locks::{chase, hold_timer},
         propagate::keep_telling,
+        queues::move_tasks::runner,
     },
     storage::{Storage, identity::Identity, recover::mark::Mark, watch_space},
     telemetry::traces,
@@ -145,11 +146,10 @@ async fn serve(
     let describing = Box::pin(tending.clone().run_until_cancelled_owned(describing));
     let describing = async move { describing.await.unwrap_or_default() };
     components.spawn(component("the description of this node", describing));
-    let following = following::follow(
-        Arc::clone(router),
-        security.authorizer.clone(),
-        tending.clone(),
-    );
+    let authorizer = &security.authorizer;
+    let moving = runner::run(Arc::clone(router), authorizer.clone(), tending.clone());
+    components.spawn(component("the runner of move tasks", moving));
+    let following = following::follow(Arc::clone(router), authorizer.clone(), tending.clone());
     components.spawn(component("the follower of users and roles", following));
     let closing = disconnect_removed(Arc::clone(router), security.tls.clone(), tending.clone());
     components.spawn(component("the watch over removed nodes", closing));

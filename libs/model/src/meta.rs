@@ -8,6 +8,7 @@ pub mod backup;
 mod change;
 mod codec;
 pub mod command;
+pub mod move_tasks;
 pub(crate) mod namespaces;
 pub mod placement;
 pub(crate) mod query;
@@ -32,6 +33,7 @@ pub use recovered::RecoverError;
 pub use register::{ENDED, MAX_MANAGER_BYTES};
 pub use reply::{MetaRefusal, MetaReply};
 
+use move_tasks::{MoveTaskChange, MoveTasks};
 use namespaces::NamespaceTable;
 use queues::QueueTable;
 
@@ -74,6 +76,7 @@ struct Founded {
     namespaces: NamespaceTable,
     accounts: Accounts,
     topics: Topics,
+    move_tasks: MoveTasks,
     version: ClusterVersion,
     restore: Option<Progress>,
 }
@@ -133,6 +136,17 @@ impl Meta {
             MetaQuery::LeavingQueue { name } => {
                 MetaAnswer::LeavingQueue(queues.and_then(|queues| queues.leaving(name)))
             }
+            MetaQuery::DeadLetterSources { name, after } => {
+                let page = queues.map(|queues| queues.dead_letter_sources(name, *after));
+                MetaAnswer::Queues(page.unwrap_or_default())
+            }
+            &MetaQuery::MoveTasks {
+                source,
+                active_only,
+            } => {
+                let tasks = shown.map(|it| it.move_tasks.select(source, active_only));
+                MetaAnswer::MoveTasks(tasks.into_iter().flatten().cloned().collect())
+            }
             MetaQuery::Namespace { name } => {
                 let record = namespaces.and_then(|namespaces| namespaces.by_name(name));
                 MetaAnswer::Namespace(record.cloned())
@@ -173,8 +187,14 @@ impl Meta {
                     MetaCommand::DeleteQueue { .. } | MetaCommand::ConcludeQueue { .. }
                 );
                 let reply = self.apply_one(command);
-                if may_delete && let Some(Founded { topics, queues, .. }) = &mut self.founded {
-                    topics.retain_queues(|name| queues.by_name(name).is_some());
+                if may_delete && let Some(founded) = &mut self.founded {
+                    let queues = &founded.queues;
+                    founded
+                        .topics
+                        .retain_queues(|name| queues.by_name(name).is_some());
+                    founded
+                        .move_tasks
+                        .retain_sources(|id| queues.by_id(id).is_some());
                 }
                 reply
             }
@@ -213,6 +233,7 @@ impl Meta {
             } => self.change(|founded| founded.set_replicas(shard, voters, learners, as_of)),
             MetaCommand::Accounts(change) => self.change(|founded| founded.change_accounts(change)),
             MetaCommand::Topics(change) => self.change(|founded| founded.change_topics(change)),
+            MetaCommand::MoveTasks(change) => self.change(|it| Ok(it.change_move_tasks(change))),
             MetaCommand::DefineQueue {
                 name,
                 manager,
@@ -334,6 +355,7 @@ impl Founded {
             namespaces: NamespaceTable::default(),
             accounts: Accounts::default(),
             topics: Topics::default(),
+            move_tasks: MoveTasks::default(),
             version,
             restore: None,
         };
@@ -351,6 +373,15 @@ impl Founded {
         let applied = self.topics.apply(change, exists);
         applied.map_err(MetaRefusal::Topics)?;
         Ok(Reply::Done)
+    }
+
+    fn change_move_tasks(&mut self, change: MoveTaskChange) -> Reply {
+        let exists = |id| self.queues.by_id(id).is_some();
+        // The snapshot of an older version has no place for them.
+        if self.version >= ClusterVersion::V4 {
+            self.move_tasks.apply(change, exists);
+        }
+        Reply::Done
     }
 
     /// Checks each part, and that the parts agree.

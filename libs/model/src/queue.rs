@@ -54,6 +54,7 @@ mod settle;
 mod snapshot;
 mod succeed;
 mod suspect;
+mod transfer;
 mod view;
 mod window;
 
@@ -183,6 +184,7 @@ impl Queues {
                 self.settle_with_errors(partition, consumer, &verdicts, errors)
             }
             QueueCommand::RedriveEach { partition, sequences } => self.redrive_each(partition, &sequences),
+            QueueCommand::MoveEach { partition, sequences, to } => self.move_each(partition, &sequences, to),
             QueueCommand::DropEach { partition, sequences } => self.drop_each(partition, &sequences),
             QueueCommand::Settle { partition, consumer, verdicts } => self.settle(partition, consumer, &verdicts),
             QueueCommand::ExpireDue => Ok(self.expire_due()),

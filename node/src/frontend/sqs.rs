@@ -10,6 +10,7 @@ mod error;
 mod handle;
 mod headers;
 mod message;
+mod move_tasks;
 mod polls;
 mod query;
 mod queues;
@@ -245,6 +246,9 @@ impl Call<'_> {
             Request::ListQueueTags(it) => Box::pin(self.list_tags(it)).await,
             Request::TagQueue(it) => Box::pin(self.tag(it)).await,
             Request::UntagQueue(it) => Box::pin(self.untag(it)).await,
+            Request::StartMessageMoveTask(it) => Box::pin(self.start_move_task(it)).await,
+            Request::ListMessageMoveTasks(it) => Box::pin(self.list_move_tasks(it)).await,
+            Request::CancelMessageMoveTask(it) => Box::pin(self.cancel_move_task(it)).await,
         }
     }
 }

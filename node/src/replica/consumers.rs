@@ -489,6 +489,7 @@ const fn publishes_to(command: &Command) -> Option<PartitionId> {
         | QueueCommand::ReceiveMoved { partition, .. }
         | QueueCommand::Redrive { partition, .. }
         | QueueCommand::RedriveEach { partition, .. }
+        | QueueCommand::MoveEach { partition, .. }
         | QueueCommand::Settle { partition, .. }
         | QueueCommand::SettleWithErrors { partition, .. }
         | QueueCommand::SettleBySequence { partition, .. }

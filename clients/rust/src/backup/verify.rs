@@ -167,7 +167,7 @@ impl Found {
             Piece::Accounts(accounts) => {
                 self.accounts = Some((accounts.users.len() as u64, accounts.roles.len() as u64));
             }
-            Piece::LastQueue(_) | Piece::LockRecords(_) => {}
+            Piece::LastQueue(_) | Piece::LockRecords(_) | Piece::MoveTasks(_) => {}
         }
         Ok(())
     }

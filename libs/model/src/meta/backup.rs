@@ -66,6 +66,8 @@ pub enum Piece {
     Topics(Vec<Topic>),
     /// The progress of jobs, and the sizes of semaphores.
     LockRecords(Vec<(LockName, LockRecord)>),
+    /// Move tasks, after their queues. Only backups from cluster version 4 on have them.
+    MoveTasks(Vec<super::move_tasks::MoveTask>),
 }
 
 /// One moment by two clocks. It gives each deadline of a piece its Unix time.
@@ -97,6 +99,7 @@ impl Piece {
             | Self::Namespaces(_)
             | Self::LastQueue(_)
             | Self::Accounts(_)
+            | Self::MoveTasks(_)
             | Self::Topics(_)
             | Self::LockRecords(_) => (&[], &[]),
         };
@@ -349,6 +352,7 @@ tagged!(Piece, "piece of a backup", {
     6 => Accounts(accounts),
     60 => LockRecords(records),
     100 => Topics(topics),
+    110 => MoveTasks(tasks),
 });
 
 tagged!(RestoreCommand, "restore command", {

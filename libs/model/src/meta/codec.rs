@@ -15,6 +15,7 @@ const FOUNDED_AT_VERSION: u8 = 2;
 /// The tag of what the shard remembers of a restore.
 const RESTORE_SECTION: u8 = 8;
 const TOPICS_SECTION: u8 = 30;
+const MOVE_TASKS_SECTION: u8 = 40;
 
 impl Encode for Meta {
     fn encode_into(&self, out: &mut dyn Sink) {
@@ -66,6 +67,7 @@ impl Encode for Founded {
         }
         sections::encode(RESTORE_SECTION, &self.restore, out);
         sections::encode(TOPICS_SECTION, &self.topics, out);
+        sections::encode(MOVE_TASKS_SECTION, &self.move_tasks, out);
     }
 }
 
@@ -87,6 +89,7 @@ impl Founded {
             version,
             restore: sections::decode(RESTORE_SECTION, input)?,
             topics: sections::decode(TOPICS_SECTION, input)?,
+            move_tasks: sections::decode(MOVE_TASKS_SECTION, input)?,
         };
         founded.check()?;
         Ok(founded)

@@ -10,7 +10,7 @@ use crate::{
         self,
         id::{NamespaceId, NamespaceName},
     },
-    meta::accounts::AccountChange,
+    meta::{accounts::AccountChange, move_tasks::MoveTaskChange},
     queue::{
         Definition,
         id::{QueueId, QueueName},
@@ -19,7 +19,7 @@ use crate::{
     types::{
         cluster_version::ClusterVersion,
         id::{ClusterId, NodeId, ShardId},
-        properties::{V2, V3, properties},
+        properties::{V2, V3, V4, properties},
     },
 };
 
@@ -96,6 +96,8 @@ pub enum MetaCommand {
     Accounts(AccountChange),
     /// Changes topics or their subscriptions.
     Topics(TopicChange),
+    /// Starts, cancels or ends a move task.
+    MoveTasks(MoveTaskChange),
     /// Makes a queue, or changes one.
     DefineQueue {
         /// Its name.
@@ -177,6 +179,7 @@ properties!(MetaCommand, {
     SetReplicas { .. }                 => V2,   false, true,      None, WEIGHT;
     Accounts(_)                        => V2,   false, true,      None, WEIGHT;
     Topics(change)                     => V3,   change.grows(), true,      None, WEIGHT;
+    MoveTasks(_)                       => V4,   false, true,      None, WEIGHT;
     DefineQueue { definition, .. }     => definition.min_cluster_version(), true,  true,      None, DEFINITION_WEIGHT;
     DeleteQueue { .. }                 => V2,   false, true,      None, DEFINITION_WEIGHT;
     CloseQueue { .. }                  => V2,   false, true,      None, DEFINITION_WEIGHT;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
+    move_tasks::MoveTask,
     namespaces::{NamespaceRecord, UntoldNamespace},
     queues::{QueueRecord, Untold},
     record::{Lifecycle, NodeRecord, Placement, Settings},
@@ -70,6 +71,20 @@ pub enum MetaQuery {
         /// Its name.
         name: QueueName,
     },
+    /// A page of the queues that use a dead-letter queue or were detached from it, by id. From cluster version 4 on.
+    DeadLetterSources {
+        /// The dead-letter queue's name.
+        name: QueueName,
+        /// Only greater ids.
+        after: QueueId,
+    },
+    /// Move tasks, oldest first. From cluster version 4 on.
+    MoveTasks {
+        /// None: of all queues.
+        source: Option<QueueId>,
+        /// Leaves out those that have ended.
+        active_only: bool,
+    },
     /// One namespace of the cache.
     Namespace {
         /// Its name.
@@ -108,6 +123,8 @@ pub enum MetaAnswer {
     Untold(Vec<Untold>),
     /// A queue that is gone.
     LeavingQueue(Option<QueueId>),
+    /// Move tasks.
+    MoveTasks(Vec<MoveTask>),
     /// One namespace, if there is such a one.
     Namespace(Option<NamespaceRecord>),
     /// A page of namespaces.
@@ -162,6 +179,8 @@ tagged!(MetaQuery, "meta query", {
     10 => Accounts { known },
     100 => Topic { name },
     101 => Topics { after, limit: decode_limit },
+    110 => DeadLetterSources { name, after },
+    111 => MoveTasks { source, active_only },
 });
 
 impl Encode for MetaAnswer {
@@ -179,6 +198,7 @@ impl Encode for MetaAnswer {
             Self::UntoldNamespaces(all) => put(out, 7, &[all]),
             Self::LeavingQueue(queue) => put(out, 8, &[queue]),
             Self::Accounts(accounts) => put(out, 9, &[accounts]),
+            Self::MoveTasks(tasks) => put(out, 110, &[tasks]),
             Self::Topic(topic) => put(out, 100, &[topic]),
             Self::Topics(page) => put(out, 101, &[page]),
         }
@@ -199,6 +219,7 @@ impl Decode for MetaAnswer {
             9 => Self::Accounts(Decode::decode_from(input)?),
             100 => Self::Topic(Decode::decode_from(input)?),
             101 => Self::Topics(Decode::decode_from(input)?),
+            110 => Self::MoveTasks(Decode::decode_from(input)?),
             10 => {
                 let version = Decode::decode_from(input)?;
                 let Tables(view) = Decode::decode_from(input)?;

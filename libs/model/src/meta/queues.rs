@@ -9,7 +9,10 @@ use super::{
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields},
     queue::{Definition, id::QueueId},
-    types::name::Name,
+    types::{
+        name::Name,
+        page::{MAX_PAGE, Page},
+    },
 };
 
 /// Most queues of a cluster: some 300 bytes each, in the meta shard's memory and in each of its snapshots.
@@ -68,6 +71,21 @@ impl Rules for QueueRecord {
 }
 
 impl QueueTable {
+    pub(super) fn dead_letter_sources(&self, name: &Name, after: QueueId) -> Page<QueueRecord> {
+        let target = self.by_name(name).map(|record| record.queue);
+        let is_source = |definition: &Definition| match definition.dead_letter {
+            Some(queue) => Some(queue) == target,
+            None => definition
+                .labels
+                .detached_dead_letter()
+                .is_some_and(|it| it.queue == name.as_str()),
+        };
+        let sources = self
+            .records()
+            .filter(|it| it.queue > after && is_source(&it.definition));
+        Page::of(sources.cloned(), MAX_PAGE)
+    }
+
     /// A queue takes no more messages, until [`Self::conclude`] says what becomes of it. One that is gone stays so.
     pub(super) fn close(
         &mut self,

@@ -71,6 +71,7 @@ impl Meta {
             namespaces: old.namespaces.successor(),
             accounts: old.accounts.clone(),
             topics: old.topics.clone(),
+            move_tasks: old.move_tasks.clone(),
             version: old.version.max(version),
             restore: old.restore,
         };

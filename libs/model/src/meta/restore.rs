@@ -3,7 +3,7 @@
 //! Invariant: while pieces are imported, the tables of queues and namespaces show nothing and take no change. So clients
 //! find all of a backup or none of it, and a restore that is repeated mixes into nothing of theirs.
 
-use super::{Founded, MetaCommand, MetaRefusal, QueueRecord};
+use super::{Founded, MetaCommand, MetaRefusal, MoveTaskChange, QueueRecord};
 use crate::{
     meta::{
         accounts::Accounts,
@@ -113,6 +113,12 @@ impl Founded {
             Piece::Topics(topics) => topics
                 .into_iter()
                 .all(|topic| self.change_topics(TopicChange::Put(topic)).is_ok()),
+            Piece::MoveTasks(tasks) => {
+                for task in tasks {
+                    self.change_move_tasks(MoveTaskChange::Add(task));
+                }
+                true
+            }
             Piece::Accounts(accounts) => {
                 self.accounts = Accounts {
                     revision: self.accounts.revision.saturating_add(1),

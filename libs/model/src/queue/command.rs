@@ -19,7 +19,7 @@ use crate::types::{
     body::Body,
     cluster_version::ClusterVersion,
     id::Millis,
-    properties::{V2, V3, properties},
+    properties::{V2, V3, V4, properties},
 };
 
 /// Most messages in one command: bounds the work of one step, and what one answer says.
@@ -151,6 +151,15 @@ pub enum QueueCommand {
         /// 1..=[`MAX_MESSAGES`]. Those of other messages are ignored.
         sequences: Vec<Sequence>,
     },
+    /// Moves these messages to another queue, where they count their attempts anew.
+    MoveEach {
+        /// The partition.
+        partition: PartitionId,
+        /// 1..=[`MAX_MESSAGES`], ascending. Those that are not ready, or are behind another one of their key, stay.
+        sequences: Vec<Sequence>,
+        /// The other queue.
+        to: QueueId,
+    },
     /// Drops these dead letters.
     DropEach {
         /// The partition.
@@ -244,6 +253,7 @@ properties!(QueueCommand, {
     SettleWithErrors { verdicts, errors, .. } =>
         V3, false, true, None, verdicts.len() * EACH + errors.iter().map(DeliveryError::weight).sum::<usize>();
     RedriveEach { sequences, .. }     => V3,   false, true,      None, sequences.len() * 8;
+    MoveEach { sequences, .. }        => V4,   false, true,      None, sequences.len() * 8;
     DropEach { sequences, .. }        => V3,   false, true,      None, sequences.len() * 8;
     ExpireDue                         => V2,   false, true,      None, 0;
     ReceiveMoved { messages, .. }     => V2,   true,  true,      None, messages.iter().map(MovedMessage::weight).sum();
@@ -292,6 +302,7 @@ impl QueueCommand {
             | Self::MarkOldest { .. }
             | Self::SettleWithErrors { .. }
             | Self::RedriveEach { .. }
+            | Self::MoveEach { .. }
             | Self::DropEach { .. }
             | Self::PurgeAll { .. }
             | Self::SettleBySequence { .. }

@@ -190,6 +190,12 @@ impl Index {
         self.busy.contains_key(&(id, key.clone()))
     }
 
+    /// True if no earlier message has a place in this key's order.
+    pub(crate) fn is_first_of_key(&self, (id, sequence): MessageAt, key: &OrderingKey) -> bool {
+        let earlier = (id, key.clone(), Sequence(0))..(id, key.clone(), sequence);
+        self.keyed.range(earlier).next().is_none()
+    }
+
     /// The first of the rows without a key that are ready, by priority.
     pub(crate) fn first_unkeyed(&self, id: PartitionId) -> Option<(Rank, Sequence)> {
         let from = (id, Rank::default(), Sequence(0));

@@ -1,9 +1,10 @@
 //! Key-value pairs that are kept with a queue's definition.
 //!
-//! Invariant: they are within their bounds wherever they are found. Nothing in the model reads them.
+//! Invariant: they are within their bounds wherever they are found. No command reads them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
+use super::definition::{MAX_MAX_DELIVERIES, UNLIMITED_DELIVERIES};
 use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, check_bounds, put_count, put_text};
 
 /// Most labels of a queue: the 50 tags that Amazon SQS allows, and the attributes that are kept beside them.
@@ -19,6 +20,41 @@ pub struct Labels(Vec<(String, String)>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("must be at most {MAX_LABELS} labels, with at most {MAX_LABEL_BYTES} bytes together")]
 pub struct TooManyLabels;
+
+/// What a queue keeps of a dead-letter queue that was deleted, in order to use the next one of that name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DetachedDeadLetter<'a> {
+    /// Its name.
+    pub queue: &'a str,
+    /// The limit that applies again then.
+    pub max_deliveries: u32,
+}
+
+impl<'a> DetachedDeadLetter<'a> {
+    /// The label that holds it, as `MAX_DELIVERIES NAME`.
+    pub const LABEL: &'static str = "sqs.DetachedDeadLetterQueue";
+
+    /// None if a client has written something else into the label.
+    #[must_use]
+    pub fn parse(label: &'a str) -> Option<Self> {
+        let (count, queue) = label.split_once(' ')?;
+        let max_deliveries = count.parse().ok()?;
+        matches!(
+            max_deliveries,
+            1..=MAX_MAX_DELIVERIES | UNLIMITED_DELIVERIES
+        )
+        .then_some(Self {
+            queue,
+            max_deliveries,
+        })
+    }
+}
+
+impl fmt::Display for DetachedDeadLetter<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} {}", self.max_deliveries, self.queue)
+    }
+}
 
 impl Labels {
     /// Labels from pairs. Of two with the same key, the later one counts.
@@ -42,6 +78,17 @@ impl Labels {
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
         self.iter().find(|pair| pair.0 == key).map(|pair| pair.1)
+    }
+
+    /// Removes a key.
+    pub fn remove(&mut self, key: &str) {
+        self.0.retain(|pair| pair.0 != key);
+    }
+
+    /// See [`DetachedDeadLetter`].
+    #[must_use]
+    pub fn detached_dead_letter(&self) -> Option<DetachedDeadLetter<'_>> {
+        DetachedDeadLetter::parse(self.get(DetachedDeadLetter::LABEL)?)
     }
 
     /// Keys and values, ascending by key.

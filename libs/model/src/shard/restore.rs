@@ -81,6 +81,7 @@ impl Shard {
                     | QueueCommand::PurgeAll { .. }
                     | QueueCommand::Redrive { .. }
                     | QueueCommand::RedriveEach { .. }
+                    | QueueCommand::MoveEach { .. }
                     | QueueCommand::DropEach { .. }
             );
             (matches!(command, QueueCommand::Publish { .. }), removes)
@@ -179,6 +180,7 @@ impl Shard {
             | Piece::Namespaces(_)
             | Piece::LastQueue(_)
             | Piece::Accounts(_)
+            | Piece::MoveTasks(_)
             | Piece::Topics(_) => {
                 return Err(Refusal::WrongShard);
             }

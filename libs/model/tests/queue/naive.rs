@@ -322,6 +322,7 @@ impl Naive {
             | QueueCommand::MarkOldest { .. }
             | QueueCommand::SettleWithErrors { .. }
             | QueueCommand::RedriveEach { .. }
+            | QueueCommand::MoveEach { .. }
             | QueueCommand::PurgeAll { .. }
             | QueueCommand::SettleBySequence { .. }
             | QueueCommand::DropEach { .. } => panic!("histories are of cluster version 2"),

@@ -8,6 +8,7 @@
 use lockstep_model::queue::{
     Definition,
     definition::{MAX_MAX_DELIVERIES, MIN_VISIBILITY, UNLIMITED_DELIVERIES},
+    labels::DetachedDeadLetter,
 };
 use lockstep_proto::queue::v1 as pb;
 use serde::Deserialize;
@@ -19,6 +20,7 @@ use super::{
     is_fifo,
     request::Pairs,
 };
+use crate::service::queues::dead_letter_sources::{RedriveAllowPolicy, name_in_arn};
 
 /// The bounds of SQS.
 pub(super) const MAX_VISIBILITY_SECONDS: u32 = 43_200;
@@ -27,6 +29,8 @@ pub(super) const MAX_WAIT_SECONDS: u32 = 20;
 pub(super) const MAX_MESSAGE_BYTES: u32 = 1 << 20;
 const MIN_MESSAGE_BYTES: u32 = 1 << 10;
 const MAX_RETENTION_SECONDS: u32 = 1_209_600;
+const MIN_KEY_REUSE_SECONDS: u32 = 60;
+const MAX_KEY_REUSE_SECONDS: u32 = 86_400;
 const MAX_TAGS: usize = 50;
 const MAX_TAG_KEY: usize = 128;
 const MAX_TAG_VALUE: usize = 256;
@@ -45,6 +49,8 @@ const REDRIVE: &str = "sqs.RedrivePolicy";
 const BY_CONTENT: &str = "sqs.ContentBasedDeduplication";
 const SCOPE: &str = "sqs.DeduplicationScope";
 const THROUGHPUT: &str = "sqs.FifoThroughputLimit";
+/// It has no effect without a key, but Terraform modules set it anyway, and wait to read it back.
+const KEY_REUSE: &str = "sqs.KmsDataKeyReusePeriodSeconds";
 const CREATED: &str = "sqs.CreatedTimestamp";
 const MODIFIED: &str = "sqs.LastModifiedTimestamp";
 
@@ -192,6 +198,8 @@ impl<'a> Settings<'a> {
                 "SqsManagedSseEnabled",
                 Some(native.require_encryption.to_string()),
             ),
+            ("RedriveAllowPolicy", owned(RedriveAllowPolicy::LABEL)),
+            ("KmsDataKeyReusePeriodSeconds", owned(KEY_REUSE)),
             ("CreatedTimestamp", owned(CREATED)),
             ("LastModifiedTimestamp", owned(MODIFIED)),
             ("FifoQueue", is_fifo(self.name).then(|| "true".to_owned())),
@@ -204,11 +212,14 @@ impl<'a> Settings<'a> {
             .collect()
     }
 
-    /// The first attribute in which other settings differ. Two texts of one redrive policy do not.
+    /// The first attribute in which other settings differ. Two texts of one policy do not.
     pub(super) fn difference(&self, other: &Self) -> Option<String> {
         let [own, others] = [self, other].map(|settings| {
             let mut settings = settings.clone();
             settings.labels.remove(REDRIVE);
+            if let Some(text) = settings.labels.get_mut(RedriveAllowPolicy::LABEL) {
+                *text = format!("{:?}", RedriveAllowPolicy::parse(text));
+            }
             settings.attributes("")
         });
         let mut names = own.keys().chain(others.keys());
@@ -218,7 +229,16 @@ impl<'a> Settings<'a> {
     }
 
     fn redrive_policy(&self, region: &str) -> Option<String> {
-        let (target, count) = (&self.native.dead_letter_queue, self.native.max_deliveries);
+        let (target, count) = match self
+            .label(DetachedDeadLetter::LABEL)
+            .and_then(DetachedDeadLetter::parse)
+        {
+            Some(detached) => (detached.queue, detached.max_deliveries),
+            None => (
+                self.native.dead_letter_queue.as_str(),
+                self.native.max_deliveries,
+            ),
+        };
         let still_holds = |text: &&str| {
             Redrive::parse(text)
                 .is_some_and(|policy| policy.target() == target && policy.count() == Some(count))
@@ -282,6 +302,11 @@ impl<'a> Settings<'a> {
                 label = Some(number(0, MAX_WAIT_SECONDS)?.to_string());
             }
             "RedrivePolicy" => label = self.set_redrive_policy(value)?,
+            "RedriveAllowPolicy" => label = self.set_allow_policy(value)?,
+            "KmsDataKeyReusePeriodSeconds" if value.is_empty() => _ = self.labels.remove(KEY_REUSE),
+            "KmsDataKeyReusePeriodSeconds" => {
+                label = Some(number(MIN_KEY_REUSE_SECONDS, MAX_KEY_REUSE_SECONDS)?.to_string());
+            }
             "SqsManagedSseEnabled" => self.native.require_encryption = flag()?,
             "FifoQueue" if flag()? == fifo => {}
             "FifoQueue" => return Err(invalid(name, "the type of a queue cannot be changed")),
@@ -303,8 +328,24 @@ impl<'a> Settings<'a> {
     }
 
     /// Returns the text to keep.
+    fn set_allow_policy(&mut self, text: &str) -> Result<Option<String>, Error> {
+        self.labels.remove(RedriveAllowPolicy::LABEL);
+        if matches!(text.trim(), "" | "{}") {
+            return Ok(None);
+        }
+        if RedriveAllowPolicy::parse(text).is_none() {
+            return Err(invalid(
+                "RedriveAllowPolicy",
+                "it must be JSON whose redrivePermission is allowAll, denyAll, or byQueue with 1 to 10 sourceQueueArns",
+            ));
+        }
+        Ok(Some(text.to_owned()))
+    }
+
+    /// Returns the text to keep.
     fn set_redrive_policy(&mut self, text: &str) -> Result<Option<String>, Error> {
         self.labels.remove(REDRIVE);
+        self.labels.remove(DetachedDeadLetter::LABEL);
         if matches!(text.trim(), "" | "{}") {
             self.native.dead_letter_queue.clear();
             self.native.max_deliveries = UNLIMITED_DELIVERIES;
@@ -385,10 +426,8 @@ fn check_tag_key(key: &str) -> Result<(), Error> {
 /// Refuses an attribute that is not served. Leaving one of them unset is fine.
 fn refuse(name: &str, value: &str) -> Result<(), Error> {
     let instead = match name {
-        "Policy" | "RedriveAllowPolicy" => "grant rights with `lockstepctl role`",
-        "KmsMasterKeyId" | "KmsDataKeyReusePeriodSeconds" => {
-            "set SqsManagedSseEnabled, and have the nodes encrypt their disks"
-        }
+        "Policy" => "grant rights with `lockstepctl role`",
+        "KmsMasterKeyId" => "set SqsManagedSseEnabled, and have the nodes encrypt their disks",
         _ => return Err(unknown(name)),
     };
     if value.is_empty() {
@@ -400,7 +439,7 @@ fn refuse(name: &str, value: &str) -> Result<(), Error> {
     ))
 }
 
-fn invalid(name: &str, reason: &str) -> Error {
+pub(super) fn invalid(name: &str, reason: &str) -> Error {
     Kind::InvalidAttributeValue
         .because(format!("Invalid value for the parameter {name}: {reason}."))
 }
@@ -431,10 +470,7 @@ impl Redrive {
 
     /// The name in the ARN.
     fn target(&self) -> &str {
-        self.dead_letter_target_arn
-            .splitn(6, ':')
-            .nth(5)
-            .unwrap_or_default()
+        name_in_arn(&self.dead_letter_target_arn).unwrap_or_default()
     }
 
     fn count(&self) -> Option<u32> {

@@ -82,6 +82,7 @@ kinds! {
     ReceiptHandleIsInvalid = NOT_FOUND,
     RequestEntityTooLarge = PAYLOAD_TOO_LARGE,
     RequestThrottled = BAD_REQUEST,
+    ResourceNotFoundException = NOT_FOUND,
     SerializationException = BAD_REQUEST,
     ServiceUnavailable = SERVICE_UNAVAILABLE,
     TooManyEntriesInBatchRequest = BAD_REQUEST as "AWS.SimpleQueueService.TooManyEntriesInBatchRequest",

@@ -54,11 +54,24 @@ fn refused(fault: Fault, name: &str) -> Error {
         .metadata
         .get("queue")
         .is_some_and(|queue| queue != name);
+    let invalid_policy = || {
+        Kind::InvalidParameterValue
+            .because(format!("The RedrivePolicy is invalid: {}.", fault.message))
+    };
     if fault.reason == Reason::QueueNotFound && is_other {
-        return Kind::InvalidParameterValue
-            .because(format!("The RedrivePolicy is invalid: {}.", fault.message));
+        return invalid_policy();
     }
-    fault.into()
+    match fault.field.as_deref() {
+        Some("settings.require_encryption") => {
+            let reason = format!(
+                "set it to false, or have all nodes encrypt ({})",
+                fault.message
+            );
+            attributes::invalid("SqsManagedSseEnabled", &reason)
+        }
+        Some("settings.dead_letter_queue") => invalid_policy(),
+        Some(_) | None => fault.into(),
+    }
 }
 
 /// A response with one member. SQS leaves out what is empty.
@@ -86,6 +99,33 @@ impl Call<'_> {
         ))
     }
 
+    /// Creates a queue unless it exists, and returns the settings that it has.
+    async fn declare<'n>(
+        &self,
+        name: &'n str,
+        wanted: Settings<'n>,
+    ) -> Result<Settings<'n>, Error> {
+        // Then the right to read it is enough, and none is needed on its dead-letter queue.
+        match self.settings(name).await {
+            Err(fault) if fault.reason == Reason::QueueNotFound => {}
+            present => {
+                let (present, _) = present?;
+                self.queues.finish_creation(name).await?;
+                return Ok(present);
+            }
+        }
+        let request = pb::DeclareQueueRequest {
+            name: name.to_owned(),
+            settings: Some(wanted.into_native()),
+        };
+        let declared = self.queues.declare_queue(self.caller, request).await;
+        let queue = declared.map_err(|fault| refused(fault, name))?.queue;
+        Ok(Settings::of(
+            name,
+            queue.and_then(|queue| queue.settings).unwrap_or_default(),
+        ))
+    }
+
     /// Creating a queue that exists succeeds if the attributes and tags that are given are its own.
     pub(super) async fn create_queue(&self, request: CreateQueue) -> Reply {
         let name = request.queue_name.as_str();
@@ -93,29 +133,24 @@ impl Call<'_> {
             request.attributes.unwrap_or_default(),
             request.tags.unwrap_or_default(),
         );
-        check_name(name, &attributes)?;
-        let mut wanted = Settings::new(name, &attributes, now())?;
-        wanted.tag(&tags)?;
-        let mut present = self.settings(name).await;
-        if present
-            .as_ref()
-            .is_err_and(|fault| fault.reason == Reason::QueueNotFound)
-        {
-            let request = pb::CreateQueueRequest {
-                name: name.to_owned(),
-                settings: Some(wanted.into_native()),
-                manager: String::new(),
-            };
-            match self.queues.create_queue(self.caller, request).await {
-                Ok(_) => return reply(&json!({"QueueUrl": self.url(name)})),
-                // Workers that start together all create their queue.
-                Err(fault) if fault.reason == Reason::QueueExists => {
-                    present = self.settings(name).await;
+        if let Err(invalid) = check_name(name, &attributes) {
+            // A native queue may have a name that SQS would not give, such as one with a dot.
+            match self.get(name).await {
+                Ok(_) => {}
+                Err(fault)
+                    if matches!(
+                        fault.reason,
+                        Reason::QueueNotFound | Reason::InvalidArgument
+                    ) =>
+                {
+                    return Err(invalid);
                 }
-                Err(fault) => return Err(refused(fault, name)),
+                Err(fault) => return Err(fault.into()),
             }
         }
-        let (present, _) = present?;
+        let mut wanted = Settings::new(name, &attributes, now())?;
+        wanted.tag(&tags)?;
+        let present = self.declare(name, wanted).await?;
         let mut wanted = present.clone();
         wanted.set_all(&attributes)?;
         wanted.tag(&tags)?;
@@ -131,11 +166,7 @@ impl Call<'_> {
 
     pub(super) async fn delete_queue(&self, request: OfQueue) -> Reply {
         let name = queue_name(&request.queue_url)?;
-        let request = pb::DeleteQueueRequest {
-            name: name.to_owned(),
-            ..pb::DeleteQueueRequest::default()
-        };
-        self.queues.delete_queue(self.caller, request).await?;
+        self.queues.detach_and_delete(self.caller, name).await?;
         done()
     }
 

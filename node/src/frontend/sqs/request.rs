@@ -82,6 +82,9 @@ actions! {
     ListQueueTags(OfQueue),
     TagQueue(Tag),
     UntagQueue(Untag),
+    StartMessageMoveTask(StartMoveTask),
+    ListMessageMoveTasks(ListMoveTasks),
+    CancelMessageMoveTask(CancelMoveTask),
 }
 
 impl Action {
@@ -144,7 +147,7 @@ fn after_string(mut rest: &[u8]) -> &[u8] {
 macro_rules! requests {
     ($($(#[$doc:meta])* $name:ident { $($(#[$attribute:meta])* $field:ident: $kind:ty,)* })*) => {$(
         $(#[$doc])*
-        #[derive(Debug, Default, Deserialize)]
+        #[derive(Clone, Debug, Default, Deserialize)]
         #[serde(default, rename_all = "PascalCase")]
         pub(super) struct $name {
             $($(#[$attribute])* pub(super) $field: $kind,)*
@@ -221,6 +224,18 @@ requests! {
     Untag {
         queue_url: String,
         tag_keys: Vec<String>,
+    }
+    StartMoveTask {
+        source_arn: String,
+        destination_arn: Option<String>,
+        max_number_of_messages_per_second: Option<i64>,
+    }
+    ListMoveTasks {
+        source_arn: String,
+        max_results: Option<i64>,
+    }
+    CancelMoveTask {
+        task_handle: String,
     }
 }
 

@@ -3,6 +3,8 @@
 //! Invariant: a message counts as sent once a majority has it on disk. A duplicate gets the id and the sequence number of
 //! the first.
 
+use std::sync::Arc;
+
 use lockstep_model::queue::Definition;
 use lockstep_proto::queue::v1::{self as pb, publish_result::Result as Stored};
 use ring::digest::{SHA256, digest};
@@ -17,7 +19,10 @@ use super::{
     is_fifo, message, queue_name, reply,
     request::{Attributes, Batch, Outgoing},
 };
-use crate::{process::clock, service::queues::convert::max_data_bytes};
+use crate::{
+    process::clock,
+    service::queues::{convert::max_data_bytes, definitions::Queue},
+};
 
 /// Longest group or deduplication id, as in SQS.
 const MAX_ID_BYTES: usize = 128;
@@ -82,6 +87,32 @@ impl Call<'_> {
         entries: Vec<Outgoing>,
     ) -> Result<Vec<Result<Sent, Error>>, Error> {
         let queue = self.queues.remembered(self.caller, name).await?;
+        let results = self.send_to(&queue, &entries).await;
+        // Nothing was stored, and the settings that this node remembers may be the reason.
+        let is_doubtful = |error: &Error| {
+            matches!(
+                error.kind,
+                Kind::QueueDoesNotExist | Kind::InvalidParameterValue
+            )
+        };
+        let all_doubtful = |all: &Vec<Result<Sent, Error>>| {
+            all.iter().all(|one| one.as_ref().is_err_and(is_doubtful))
+        };
+        if results.as_ref().map_or_else(is_doubtful, all_doubtful) {
+            let current = self.queues.refreshed(self.caller, &queue).await?;
+            if current.record.revision != queue.record.revision {
+                return self.send_to(&current, &entries).await;
+            }
+        }
+        results
+    }
+
+    async fn send_to(
+        &self,
+        queue: &Arc<Queue>,
+        entries: &[Outgoing],
+    ) -> Result<Vec<Result<Sent, Error>>, Error> {
+        let name = queue.record.name.as_str();
         let envelope = Envelope {
             name,
             definition: &queue.record.definition,
@@ -96,7 +127,7 @@ impl Call<'_> {
         let mut messages = Vec::with_capacity(entries.len());
         let mut checked = Vec::with_capacity(entries.len());
         for entry in entries {
-            checked.push(envelope.convert(entry).map(|(message, sent)| {
+            checked.push(envelope.convert(entry.clone()).map(|(message, sent)| {
                 let id = message.id.clone();
                 messages.push(message);
                 (sent, id)
@@ -111,6 +142,7 @@ impl Call<'_> {
             };
             results = self
                 .queues
+                .pinned(queue)
                 .publish(self.caller, request)
                 .await?
                 .results

@@ -71,14 +71,41 @@ impl Queue {
 #[derive(Default)]
 pub struct Definitions {
     known: Mutex<HashMap<QueueName, (Instant, Arc<Queue>)>>,
+    pinned: Option<Arc<Queue>>,
 }
 
 impl Definitions {
+    /// Definitions in which this queue keeps its name, and so has no successor.
+    pub(super) fn pinned(queue: Arc<Queue>) -> Self {
+        Self {
+            pinned: Some(queue),
+            ..Self::default()
+        }
+    }
+
+    /// A newer queue of the name or a newer definition, if this node's replica of the meta shard has one.
+    pub(super) fn newest_here(&self, router: &Router, known: Arc<Queue>) -> Arc<Queue> {
+        let name = known.record.name.clone();
+        let query = Query::Meta(MetaQuery::Queue { name });
+        let answer = router
+            .replica(ShardId::META)
+            .map(|meta| meta.machine.read().query(&query));
+        if let Some(Answer::Meta(MetaAnswer::Queue(Some(record)))) = answer
+            && record.revision > known.record.revision
+        {
+            return self.remember(router, record);
+        }
+        known
+    }
+
     /// The queue of a name.
     ///
     /// # Errors
     /// If there is none, or the meta shard does not answer.
     pub async fn find(&self, router: &Router, name: &QueueName) -> Result<Arc<Queue>, Fault> {
+        if let Some(queue) = self.pinned.as_ref().filter(|it| it.record.name == *name) {
+            return Ok(Arc::clone(queue));
+        }
         if let Some((since, queue)) = self.known.lock().get(name)
             && since.elapsed() < LIFE
         {

@@ -4,10 +4,14 @@
 
 use std::sync::Arc;
 
-use lockstep_model::rule::What;
+use lockstep_model::{queue::labels::DetachedDeadLetter, rule::What};
 use lockstep_proto::queue::v1 as pb;
 
-use super::{definitions::Queue, readable, service::QueueServer};
+use super::{
+    definitions::{Definitions, Queue},
+    readable,
+    service::QueueServer,
+};
 use crate::{
     auth::{Caller, Need, Service, Verb},
     error::fault::Fault,
@@ -79,13 +83,34 @@ impl Queues {
             if !access.may_see(&What::Name(name.as_bytes())) {
                 access.may(Verb::Use, [name])?;
             }
-            Ok::<_, Fault>(self.0.find(name).await?.1)
+            let (router, queue) = self.0.find(name).await?;
+            Ok::<_, Fault>(self.0.queues.newest_here(&router, queue))
         };
         let found = Box::pin(found).await;
         if found.is_err() {
             caller.admit(&Self::GetQueue.declaration)?;
         }
         found
+    }
+
+    /// The queue that has the name of a [remembered](Self::remembered) one now.
+    ///
+    /// # Errors
+    /// If there is none, or the caller is over a limit.
+    pub async fn refreshed(&self, caller: &Caller, queue: &Queue) -> Result<Arc<Queue>, Fault> {
+        let _open = caller.admit(&Self::GetQueue.declaration)?;
+        Ok(Box::pin(self.0.look_up(queue.record.name.as_str()))
+            .await?
+            .1)
+    }
+
+    /// An entry for calls that were prepared with this queue's settings. If it was deleted, they fail instead of going to
+    /// the next queue of its name.
+    #[must_use]
+    pub fn pinned(&self, queue: &Arc<Queue>) -> Self {
+        let mut server = QueueServer::clone(&self.0);
+        server.queues = Arc::new(Definitions::pinned(Arc::clone(queue)));
+        Self(Arc::new(server))
     }
 
     /// Lists up to `limit` queues that the caller may read, whose names begin with `prefix` and sort behind `after`. The
@@ -114,6 +139,10 @@ fn with_dead_letters(
     settings: Option<&pb::QueueSettings>,
 ) -> Result<(), Fault> {
     need.name(name)?;
+    let label = settings.and_then(|it| it.labels.as_ref()?.pairs.get(DetachedDeadLetter::LABEL));
+    if let Some(detached) = label.and_then(|label| DetachedDeadLetter::parse(label)) {
+        need.name(detached.queue)?;
+    }
     match settings.map(|settings| settings.dead_letter_queue.as_str()) {
         None | Some("") => Ok(()),
         Some(other) => need.name(other),

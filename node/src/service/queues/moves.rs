@@ -11,13 +11,14 @@ use std::{
 
 use bytes::Bytes;
 use lockstep_model::{
-    Machine, QueueCommand, QueueRefusal, QueueReply, Refusal, Reply,
+    Answer, Machine, Query, QueueAnswer, QueueCommand, QueueQuery, QueueRefusal, QueueReply,
+    Refusal, Reply,
     body::Body,
     meta::QueueRecord,
     queue::{
         MoveOrder, Published,
         command::{MoveCause, MovedMessage},
-        id::{MoveNumber, PartitionId, PartitionNumber, QueueId},
+        id::{MoveNumber, PartitionId, PartitionNumber, QueueId, Sequence},
         route::{PartitionRing, partition_of_move, shard_of_partition},
     },
 };
@@ -277,7 +278,7 @@ async fn target(
     if let Some(record) = definitions::of_id(router, to).await? {
         return Ok(Some(record));
     }
-    orders.retain(|order| order.cause == MoveCause::Redrive);
+    orders.retain(|order| order.cause == MoveCause::Redrive && is_returning(replica, order));
     for order in orders.iter() {
         let body = replica.bodies.body(&order.body).await.ok().flatten();
         if let Some(name) = body.and_then(content::source) {
@@ -285,6 +286,20 @@ async fn target(
         }
     }
     Ok(None)
+}
+
+/// False if a move task sends a message to another queue than it came from.
+fn is_returning(replica: &Replica, order: &MoveOrder) -> bool {
+    let query = Query::Queue(QueueQuery::Peek {
+        partition: order.source,
+        after: Sequence(order.sequence.0.saturating_sub(1)),
+        limit: 1,
+    });
+    let Answer::Queue(QueueAnswer::Messages(found)) = replica.machine.read().query(&query) else {
+        return false;
+    };
+    let origin = found.first().and_then(|view| view.origin);
+    origin.is_some_and(|origin| origin.source.queue == order.to)
 }
 
 /// The body that a message has in the other queue; `from` is the name of this one.

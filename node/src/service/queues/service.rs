@@ -11,8 +11,10 @@ use lockstep_model::{
     MetaCommand, MetaReply, Millis, QueueCommand, QueueReply, Reply, ShardId, ShardTime,
     meta::{MAX_MANAGER_BYTES, QueueRecord},
     queue::{
+        Definition,
         command::MAX_MESSAGES,
-        id::{PartitionId, QueueId, Sequence},
+        id::{PartitionId, QueueId, QueueName, Sequence},
+        labels::DetachedDeadLetter,
         query::PartitionView,
     },
 };
@@ -25,6 +27,7 @@ use tonic::{Status, Streaming};
 use self::publish_stream::publish_all;
 use super::{
     census, convert,
+    dead_letter_sources::{self, RedriveAllowPolicy},
     dead_letters::{self, Action, Tally},
     definitions::{self, Definitions, Queue, is_gone, view},
     deletion, listing,
@@ -58,7 +61,7 @@ pub struct QueueServer {
     pub(super) entry: EntryPoint,
     defaults: QueueDefaults,
     stop: CancellationToken,
-    queues: Arc<Definitions>,
+    pub(super) queues: Arc<Definitions>,
     publisher: Arc<Publisher>,
     receivers: Arc<Receivers>,
 }
@@ -85,7 +88,7 @@ impl QueueServer {
     }
 
     /// The queue that has a name now: what is asked seldom does not go by what is remembered.
-    async fn look_up(&self, name: &str) -> Result<(Arc<Router>, Arc<Queue>), Fault> {
+    pub(super) async fn look_up(&self, name: &str) -> Result<(Arc<Router>, Arc<Queue>), Fault> {
         let name = convert::name("queue", name)?;
         let router = self.entry.router()?;
         let record = definitions::look_up(&router, &name).await?;
@@ -116,11 +119,12 @@ impl QueueServer {
             }
         };
         let dead_letter_id = dead_letter.as_ref().map(|record| record.queue);
-        let mut defaults = self.defaults;
+        let (mut defaults, mut dead_letter_before) = (self.defaults, None);
         if expected.is_some() {
             let present = definitions::look_up(&router, &name).await?.definition;
             defaults = convert::defaults_of_update(defaults, &present, &settings);
             convert::keep_unset(&mut settings, &present);
+            dead_letter_before = present.dead_letter;
         } else if manager.is_empty()
             && let Ok(present) = definitions::look_up(&router, &name).await
         {
@@ -129,11 +133,34 @@ impl QueueServer {
             // And while somebody has paused them.
             settings.paused = present.definition.paused;
             convert::keep_unset(&mut settings, &present.definition);
+            dead_letter_before = present.definition.dead_letter;
         }
-        let definition = convert::definition(&settings, defaults, dead_letter_id)?;
+        let mut definition = convert::definition(&settings, defaults, dead_letter_id)?;
+        if let Some(target) = &dead_letter {
+            definition.labels.remove(DetachedDeadLetter::LABEL);
+            if dead_letter_id != dead_letter_before {
+                dead_letter_sources::check_allowed(&name, target)?;
+            }
+        }
+        if definition.labels.get(RedriveAllowPolicy::LABEL).is_some() {
+            dead_letter_sources::check_version(&router)?;
+        }
         if definition.require_encryption {
             self.entry.demand_encryption().await?;
         }
+        let record = Self::store(&router, name, manager, definition, expected).await?;
+        let wire = convert::queue(&record, dead_letter.map(|record| record.name));
+        self.queues.remember(&router, record);
+        Ok(wire)
+    }
+
+    async fn store(
+        router: &Router,
+        name: QueueName,
+        manager: String,
+        definition: Definition,
+        expected: Option<u64>,
+    ) -> Result<QueueRecord, Fault> {
         let command = MetaCommand::DefineQueue {
             name: name.clone(),
             manager: manager.clone(),
@@ -148,18 +175,19 @@ impl QueueServer {
             manager,
             definition,
         };
-        if let Err(fault) = propagate::tell_definition(&router, &record).await {
+        if let Err(fault) = propagate::tell_definition(router, &record).await {
             // The queue is there; who uses it before all shards know of it has them told.
             tracing::debug!(%queue, fault.message, "not every shard knows of a queue yet");
         }
-        let wire = convert::queue(&record, dead_letter.map(|record| record.name));
-        self.queues.remember(&router, record);
-        Ok(wire)
+        if expected.is_none() {
+            Box::pin(dead_letter_sources::reattach(router, &record.name)).await?;
+        }
+        Ok(record)
     }
 }
 
 /// The queue and the revision in the meta shard's answer to a change.
-fn changed(reply: Reply) -> Result<(QueueId, u64), Fault> {
+pub(super) fn changed(reply: Reply) -> Result<(QueueId, u64), Fault> {
     if let Reply::Refused(refusal) = reply {
         return Err(refusal.into());
     }

@@ -76,6 +76,7 @@ impl Piece {
             | Self::Namespaces(_)
             | Self::LastQueue(_)
             | Self::Accounts(_)
+            | Self::MoveTasks(_)
             | Self::Topics(_)
             | Self::LockRecords(_) => {}
         }

@@ -37,6 +37,7 @@ tagged!(MetaCommand, "meta command", {
     16 => Found { cluster, settings, nodes, placement, version },
     17 => RaiseVersion { version, prepared: count_within("number of nodes", 0..=MAX_NODES) },
     100 => Topics(change),
+    110 => MoveTasks(change),
 });
 
 /// A node that joins has no id yet.

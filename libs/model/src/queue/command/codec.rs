@@ -49,6 +49,7 @@ tagged!(QueueCommand, "queue command", {
     26 => CloseProducer { queue, producer },
     80 => PurgeAll { partition, below },
     81 => SettleBySequence { partition, verdicts: count_within("number of verdicts", 1..=MAX_VERDICTS) },
+    90 => MoveEach { partition, sequences: count_within("number of messages", 1..=MAX_MESSAGES), to },
 });
 
 /// Any command but [`QueueCommand::InOrder`], so that damaged input cannot nest them without end.

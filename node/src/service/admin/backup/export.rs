@@ -167,6 +167,7 @@ impl Export {
         self.send_topics(&mut source, &mut out).await?;
         // Only a cluster that can take a cut has such records, or can be asked for them.
         if self.is_consistent {
+            Self::send_move_tasks(&mut source, &mut out).await?;
             for shard in (1..=shards).map(ShardId) {
                 send_lock_records(&mut source, shard, &mut out).await?;
             }
@@ -212,6 +213,22 @@ impl Export {
             messages,
             keys,
         })
+    }
+
+    async fn send_move_tasks(
+        source: &mut Shards<'_>,
+        out: &mut PieceWriter<'_>,
+    ) -> Result<(), Status> {
+        let query = MetaQuery::MoveTasks {
+            source: None,
+            active_only: false,
+        };
+        if let MetaAnswer::MoveTasks(tasks) = source.meta(query).await?
+            && !tasks.is_empty()
+        {
+            out.write(&Piece::MoveTasks(tasks), &[]).await?;
+        }
+        Ok(())
     }
 
     /// Sends the topics, without subscriptions of queues that are newer than the backup.

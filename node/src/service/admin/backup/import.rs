@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use lockstep_model::{
-    CacheCommand, Command, LockRefusal, MetaRefusal, Millis, Refusal, Reply, ShardId, Timestamp,
+    CacheCommand, ClusterVersion, Command, LockRefusal, MetaRefusal, Millis, Refusal, Reply,
+    ShardId, Timestamp,
     backup::{BackupId, Begin, Expired, Phase, Piece, RestoreCommand},
     body::Body,
     cache::id::NamespaceId,
@@ -192,7 +193,9 @@ impl Claim {
                     import(shard, Piece::LockRecords(records), Vec::new()).await?;
                 }
             }
-            Piece::LastQueue(_) | Piece::Accounts(_) | Piece::Topics(_) => {
+            // Older nodes could not read them. Their messages are restored all the same.
+            Piece::MoveTasks(_) if directory.version() < ClusterVersion::V4 => {}
+            Piece::MoveTasks(_) | Piece::LastQueue(_) | Piece::Accounts(_) | Piece::Topics(_) => {
                 import(ShardId::META, piece, bodies).await?;
             }
         }
@@ -238,6 +241,7 @@ fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
         | Piece::LastQueue(_)
         | Piece::Topics(_)
         | Piece::LockRecords(_)
+        | Piece::MoveTasks(_)
         | Piece::Accounts(_) => true,
     }
 }

@@ -1,0 +1,41 @@
+//! Moving chosen messages to any other queue.
+//!
+//! Invariant: no message is taken from a consumer, and none overtakes an earlier one of its key.
+
+use super::{
+    QueueRefusal, QueueReply, Queues,
+    command::MoveCause,
+    id::{PartitionId, QueueId, Sequence},
+    row::{Row, Standing},
+};
+
+impl Queues {
+    pub(super) fn move_each(
+        &mut self,
+        id: PartitionId,
+        sequences: &[Sequence],
+        to: QueueId,
+    ) -> Result<QueueReply, QueueRefusal> {
+        self.definition(id)?;
+        let mut count = 0;
+        for at in sequences.iter().map(|sequence| (id, *sequence)) {
+            let is_next = |row: &Row| {
+                row.standing == Standing::Ready
+                    && row
+                        .key
+                        .as_ref()
+                        .is_none_or(|key| self.index.is_first_of_key(at, key))
+            };
+            if !self.leases.contains_key(&at)
+                && self.rows.get(&at).is_none_or(is_next)
+                && let Some(lifted) = self.lift(at)
+            {
+                self.forget_failures(at);
+                let (number, cause) = (self.next_move(id), MoveCause::Redrive);
+                self.stand(lifted, Standing::Moving { number, to, cause });
+                count += 1;
+            }
+        }
+        Ok(QueueReply::Handled { count, more: false })
+    }
+}
