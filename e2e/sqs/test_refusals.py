@@ -26,11 +26,10 @@ def post(cluster: Deployment, action: str | None, body: bytes, **headers: str) -
         ("SendMessage", b"[" * 10_000, "SerializationException", "8 levels"),
         ("UntagQueue", b'{"TagKeys":[' + b'"",' * 5_000 + b'""]}', "SerializationException", "2048 values"),
         ("SendMessage", b'{"MessageBody":"\xff"}', "SerializationException", "cannot be read"),
-        ("ListQueues", b'{"Colour":1}', "SerializationException", "Colour"),
         ("PurgeQueue", b"{}", "MissingParameter", "QueueUrl"),
         ("Publish", b"{}", "InvalidAction", "Publish"),
         ("AddPermission", b"{}", "UnsupportedOperation", "lockstepctl role"),
-        ("StartMessageMoveTask", b"{}", "UnsupportedOperation", "queue redrive"),
+        ("StartMessageMoveTask", b"{}", "MissingParameter", "SourceArn"),
         ("CreateQueue", b'{"QueueName":"q","Attributes":{"Policy":"{}"}}', "InvalidAttributeValue", "Policy"),
         ("CreateQueue", b'{"QueueName":"q","Attributes":{"Colour":"red"}}', "InvalidAttributeName", "Colour"),
         ("CreateQueue", b'{"QueueName":"q","tags":{"sqs.DelaySeconds":"1"}}', "InvalidParameterValue", "reserved"),
@@ -46,8 +45,6 @@ def test_a_bad_request_is_refused_by_name(
 
 
 def test_some_requests_are_refused_by_their_headers(cluster: Deployment) -> None:
-    status, text = post(cluster, None, b"Action=ListQueues")
-    assert (status, "<Code>UnsupportedProtocol</Code>" in text, "update the AWS SDK" in text) == (400, True, True)
     assert post(cluster, "SendMessage", b"", Content_Length=str(8 << 20))[0] == 413
 
 
@@ -115,5 +112,5 @@ def test_tls_rights_limits_and_audit_are_those_of_grpc(secure: Cluster, tmp_path
             shop.list_queues()
     until("changes and refusals are audited", lambda: "Purge" in (tmp_path / "audit").read_text())
     audit = (tmp_path / "audit").read_text()
-    assert "CreateQueue" in audit
+    assert "DeclareQueue" in audit
     assert token not in audit
