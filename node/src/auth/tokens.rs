@@ -5,7 +5,7 @@
 
 use std::{collections::HashMap, str::FromStr};
 
-use lockstep_model::accounts::TokenHash;
+use lockstep_model::{accounts::TokenHash, text::without_comment};
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use subtle::ConstantTimeEq as _;
 
@@ -52,8 +52,8 @@ impl FromStr for Tokens {
     fn from_str(text: &str) -> Result<Self, TokensError> {
         let mut tokens = Self::default();
         for (at, line) in text.lines().enumerate() {
-            let line = line.trim();
-            if line.is_empty() || line.starts_with('#') {
+            let line = without_comment(line);
+            if line.is_empty() {
                 continue;
             }
             let (name, hash) = entry(line).ok_or(TokensError { line: at + 1 })?;

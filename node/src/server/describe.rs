@@ -66,7 +66,8 @@ async fn zone(config: &Config) -> String {
         }
         String::new()
     });
-    let written = written.trim();
+    let mut lines = written.lines().map(lockstep_model::text::without_comment);
+    let written = lines.find(|line| !line.is_empty()).unwrap_or_default();
     if written.len() > MAX_ZONE_BYTES {
         tracing::warn!(file = %file.display(), "the zone in this file is longer than {MAX_ZONE_BYTES} bytes, and is ignored");
         return String::new();

@@ -4,6 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::Subcommand;
 use lockstep_client::Rule;
+use lockstep_model::rule::line;
 
 use crate::span;
 
@@ -12,13 +13,13 @@ use crate::span;
 pub(crate) enum UserAction {
     /// Add a user, or replace its roles and rules
     Add {
-        /// The name in its token or certificate, system:serviceaccount:NAMESPACE:NAME, or oidc:SUBJECT
+        /// The name in its token or certificate, system:serviceaccount:NAMESPACE:NAME, oidc:SUBJECT, or oidc-group:GROUP
         name: String,
         /// A role that it has; repeat it for each
         #[arg(long = "role", value_name = "ROLE")]
         roles: Vec<String>,
         /// A permission in addition to its roles, such as 'lock use orders/*'; repeat it for each rule
-        #[arg(long = "allow", value_name = "RULE")]
+        #[arg(long = "allow", value_name = "RULE", value_parser = line::parse)]
         rules: Vec<Rule>,
     },
     /// List the users
@@ -46,7 +47,7 @@ pub(crate) enum RoleAction {
         /// The role's name
         name: String,
         /// What it allows, such as 'lock use orders/*'; repeat it for each rule
-        #[arg(long = "allow", value_name = "RULE", required = true)]
+        #[arg(long = "allow", value_name = "RULE", required = true, value_parser = line::parse)]
         rules: Vec<Rule>,
     },
     /// List the roles

@@ -3,6 +3,8 @@
 //! Invariant: rules only allow. Names are compared byte by byte; a pattern that ends with `*` covers all names that begin
 //! with the rest of it.
 
+pub mod line;
+
 use std::fmt::{self, Display};
 
 use crate::codec::{Decode, DecodeError, Encode, Reader, Sink, put_text};

@@ -91,6 +91,14 @@ fn normalize(text: &str) -> String {
     lines.map(|line| line.trim_start_matches(BOM)).collect()
 }
 
+/// A trimmed line without its comment, which begins at a `#` that starts a word.
+#[must_use]
+pub fn without_comment(line: &str) -> &str {
+    let mut before = line.match_indices('#').filter_map(|(at, _)| line.get(..at));
+    let text = before.find(|text| text.is_empty() || text.ends_with(char::is_whitespace));
+    text.unwrap_or(line).trim()
+}
+
 /// True for what a terminal obeys instead of showing it: control characters, and bidirectional overrides.
 #[must_use]
 pub fn is_control(c: char) -> bool {
