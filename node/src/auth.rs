@@ -200,6 +200,7 @@ impl Authorizer {
         // The whole URI, because a node and a client may have the same name.
         let identity = Identity {
             name: subject.to_string().into(),
+            groups: Arc::default(),
             proof: Proof::Certificate,
             until: rules::NEVER,
         };

@@ -98,7 +98,10 @@ impl Known {
             verb: verb.as_str(),
             names: what.pattern(),
         };
-        if rules.of(name).any(|rule| rule.allows(service, verb, what)) {
+        if rules
+            .of(self.identity.names())
+            .any(|rule| rule.allows(service, verb, what))
+        {
             if self.gate.audit.follows(service, what) {
                 self.record(method, Event::Allowed(right()));
             }
@@ -182,7 +185,7 @@ impl Caller {
     pub fn describe(&self) -> (&'static str, Vec<Rule>) {
         self.known().map_or(("none", Vec::new()), |known| {
             let rules = known.gate.rules.borrow();
-            let own = rules.of(&known.identity.name).cloned().collect();
+            let own = rules.of(known.identity.names()).cloned().collect();
             (known.identity.proof.as_str(), own)
         })
     }
@@ -342,9 +345,28 @@ impl Access {
     pub fn may_see(&self, what: &What<'_>) -> bool {
         self.known().is_none_or(|known| {
             let rules = known.gate.rules.borrow();
-            let mut own = rules.of(&known.identity.name);
+            let mut own = rules.of(known.identity.names());
             own.any(|rule| rule.allows(self.service, Verb::Read, what))
         })
+    }
+
+    /// Which names with this prefix the caller may read: patterns as in rules, in order and without overlap.
+    #[must_use]
+    pub fn readable(&self, prefix: &str) -> Vec<String> {
+        if self.may_see(&What::Prefix(prefix.as_bytes())) {
+            return vec![format!("{prefix}*")];
+        }
+        let (_, rules) = self.describe();
+        let rules = rules
+            .iter()
+            .filter(|rule| rule.allows(self.service, Verb::Read, &What::Something));
+        let mut patterns: Vec<&str> = rules.map(Rule::words).map(|[.., names]| names).collect();
+        patterns.retain(|pattern| stem(pattern).starts_with(prefix));
+        patterns.sort_by_key(|&pattern| (stem(pattern), !pattern.ends_with('*')));
+        patterns.dedup_by(|later, kept| {
+            later == kept || (kept.ends_with('*') && stem(later).starts_with(stem(kept)))
+        });
+        patterns.into_iter().map(str::to_owned).collect()
     }
 
     /// Checks that the caller may administer everything that the service has.
@@ -381,6 +403,11 @@ impl Access {
             })
         }))
     }
+}
+
+/// A pattern without its wildcard.
+fn stem(pattern: &str) -> &str {
+    pattern.strip_suffix('*').unwrap_or(pattern)
 }
 
 /// Writes a line of the audit log when it is dropped. Without [`Self::finish`], the outcome is `Unknown`.

@@ -111,6 +111,24 @@ impl Need<'_> {
         names.try_for_each(|name| self.name(name))
     }
 
+    /// On all names with this prefix, or on some of them if the list leaves out the others.
+    pub fn listing(&self, prefix: &str, readable_only: bool) -> Result<(), Fault> {
+        let patterns = self.access.readable(prefix);
+        if !readable_only || patterns.is_empty() {
+            return if prefix.is_empty() {
+                self.all()
+            } else {
+                self.prefix(prefix)
+            };
+        }
+        patterns
+            .iter()
+            .try_for_each(|pattern| match pattern.strip_suffix('*') {
+                Some(prefix) => self.prefix(prefix),
+                None => self.name(pattern),
+            })
+    }
+
     /// On all names with this prefix.
     pub fn prefix(&self, prefix: &str) -> Result<(), Fault> {
         self.access

@@ -29,6 +29,8 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) name: Arc<str>,
+    /// The users whose rules apply too.
+    pub(super) groups: Arc<[String]>,
     pub(super) proof: Proof,
     /// When the proof expires.
     pub(super) until: Timestamp,
@@ -55,6 +57,11 @@ impl Proof {
 }
 
 impl Identity {
+    /// Its own name, and those of its groups.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&*self.name).chain(self.groups.iter().map(String::as_str))
+    }
+
     pub(super) fn has_expired(&self) -> bool {
         self.until != NEVER && clock::now() >= self.until
     }
@@ -66,7 +73,7 @@ pub(super) struct Gate {
     pub(super) rules: watch::Sender<Rules>,
     pub(super) audit: Audit,
     pub(super) limits: Limits,
-    issuers: Issuers,
+    issuers: Arc<Issuers>,
     failures: DefaultDirectRateLimiter,
     /// Of all callers that are not known.
     strangers: Share,
@@ -79,7 +86,7 @@ impl Gate {
             rules: watch::Sender::new(rules),
             audit: Audit::open(config).map_err(AccessError::Audit)?,
             limits: Limits::new(config.limits),
-            issuers: Issuers::new(config)?,
+            issuers: Arc::new(Issuers::new(config)?),
             failures: RateLimiter::direct(AUDITED_REFUSALS),
             strangers: Share::default(),
         })
@@ -123,6 +130,7 @@ impl Gate {
         let identity = match expiry {
             Some(until) => Identity {
                 name: name.into(),
+                groups: Arc::default(),
                 proof: Proof::Token(hash),
                 until,
             },
@@ -165,6 +173,7 @@ fn by_certificate(origin: &Origin) -> Result<Identity, Fault> {
             // The transport closes the connection when the certificate expires.
             return Ok(Identity {
                 name: subject.name().into(),
+                groups: Arc::default(),
                 proof: Proof::Certificate,
                 until: NEVER,
             });

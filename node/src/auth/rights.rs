@@ -4,10 +4,13 @@
 
 use std::{collections::HashMap, str::FromStr};
 
-use lockstep_model::rule::{BadRule, Rule};
+use lockstep_model::rule::{
+    Rule,
+    line::{self, LineError},
+};
 
 /// Stands for every caller that is known.
-const EVERYBODY: &str = "*";
+pub(super) const EVERYBODY: &str = "*";
 
 /// The rules, by whom they are for.
 #[derive(Debug, Default)]
@@ -20,16 +23,20 @@ pub(super) struct Rights(HashMap<String, Vec<Rule>>);
 )]
 pub struct RightsError {
     line: usize,
-    what: BadRule,
+    what: Mistake,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum Mistake {
+    #[error(transparent)]
+    Rule(LineError),
+    #[error("WHO is one whole name without quotes, or * alone for everybody")]
+    Who,
 }
 
 impl Rights {
     pub(super) fn of<'a>(&'a self, who: &str) -> impl Iterator<Item = &'a Rule> + use<'a> {
-        self.0
-            .get(who)
-            .into_iter()
-            .chain(self.0.get(EVERYBODY))
-            .flatten()
+        self.0.get(who).into_iter().flatten()
     }
 }
 
@@ -44,9 +51,19 @@ impl FromStr for Rights {
                 continue;
             }
             let (who, rule) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-            let rule = rule
-                .parse()
-                .map_err(|what| RightsError { line: at + 1, what })?;
+            let refuse = |what| RightsError { line: at + 1, what };
+            if (who != EVERYBODY && who.contains('*')) || who.starts_with(['"', '\'']) {
+                return Err(refuse(Mistake::Who));
+            }
+            let is_quoted = rule.contains('"');
+            let rule = line::parse(rule).map_err(|bad| refuse(Mistake::Rule(bad)))?;
+            let [.., name] = rule.words();
+            if !is_quoted && name.contains([' ', ',']) {
+                tracing::warn!(
+                    "rights, line {}: {name:?} is one name; write a rule for each name, or put this one in double quotes",
+                    at + 1
+                );
+            }
             rights.0.entry(who.to_owned()).or_default().push(rule);
         }
         Ok(rights)

@@ -12,7 +12,7 @@ use lockstep_model::{
 
 use super::{
     AccessError,
-    rights::Rights,
+    rights::{EVERYBODY, Rights},
     tokens::{Tokens, are_equal},
 };
 use crate::process::{reload, text_file};
@@ -67,13 +67,19 @@ impl Rules {
         })
     }
 
-    /// All rules for a caller.
-    pub(super) fn of<'a>(&'a self, who: &'a str) -> impl Iterator<Item = &'a Rule> {
-        self.rights.of(who).chain(
-            self.accounts
+    /// All rules for a caller of these names: its own, and those of its groups.
+    pub(super) fn of<'a>(
+        &'a self,
+        names: impl Iterator<Item = &'a str>,
+    ) -> impl Iterator<Item = &'a Rule> {
+        let own = names.flat_map(move |who| {
+            let stored = self
+                .accounts
                 .iter()
-                .flat_map(|accounts| accounts.rules_of(who)),
-        )
+                .flat_map(move |accounts| accounts.rules_of(who));
+            self.rights.of(who).chain(stored)
+        });
+        own.chain(self.rights.of(EVERYBODY))
     }
 
     /// When a caller's token expires; none if it is not the caller's.

@@ -30,6 +30,7 @@ fn proven(name: &str, proof: Proof, rules: Rules, config: AuthConfig) -> Caller 
     let gate = Arc::new(Gate::new(&config, rules).unwrap());
     let identity = Identity {
         name: name.into(),
+        groups: Arc::default(),
         proof,
         until: rules::NEVER,
     };
@@ -210,14 +211,13 @@ fn where_messages_go_that_are_given_up_counts_too() {
 
 #[test]
 fn rules_allow_and_nothing_else_does() {
-    let rights: Rights = "
+    let rights = "
         # who  service verb names
-        ops     *       admin *
+        ops     *       admin *   # the on-call team
         app     lock    use   a b/*
         *       cache   read  flags
-    "
-    .parse()
-    .unwrap();
+    ";
+    let rules = rules(rights, "");
     let name = |name: &'static str| What::Name(name.as_bytes());
     for (who, service, verb, what, allowed) in [
         ("ops", Service::Cluster, Verb::Admin, What::All, true),
@@ -233,7 +233,9 @@ fn rules_allow_and_nothing_else_does() {
         ("new", Service::Cache, Verb::Read, name("flags2"), false),
         ("new", Service::Cache, Verb::Use, name("flags"), false),
     ] {
-        let found = rights.of(who).any(|rule| rule.allows(service, verb, &what));
+        let found = rules
+            .of([who].into_iter())
+            .any(|rule| rule.allows(service, verb, &what));
         assert_eq!(found, allowed, "{who} {service:?} {verb:?} {what:?}");
     }
 }
@@ -243,6 +245,8 @@ fn what_is_no_rule_is_told_by_its_line() {
     for (text, words) in [
         ("a lock use", "names nothing"),
         ("a lock see x", "the verb"),
+        ("team-* lock use x", "WHO is one whole name"),
+        ("a lock use x, y", "a rule for each"),
         ("\n\na door use x", "line 3: the service"),
     ] {
         let error = text.parse::<Rights>().unwrap_err().to_string();
@@ -256,7 +260,9 @@ fn a_token_is_known_by_its_hash_and_its_name() {
     let hash = ring::digest::digest(&ring::digest::SHA256, b"a.b.0123");
     let hash = hex::encode(hash);
     let old = "00".repeat(32);
-    let tokens: Tokens = format!("a.b {old}\na.b {hash}\n").parse().unwrap();
+    let tokens: Tokens = format!("a.b {old}\na.b {hash} # the laptop\n")
+        .parse()
+        .unwrap();
     assert!(tokens.has("a.b", &tokens::hash("a.b.0123")));
     for token in [
         "", "a.b", "a.b.", "a.b.0124", "a.0123", "c.0123", "A.b.0123",

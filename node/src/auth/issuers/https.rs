@@ -4,7 +4,7 @@
 
 use std::{io, path::Path, time::Duration};
 
-use http::header::HOST;
+use http::header::{ACCEPT, HOST, HeaderValue, USER_AGENT};
 use http_body_util::{BodyExt as _, Limited};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
@@ -14,8 +14,10 @@ use tonic::codegen::StdError;
 
 use crate::{net::transport, process::text_file};
 
-/// How long it may take: less than a client waits for one attempt.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long it may take. No caller waits that long: the request goes on in the background.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// Web application firewalls block requests that name no agent.
+const AGENT: &str = concat!("lockstep/", env!("CARGO_PKG_VERSION"));
 /// Largest answer: hundreds of keys.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
@@ -41,7 +43,10 @@ async fn exchange<T: DeserializeOwned>(
     let uri = std::mem::take(request.uri_mut()).into_parts();
     let server = uri.authority.ok_or("it names no host")?;
     *request.uri_mut() = uri.path_and_query.ok_or("it has no path")?.into();
-    request.headers_mut().insert(HOST, server.as_str().parse()?);
+    let headers = request.headers_mut();
+    headers.insert(HOST, server.as_str().parse()?);
+    headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
+    headers.insert(ACCEPT, HeaderValue::from_static("application/json, */*"));
     let host = server.host().trim_matches(['[', ']']);
     let tls = transport::tls::OutsideTls {
         authorities: &pem,

@@ -15,11 +15,18 @@ const LEEWAY_MS: u64 = 60_000;
 /// How long a verification counts at most, in milliseconds: streams then have to show their token again.
 const LONGEST_MS: u64 = 3_600_000;
 
+/// Those of [`Jwt::is_signed_by`]. `ring` lacks the curve of ES512.
+const ALGORITHMS: [&str; 9] = [
+    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA",
+];
+
 /// A token that is read, but not verified.
-pub(super) struct Jwt<'a> {
+pub(super) struct Jwt {
     header: Header,
     pub(super) claims: Claims,
-    signed: &'a str,
+    /// All claims, also the issuer's own.
+    pub(super) payload: Value,
+    signed: String,
     signature: Vec<u8>,
 }
 
@@ -31,13 +38,11 @@ struct Header {
     crit: Option<Value>,
 }
 
-#[derive(Deserialize)]
 pub(super) struct Claims {
     pub(super) iss: String,
     pub(super) sub: String,
     aud: Value,
     exp: f64,
-    #[serde(default)]
     nbf: f64,
 }
 
@@ -56,24 +61,81 @@ pub(super) struct Jwk {
     y: String,
 }
 
-impl<'a> Jwt<'a> {
-    /// None unless it has an issuer, a subject, an audience and an expiry.
-    pub(super) fn parse(token: &'a str) -> Option<Self> {
-        let (signed, signature) = token.rsplit_once('.')?;
-        let (header, claims) = signed.split_once('.')?;
-        Some(Self {
-            header: serde_json::from_slice(&decode(header)).ok()?,
-            claims: serde_json::from_slice(&decode(claims)).ok()?,
-            signed,
-            signature: decode(signature),
+impl Claims {
+    fn of(payload: &Value) -> Result<Self, Fault> {
+        let lacks = |name: &str| {
+            Fault::unauthenticated(format!(
+                "the token has no valid claim `{name}`: have its issuer add it"
+            ))
+        };
+        let text = |name: &str| {
+            payload
+                .get(name)
+                .and_then(Value::as_str)
+                .map(str::to_owned)
+                .ok_or_else(|| lacks(name))
+        };
+        let time = |name: &str| {
+            payload
+                .get(name)
+                .and_then(Value::as_f64)
+                .ok_or_else(|| lacks(name))
+        };
+        Ok(Self {
+            iss: text("iss")?,
+            sub: text("sub")?,
+            aud: payload.get("aud").cloned().unwrap_or_default(),
+            exp: time("exp")?,
+            nbf: payload.get("nbf").map_or(Ok(0.0), |_| time("nbf"))?,
         })
+    }
+}
+
+impl Jwt {
+    /// None if it is no JWT; an error if it lacks an issuer, a subject or an expiry.
+    pub(super) fn parse(token: &str) -> Option<Result<Self, Fault>> {
+        let (signed, signature) = token.rsplit_once('.')?;
+        let (header, payload) = signed.split_once('.')?;
+        let header = serde_json::from_slice(&decode(header)).ok()?;
+        let payload = serde_json::from_slice(&decode(payload)).ok()?;
+        Some(Claims::of(&payload).map(|claims| Self {
+            header,
+            claims,
+            payload,
+            signed: signed.to_owned(),
+            signature: decode(signature),
+        }))
+    }
+
+    /// Refuses what no key could verify.
+    pub(super) fn check_header(&self) -> Result<(), Fault> {
+        let Header { alg, crit, .. } = &self.header;
+        if crit.is_some() {
+            return Err(Fault::unauthenticated(
+                "the token's header has `crit`, and no extension is supported: get one without",
+            ));
+        }
+        if ALGORITHMS.contains(&alg.as_str()) {
+            return Ok(());
+        }
+        let (alg, supported) = (alg.escape_default().to_string(), ALGORITHMS.join(", "));
+        Err(Fault::unauthenticated(format!(
+            "the token's algorithm {alg:.32} is not supported: have its issuer sign with one of {supported}"
+        )))
+    }
+
+    /// True if the token has the id of this key.
+    pub(super) fn names(&self, key: &Jwk) -> bool {
+        key.kid.is_some() && self.header.kid == key.kid
     }
 
     /// Checks audience and time, and says until when the token counts.
     pub(super) fn valid_until(&self, audience: &str) -> Result<Timestamp, Fault> {
         let Claims { aud, exp, nbf, .. } = &self.claims;
         let (now, expires) = (clock::now().0, (exp * 1e3) as u64);
-        let problem = if aud != audience
+        let problem = if aud.is_null() {
+            format!("has no claim `aud`: get one for the audience {audience:?}")
+        } else if aud != audience
             && !aud
                 .as_array()
                 .into_iter()
@@ -92,9 +154,8 @@ impl<'a> Jwt<'a> {
     }
 
     pub(super) fn is_signed_by(&self, key: &Jwk) -> bool {
-        let Header { alg, kid, crit } = &self.header;
-        let fits = crit.is_none()
-            && (kid.is_none() || *kid == key.kid)
+        let Header { alg, kid, .. } = &self.header;
+        let fits = (kid.is_none() || *kid == key.kid)
             && key.alg.as_ref().is_none_or(|own| own == alg)
             && key.r#use.as_ref().is_none_or(|purpose| purpose == "sig");
         let (signed, signature) = (self.signed.as_bytes(), &self.signature);
@@ -117,6 +178,8 @@ impl<'a> Jwt<'a> {
             ("RS384", "RSA", _) => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
             ("RS512", "RSA", _) => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
             ("PS256", "RSA", _) => rsa(&signature::RSA_PSS_2048_8192_SHA256),
+            ("PS384", "RSA", _) => rsa(&signature::RSA_PSS_2048_8192_SHA384),
+            ("PS512", "RSA", _) => rsa(&signature::RSA_PSS_2048_8192_SHA512),
             ("ES256", "EC", "P-256") => curve(&signature::ECDSA_P256_SHA256_FIXED, point()),
             ("ES384", "EC", "P-384") => curve(&signature::ECDSA_P384_SHA384_FIXED, point()),
             ("EdDSA", "OKP", "Ed25519") => curve(&signature::ED25519, decode(&key.x)),

@@ -3,7 +3,7 @@
 //! Invariant: a token counts only if the review confirms our audience. An API server that ignores audiences would
 //! otherwise accept tokens that are meant for others.
 
-use std::{env, io, path::Path};
+use std::{env, io, path::Path, sync::Arc};
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl ServiceAccounts {
         Some(Self { audience, url })
     }
 
-    pub(super) async fn review(&self, jwt: &Jwt<'_>, token: &str) -> Result<Identity, Fault> {
+    pub(super) async fn review(&self, jwt: &Jwt, token: &str) -> Result<Identity, Fault> {
         let until = jwt.valid_until(&self.audience)?;
         let review = self.ask(token).await.map_err(|error| unreachable(&error))?;
         let name = account(&review, &self.audience).ok_or_else(|| {
@@ -46,6 +46,7 @@ impl ServiceAccounts {
         })?;
         Ok(Identity {
             name: name.into(),
+            groups: Arc::default(),
             proof: Proof::ServiceAccount,
             until,
         })

@@ -3,6 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
 use super::{service_accounts::account, *};
 use crate::{
@@ -20,62 +21,118 @@ fn token(key: &Ed25519KeyPair, alg: &str, claims: &Value) -> String {
     )
 }
 
-#[tokio::test]
-async fn a_jwt_needs_the_right_key_issuer_audience_and_time() {
-    let [key, forger] =
-        [1, 2].map(|seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap());
-    let file = tempfile::NamedTempFile::new().unwrap();
+fn publish(file: &NamedTempFile, key: &Ed25519KeyPair) {
     let public = URL_SAFE_NO_PAD.encode(key.public_key());
-    std::fs::write(
-        &file,
-        json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": public}]}).to_string(),
-    )
-    .unwrap();
+    let keys = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": public}]});
+    std::fs::write(file, keys.to_string()).unwrap();
+}
+
+/// An issuer that has published the first of two keys.
+fn issuer(groups_claim: &str) -> (Arc<Issuers>, [Ed25519KeyPair; 2], NamedTempFile) {
+    let keys = [1, 2].map(|seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap());
+    let file = NamedTempFile::new().unwrap();
+    publish(&file, &keys[0]);
     let oidc = Some(OidcConfig {
         issuer: "idp".to_owned(),
         audience: "lockstep".to_owned(),
         jwks: file.path().display().to_string(),
+        groups_claim: groups_claim.to_owned(),
     });
-    let issuers = Issuers::new(&AuthConfig {
+    let config = AuthConfig {
         oidc,
         ..AuthConfig::default()
-    })
-    .unwrap();
-    let who = async |token: String| {
-        Some(
-            issuers
-                .identify(&token, hash(&token), None)
-                .await
-                .ok()??
-                .name,
-        )
     };
-    let now = clock::now().0 / 1_000;
-    let claims = json!({"iss": "idp", "sub": "ann", "aud": ["other", "lockstep"], "exp": now as f64 + 600.5});
-    assert_eq!(
-        who(token(&key, "EdDSA", &claims)).await.as_deref(),
-        Some("oidc:ann")
-    );
-    for (key, alg) in [
-        (&forger, "EdDSA"),
-        (&key, "none"),
-        (&key, "HS256"),
-        (&key, "ES256"),
-    ] {
-        assert_eq!(who(token(key, alg, &claims)).await, None, "{alg}");
+    (Arc::new(Issuers::new(&config).unwrap()), keys, file)
+}
+
+fn claims() -> Value {
+    let expires = (clock::now().0 / 1_000) as f64 + 600.5;
+    json!({"iss": "idp", "sub": "ann", "aud": ["other", "lockstep"], "exp": expires})
+}
+
+/// The caller's names, or why it is refused. Retries as clients do.
+async fn who(issuers: &Arc<Issuers>, token: String) -> Result<String, String> {
+    loop {
+        match issuers.identify(&token, hash(&token), None).await {
+            Ok(found) => return Ok(found.unwrap().names().collect::<Vec<_>>().join(" ")),
+            Err(fault) if fault.code == Code::Unavailable => tokio::task::yield_now().await,
+            Err(fault) => return Err(fault.message),
+        }
     }
-    for (claim, value) in [
-        ("iss", json!("other")),
-        ("aud", json!("other")),
-        ("aud", Value::Null),
-        ("exp", json!(now - 1)),
-        ("exp", Value::Null),
-        ("nbf", json!(now + 500)),
-        ("nbf", json!("later")),
+}
+
+#[tokio::test]
+async fn a_jwt_needs_the_right_key_issuer_audience_and_time() {
+    let (issuers, [key, forger], _file) = issuer("groups");
+    for (key, alg, cause) in [
+        (&forger, "EdDSA", "no key"),
+        (&key, "none", "algorithm none"),
+        (&key, "HS256", "algorithm HS256"),
+        (&key, "ES512", "algorithm ES512"),
+        (&key, "ES256", "no key"),
     ] {
-        let mut claims = claims.clone();
+        let why = who(&issuers, token(key, alg, &claims())).await.unwrap_err();
+        assert!(why.contains(cause), "{alg}: {why}");
+    }
+    assert_eq!(
+        who(&issuers, token(&key, "EdDSA", &claims()))
+            .await
+            .unwrap(),
+        "oidc:ann"
+    );
+    let now = clock::now().0 / 1_000;
+    for (claim, value, cause) in [
+        ("iss", json!("other"), "not trusted"),
+        ("sub", Value::Null, "`sub`"),
+        ("aud", json!("other"), "another audience"),
+        ("aud", Value::Null, "`aud`"),
+        ("exp", json!(now - 1), "expired"),
+        ("exp", Value::Null, "`exp`"),
+        ("nbf", json!(now + 500), "not valid yet"),
+        ("nbf", json!("later"), "`nbf`"),
+    ] {
+        let mut claims = claims();
         claims[claim] = value;
-        assert_eq!(who(token(&key, "EdDSA", &claims)).await, None, "{claims}");
+        let why = who(&issuers, token(&key, "EdDSA", &claims))
+            .await
+            .unwrap_err();
+        assert!(why.contains(cause), "{claims}: {why}");
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_is_published_just_after_a_read_gets_no_final_refusal() {
+    let (issuers, [old, new], file) = issuer("groups");
+    who(&issuers, token(&old, "EdDSA", &claims()))
+        .await
+        .unwrap();
+    publish(&file, &new);
+    assert_eq!(
+        who(&issuers, token(&new, "EdDSA", &claims()))
+            .await
+            .unwrap(),
+        "oidc:ann"
+    );
+}
+
+#[tokio::test]
+async fn groups_come_from_the_configured_claim() {
+    let mut claims = claims();
+    claims["groups"] = json!(["On Call", "On%20Call", 7]);
+    claims["realm"] = json!({"role": "ops"});
+    for (claim, names) in [
+        (
+            "groups",
+            "oidc:ann oidc-group:On%20Call oidc-group:On%2520Call",
+        ),
+        ("/realm/role", "oidc:ann oidc-group:ops"),
+        ("teams", "oidc:ann"),
+    ] {
+        let (issuers, [key, _], _file) = issuer(claim);
+        assert_eq!(
+            who(&issuers, token(&key, "EdDSA", &claims)).await.unwrap(),
+            names
+        );
     }
 }
 

@@ -142,6 +142,8 @@ keys! {
     oidc_audience["AUDIENCE"]: Option<String> = None;
     /// The issuer's public keys: a file, or an https URL.
     oidc_jwks["FILE|URL"]: Option<String> = None;
+    /// The claim that lists a caller's groups: a name, or a JSON pointer [default: groups]
+    oidc_groups_claim["CLAIM"]: String = "groups".to_owned();
     /// Where the audit log goes [default: standard output]
     audit_file["FILE"]: Option<PathBuf> = None;
     /// Also audit every use of names with these prefixes.

@@ -43,6 +43,8 @@ pub struct OidcConfig {
     pub audience: String,
     /// Its keys: a file, or an https URL.
     pub jwks: String,
+    /// The claim with the caller's groups: a name, or a JSON pointer.
+    pub groups_claim: String,
 }
 
 /// What one caller may use of one node.
@@ -132,6 +134,7 @@ impl Checker {
                         issuer,
                         audience,
                         jwks,
+                        groups_claim: raw.oidc_groups_claim.clone(),
                     });
                 }
                 _ => (
