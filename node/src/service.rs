@@ -11,6 +11,7 @@ pub mod locks;
 pub mod operation;
 pub mod propagate;
 pub mod queues;
+mod readable;
 
 use std::sync::Arc;
 

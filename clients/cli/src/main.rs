@@ -15,6 +15,7 @@ mod output;
 mod progress;
 mod refresh;
 mod row;
+mod sdk_log;
 mod span;
 mod supervisor;
 mod table;
@@ -169,6 +170,7 @@ fn run(args: Args, output: &Output) -> Result<u8, Failure> {
 
 fn ask_in_runtime(args: Args, output: &Output) -> Result<u8, Failure> {
     child::signals::never_stop_for_the_terminal();
+    sdk_log::show(output.format());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -133,7 +133,7 @@ impl Accounts {
         self.client
             .unary(AuthServiceClient::put_user, request)
             .await
-            .map(drop)
+            .map(|done| warn(&done.warning))
     }
 
     /// Deletes a user and its tokens, if there is one.
@@ -164,7 +164,7 @@ impl Accounts {
         self.client
             .unary(AuthServiceClient::delete_user, request)
             .await
-            .map(drop)
+            .map(|done| warn(&done.warning))
     }
 
     /// All roles with their rules, by name.
@@ -195,7 +195,7 @@ impl Accounts {
         self.client
             .unary(AuthServiceClient::put_role, request)
             .await
-            .map(drop)
+            .map(|done| warn(&done.warning))
     }
 
     /// Deletes a role that no user has, if there is one.
@@ -290,4 +290,11 @@ fn wire_rules(rules: &[Rule]) -> Vec<wire::Rule> {
             names,
         })
         .collect()
+}
+
+/// Passes on what the cluster says of subscriptions that outlive a right.
+fn warn(warning: &str) {
+    if !warning.is_empty() {
+        tracing::warn!("{warning}");
+    }
 }

@@ -287,6 +287,7 @@ impl Task {
         };
         let (requests, outgoing) = mpsc::channel(MAX_UNDER_WAY);
         let mut service = cluster.channels().caches(&address);
+        let channels = Arc::clone(&cluster.channels);
         drop(cluster);
         let opened = service.execute_stream(ReceiverStream::new(outgoing));
         let patience = self.shared.common.limit / ATTEMPTS_PER_TIMEOUT;
@@ -299,7 +300,7 @@ impl Task {
                     answers: response.into_inner(),
                 });
             }
-            Ok(Err(status)) => ServerError::from_status(&status),
+            Ok(Err(status)) => channels.error(&status),
             Err(_) => {
                 let words = format!("{address}: no answer");
                 self.fail(address);

@@ -3,7 +3,11 @@
 //! Invariant: there is one connection per node, shared by everything that a client does.
 //! Connections to nodes that are neither configured nor in the placement are closed.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::{Arc, atomic::AtomicUsize},
+    time::Instant,
+};
 
 use lockstep_proto::{
     auth::v1::auth_service_client::AuthServiceClient,
@@ -16,13 +20,16 @@ use lockstep_proto::{
 };
 use parking_lot::Mutex;
 use tonic::{
+    Status,
     service::interceptor::InterceptedService,
     transport::{Channel, Endpoint},
 };
 
 use crate::{
     address::Address,
-    config::{ClientConfig, MAX_ANSWER_BYTES, PING_INTERVAL, PING_TIMEOUT},
+    config::{ClientConfig, MAX_ANSWER_BYTES, MAX_RETRY_PAUSE, PING_INTERVAL, PING_TIMEOUT},
+    error::{Reason, ServerError},
+    outage::OutageLog,
     security::{Bearer, Security, SecurityError},
 };
 
@@ -61,6 +68,7 @@ pub(crate) struct Channels {
     connect_timeout: std::time::Duration,
     security: Option<Security>,
     bearer: Bearer,
+    failing_tasks: Arc<AtomicUsize>,
     open: Mutex<HashMap<Address, Channel>>,
 }
 
@@ -72,8 +80,24 @@ impl Channels {
             connect_timeout: config.connect_timeout,
             security: Security::of(config)?,
             bearer: Bearer::of(config)?,
+            failing_tasks: Arc::default(),
             open: Mutex::default(),
         })
+    }
+
+    /// The error of a call. The cluster accepted this client when it connected, so a refusal of its token is retried for a
+    /// while.
+    pub(crate) fn error(&self, status: &Status) -> ServerError {
+        let mut error = ServerError::from_status(status);
+        if error.reason == Reason::Unauthenticated && self.bearer.awaits_renewal(Instant::now()) {
+            error.retry_after = Some(MAX_RETRY_PAUSE);
+        }
+        error
+    }
+
+    /// For a task that retries without limit.
+    pub(crate) fn outage_log(&self) -> OutageLog {
+        OutageLog::new(Arc::clone(&self.failing_tasks))
     }
 
     /// The lock service of a node.

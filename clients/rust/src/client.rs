@@ -40,6 +40,7 @@ pub struct Client {
     inner: Arc<Inner>,
     /// The default session, whose type belongs to a higher layer. Not in `inner`, which that session keeps alive.
     default_session: Arc<OnceLock<Arc<dyn Any + Send + Sync>>>,
+    pub(crate) readable_only: bool,
 }
 
 struct Inner {
@@ -72,6 +73,7 @@ impl Client {
         follower.first_contact(config.request_timeout).await?;
         Ok(Self {
             default_session: Arc::default(),
+            readable_only: false,
             inner: Arc::new(Inner {
                 config,
                 cluster: Arc::new(Cluster { channels, follower }),
@@ -79,6 +81,16 @@ impl Client {
                 trunks: Trunks::default(),
             }),
         })
+    }
+
+    /// A clone whose lists of locks, queues, topics and namespaces leave out what it may not read. Otherwise a list needs
+    /// the right to all of it.
+    #[must_use]
+    pub fn listing_readable(&self) -> Self {
+        Self {
+            readable_only: true,
+            ..self.clone()
+        }
     }
 
     /// Replaces the endpoints, for example when the cluster's nodes have moved. Sessions, guards and watches live on:
@@ -136,6 +148,7 @@ impl Client {
     pub(crate) fn without_default_session(&self) -> Self {
         Self {
             inner: Arc::clone(&self.inner),
+            readable_only: self.readable_only,
             default_session: Arc::default(),
         }
     }

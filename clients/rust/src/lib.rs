@@ -67,6 +67,7 @@ mod labels;
 mod lease_time;
 mod locks;
 mod millis;
+mod outage;
 mod placement;
 mod queues;
 mod security;

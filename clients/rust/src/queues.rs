@@ -143,23 +143,58 @@ impl Queues {
     /// # Errors
     /// If there is no such queue, or the cluster does not answer.
     pub async fn get(&self, name: &str) -> Result<QueueInfo, RequestError> {
-        Ok(self.describe(name).await?.info)
+        Ok(self.read(name, false).await?.info)
     }
 
-    /// As [`Self::get`], with the queue's [`ExtraSettings`]: all that [`QueueOptions`] can set.
+    /// As [`Self::get`], with the queue's [`ExtraSettings`]: all that [`QueueOptions`] can set. It also counts the dead
+    /// letters that have moved between queues.
     ///
     /// # Errors
     /// If there is no such queue, or the cluster does not answer.
     pub async fn describe(&self, name: &str) -> Result<QueueDescription, RequestError> {
+        self.read(name, true).await
+    }
+
+    /// The names of the topics that feed a queue. The right to read the queue is enough. Nodes of release 0.2.0 and
+    /// older name none.
+    ///
+    /// # Errors
+    /// If there is no such queue, or the cluster does not answer.
+    pub async fn topics_of(&self, name: &str) -> Result<Vec<String>, RequestError> {
         let request = GetQueueRequest {
             name: name.to_owned(),
+            with_topics: true,
+            ..Default::default()
+        };
+        Ok(self
+            .client
+            .unary(QueueServiceClient::get_queue, request)
+            .await?
+            .topics)
+    }
+
+    async fn read(
+        &self,
+        name: &str,
+        with_dead_letters: bool,
+    ) -> Result<QueueDescription, RequestError> {
+        let request = GetQueueRequest {
+            name: name.to_owned(),
+            with_dead_letters,
+            ..Default::default()
         };
         let found = self
             .client
             .unary(QueueServiceClient::get_queue, request)
             .await?;
         let extra = found.queue.as_ref().map(ExtraSettings::of);
+        let received = found
+            .partitions
+            .iter()
+            .map(|one| (one.partition, one.dead_letters_received));
         Ok(QueueDescription {
+            dead_letters_received: received.collect(),
+            in_dead_letter_queue: found.in_dead_letter_queue,
             extra: extra.unwrap_or_default(),
             info: found.into(),
         })
@@ -189,6 +224,7 @@ impl Queues {
         page_token: &str,
     ) -> Result<Page<Queue>, RequestError> {
         let request = ListQueuesRequest {
+            readable_only: self.client.readable_only,
             page_size,
             page_token: page_token.to_owned(),
             prefix: prefix.to_owned(),

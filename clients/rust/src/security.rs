@@ -7,6 +7,7 @@ use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::{Duration, Instant},
 };
 
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
@@ -34,6 +35,9 @@ use crate::{
     config::ClientConfig,
     trace::{TRACEPARENT, traceparent},
 };
+
+/// How long a refused token is tried again, in case its file is renewed late.
+const RENEWAL_GRACE: Duration = Duration::from_secs(30);
 
 /// Why a client cannot prove who it is, or whom it speaks with.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -222,6 +226,8 @@ pub(crate) struct Bearer(Option<Arc<Token>>);
 struct Token {
     file: PathBuf,
     read: Mutex<MetadataValue<Ascii>>,
+    /// When it was first and last refused.
+    refused: Mutex<Option<(Instant, Instant)>>,
 }
 
 impl fmt::Debug for Bearer {
@@ -241,7 +247,21 @@ impl Bearer {
             return Ok(Self(None));
         };
         let read = Mutex::new(token(&file)?);
-        Ok(Self(Some(Arc::new(Token { file, read }))))
+        Ok(Self(Some(Arc::new(Token {
+            file,
+            read,
+            refused: Mutex::default(),
+        }))))
+    }
+
+    /// Notes that a node has refused the token. True while a new one is worth waiting for.
+    pub(crate) fn awaits_renewal(&self, now: Instant) -> bool {
+        let Some(token) = &self.0 else { return false };
+        let mut refused = token.refused.lock();
+        let ongoing = refused.filter(|(_, last)| now - *last < RENEWAL_GRACE);
+        let first = ongoing.map_or(now, |(first, _)| first);
+        *refused = Some((first, now));
+        now - first < RENEWAL_GRACE
     }
 }
 
@@ -261,7 +281,10 @@ impl Interceptor for Bearer {
         };
         let mut read = token.read.lock();
         // While the file is being replaced, the old one may still be good.
-        if let Ok(value) = self::token(&token.file) {
+        if let Ok(value) = self::token(&token.file)
+            && value != *read
+        {
+            *token.refused.lock() = None;
             *read = value;
         }
         let metadata = request.metadata_mut();
@@ -286,4 +309,23 @@ fn token(file: &Path) -> Result<MetadataValue<Ascii>, SecurityError> {
         })?;
     value.set_sensitive(true);
     Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_that_is_never_renewed_is_given_up() {
+        let bearer = Bearer(Some(Arc::new(Token {
+            file: PathBuf::new(),
+            read: Mutex::new(MetadataValue::from_static("Bearer old")),
+            refused: Mutex::default(),
+        })));
+        let start = Instant::now();
+        let waits = [0, 29, 31, 50, 500]
+            .map(|seconds| bearer.awaits_renewal(start + Duration::from_secs(seconds)));
+        assert_eq!(waits, [true, true, false, false, true]);
+        assert!(!Bearer(None).awaits_renewal(start));
+    }
 }

@@ -69,6 +69,7 @@ impl Nodes {
         for channel in self.channels.iter() {
             let request = pb::GetQueueRequest {
                 name: queue.to_owned(),
+                ..Default::default()
             };
             match Client::new(channel.clone()).get_queue(request).await {
                 Ok(found) => return Ok(found.into_inner().partitions),

@@ -10,6 +10,7 @@ mod commands;
 mod connection;
 mod fault;
 mod glob;
+pub(super) mod hash_field;
 mod lru;
 mod number;
 mod program;

@@ -7,3 +7,4 @@ pub mod entry;
 pub mod following;
 pub mod service;
 mod share;
+mod subscriptions;

@@ -16,6 +16,7 @@ pub mod hold_timer;
 pub mod lanes;
 pub mod legacy;
 mod legacy_sessions;
+mod listing;
 pub mod look;
 #[expect(
     clippy::wildcard_enum_match_arm,

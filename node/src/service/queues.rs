@@ -16,6 +16,7 @@ pub mod consumer;
 pub mod content;
 pub mod convert;
 pub mod credit;
+pub mod dead_letter_counts;
 pub mod dead_letter_sources;
 mod dead_letters;
 mod declare;

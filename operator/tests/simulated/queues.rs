@@ -251,6 +251,7 @@ impl QueueService for Door {
             let answer = pb::GetQueueResponse {
                 queue: Some(found.queue.clone()),
                 partitions: vec![partition],
+                ..Default::default()
             };
             Ok((answer, false))
         };

@@ -103,7 +103,7 @@ pub(crate) enum QueueAction {
         /// The queue's name
         name: String,
     },
-    /// Drop all messages that wait, or with --dead dead letters; those with consumers stay
+    /// Drop all messages that wait, dead letters of other queues among them, or with --dead only dead letters; those with consumers stay
     #[command(mut_arg("sequence", |arg| arg.requires("dead")))]
     Purge {
         /// The queue's name

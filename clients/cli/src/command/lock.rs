@@ -25,6 +25,7 @@ pub(crate) async fn list(
     limit: u32,
     output: &Output,
 ) -> Result<(), Failure> {
+    let client = &client.listing_readable();
     let page = |rows, token: String| async move { client.list_locks(prefix, rows, &token).await };
     let (locks, truncated) = collect(limit, page).await?;
     match output.format() {

@@ -25,7 +25,7 @@ pub(crate) async fn act(
             topics.create(&name).await?;
             changed(&topics, &name, &format!("{name} created"), output).await
         }
-        TopicAction::Ls { limit } => list(&topics, limit, output).await,
+        TopicAction::Ls { limit } => list(&client.listing_readable().topics(), limit, output).await,
         TopicAction::Describe { name } => describe(&topics.get(&name).await?, output),
         TopicAction::Subscribe {
             topic,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use lockstep_client::{
     Delivery, Depth, ExtraSettings, Message, Origin, Overflow, PartitionInfo, PeekedDetails,
-    PeekedState, QueueInfo, QueueSettings,
+    PeekedState, QueueDescription, QueueSettings,
 };
 use serde::Serialize;
 
@@ -33,6 +33,15 @@ pub(crate) struct Queue {
     /// Only of `describe`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) partitions: Option<Vec<Partition>>,
+    /// What `peek --dead` shows: `dead`, `moving`, and the waiting messages that other queues gave up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) dead_letters: Option<u64>,
+    /// Its messages that wait in its dead-letter queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) in_dead_letter_queue: Option<u64>,
+    /// The topics that feed it. Only of `describe`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) topics: Option<Vec<String>>,
 }
 
 /// Settings of a queue.
@@ -197,18 +206,22 @@ impl Queue {
     }
 
     /// With what it holds.
-    pub(crate) fn with_depth(info: &QueueInfo) -> Self {
+    pub(crate) fn with_depth(found: &QueueDescription) -> Self {
+        let info = &found.info;
         Self {
+            dead_letters: Some(found.dead_letters()),
+            in_dead_letter_queue: found.in_dead_letter_queue,
             depth: Some(info.depth().into()),
             ..Self::from(&info.queue)
         }
     }
 
-    /// With what each partition holds too.
-    pub(crate) fn with_partitions(info: &QueueInfo) -> Self {
+    /// With what each partition holds too, and its topics.
+    pub(crate) fn with_partitions(found: &QueueDescription, topics: Vec<String>) -> Self {
         Self {
-            partitions: Some(info.partitions.iter().map(Into::into).collect()),
-            ..Self::with_depth(info)
+            topics: Some(topics),
+            partitions: Some(found.info.partitions.iter().map(Into::into).collect()),
+            ..Self::with_depth(found)
         }
     }
 }
@@ -222,6 +235,9 @@ impl From<&lockstep_client::Queue> for Queue {
             settings: (&queue.settings).into(),
             depth: None,
             partitions: None,
+            dead_letters: None,
+            in_dead_letter_queue: None,
+            topics: None,
         }
     }
 }

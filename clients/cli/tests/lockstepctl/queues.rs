@@ -110,6 +110,20 @@ async fn an_interrupted_consumer_finishes_its_command_and_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sigterm_lets_the_last_counted_command_finish() {
+    let fake = with_queue().await;
+    feed(&fake, &["queue", "publish", "q"], b"a\n").await;
+    // The pause is the job, which must outlast the signal.
+    let script = "kill -TERM $PPID; sleep 0.3";
+    run(
+        &fake,
+        &["queue", "consume", "q", "--count", "1", "--exec", script],
+    )
+    .await;
+    assert_eq!(fake.state().queues.by_name["q"].acked, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn queues_are_looked_after() {
     let fake = with_queue().await;
     feed(&fake, &["queue", "publish", "q"], b"a\nb\n").await;

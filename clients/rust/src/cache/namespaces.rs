@@ -308,6 +308,7 @@ impl Namespaces {
         page_token: &str,
     ) -> Result<Page<Namespace>, RequestError> {
         let request = ListNamespacesRequest {
+            readable_only: self.client.readable_only,
             page_size,
             page_token: page_token.to_owned(),
         };

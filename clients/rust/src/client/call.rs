@@ -14,7 +14,7 @@ use crate::{
     backoff,
     channels::Service,
     config::ATTEMPTS_PER_TIMEOUT,
-    error::{Disposition, RequestError, ServerError},
+    error::{Disposition, Reason, RequestError, ServerError},
     placement::Key,
 };
 
@@ -83,17 +83,24 @@ impl Client {
         let started = Instant::now();
         let mut failures = 0;
         let mut last = "no node is known".to_owned();
+        let mut lapse: Option<ServerError> = None;
+        let give_up = |lapse: Option<ServerError>, last| {
+            lapse.map_or(
+                RequestError::Unreachable { after: limit, last },
+                RequestError::Refused,
+            )
+        };
         loop {
             // The placement may have changed since the last round.
             for address in self.candidates(key) {
                 let left = limit.saturating_sub(started.elapsed());
                 if left.is_zero() {
-                    return Err(RequestError::Unreachable { after: limit, last });
+                    return Err(give_up(lapse, last));
                 }
                 let patience = left.min(limit / ATTEMPTS_PER_TIMEOUT);
                 let error = match timeout(patience, request(address.clone())).await {
                     Ok(Ok(response)) => return Ok(response),
-                    Ok(Err(status)) => ServerError::from_status(&status),
+                    Ok(Err(status)) => self.channels().error(&status),
                     Err(_) => {
                         self.inner.cluster.follower.silent.note(&address);
                         last = format!("{address}: no answer");
@@ -105,7 +112,14 @@ impl Client {
                     self.inner.cluster.follower.silent.note(&address);
                 }
                 match error.disposition() {
-                    Disposition::Retry => last = format!("{address}: {error}"),
+                    Disposition::Retry if error.is_token_lapse() => lapse = Some(error),
+                    Disposition::Retry => {
+                        // Any other answer of a node shows that it has accepted the token.
+                        lapse = lapse.filter(|_| {
+                            matches!(error.reason, Reason::Unknown(_) | Reason::LimitExceeded)
+                        });
+                        last = format!("{address}: {error}");
+                    }
                     Disposition::SessionOver | Disposition::Final => {
                         return Err(RequestError::Refused(error));
                     }
@@ -115,7 +129,7 @@ impl Client {
             let left = limit.saturating_sub(started.elapsed());
             sleep(backoff::pause(failures).min(left)).await;
             if left.is_zero() {
-                return Err(RequestError::Unreachable { after: limit, last });
+                return Err(give_up(lapse, last));
             }
         }
     }

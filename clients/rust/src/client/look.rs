@@ -80,6 +80,7 @@ impl Client {
         page_token: &str,
     ) -> Result<Page<LockInfo>, RequestError> {
         let request = ListLocksRequest {
+            readable_only: self.readable_only,
             prefix: prefix.to_owned(),
             page_size,
             page_token: page_token.to_owned(),

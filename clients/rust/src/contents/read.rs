@@ -122,7 +122,13 @@ impl Client {
     ) -> Result<(), E> {
         let is_gone = |error: &RequestError| is(error, &[Reason::QueueNotFound, Reason::QueueGone]);
         let name = queue.name.clone();
-        let found = self.unary(QueueServiceClient::get_queue, GetQueueRequest { name });
+        let found = self.unary(
+            QueueServiceClient::get_queue,
+            GetQueueRequest {
+                name,
+                ..Default::default()
+            },
+        );
         let partitions = match found.await {
             Ok(found) => found.partitions,
             Err(error) if is_gone(&error) => return Ok(()),
@@ -162,6 +168,7 @@ impl Client {
         let mut request = ListNamespacesRequest {
             page_size: PAGE,
             page_token: String::new(),
+            ..Default::default()
         };
         loop {
             let listed = self.unary(CacheServiceClient::list_namespaces, request.clone());

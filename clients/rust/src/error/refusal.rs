@@ -142,8 +142,16 @@ impl ServerError {
         self.retry_after.is_some() || self.disposition() == Disposition::Retry
     }
 
+    /// True if the token was refused, and its file may yet be renewed.
+    pub(crate) fn is_token_lapse(&self) -> bool {
+        self.reason == Reason::Unauthenticated && self.retry_after.is_some()
+    }
+
     /// What the SDK does about it.
     pub(crate) fn disposition(&self) -> Disposition {
+        if self.is_token_lapse() {
+            return Disposition::Retry;
+        }
         if let Some(disposition) = self.reason.disposition() {
             return disposition;
         }

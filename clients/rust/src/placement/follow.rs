@@ -20,6 +20,7 @@ use crate::{
     channels::Channels,
     config::{ATTEMPTS_PER_TIMEOUT, ClientConfig},
     error::{ConnectError, Disposition, Reason, ServerError},
+    outage::OutageLog,
     placement::{Key, Placement, silent::Silent},
     security::SecurityError,
 };
@@ -73,6 +74,7 @@ impl Follower {
         let endpoints = watch::Sender::new(endpoints);
         let silent = Arc::<Silent>::default();
         let task = Task {
+            outage: channels.outage_log(),
             silent: Arc::clone(&silent),
             endpoints: endpoints.subscribe(),
             only_endpoints: config.only_endpoints,
@@ -136,6 +138,7 @@ impl Follower {
 }
 
 struct Task {
+    outage: OutageLog,
     endpoints: watch::Receiver<Vec<Address>>,
     /// Whether the nodes' own addresses are left alone.
     only_endpoints: bool,
@@ -161,8 +164,14 @@ impl Task {
                 round = self.round() => round,
                 Ok(()) = endpoints.changed() => continue,
             };
-            if round == Contact::Made {
-                failures = 0;
+            match &round {
+                Contact::Made => failures = 0,
+                // Before the first contact, `connect` reports it.
+                Contact::Trying(cause) | Contact::Failed(cause) | Contact::Refused(cause) => {
+                    if *self.contact.borrow() == Contact::Made {
+                        self.outage.failed(cause);
+                    }
+                }
             }
             self.found(round);
             failures += 1;
@@ -208,6 +217,7 @@ impl Task {
 
     /// Follows one node until it ends or falls silent.
     async fn follow(&mut self, address: &Address, (mut stream, first): Opened) -> Contact {
+        self.outage.succeeded();
         self.learn(address, &first);
         loop {
             tokio::select! {

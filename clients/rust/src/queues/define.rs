@@ -122,7 +122,7 @@ impl Queues {
     ) -> Result<Queue, RequestError> {
         let mut tries = 1;
         loop {
-            let found = self.describe(name).await?;
+            let found = self.read(name, false).await?;
             let queue = found.info.queue;
             let (mut settings, mut extra) = (queue.settings.clone(), found.extra.clone());
             change(&mut settings, &mut extra);

@@ -54,7 +54,7 @@ impl Queues {
     /// # Errors
     /// If there is no such queue, or the cluster does not answer.
     pub async fn extra_settings(&self, name: &str) -> Result<ExtraSettings, RequestError> {
-        Ok(self.describe(name).await?.extra)
+        Ok(self.read(name, false).await?.extra)
     }
 
     /// Changes the extra settings of a queue. True if they were others before.
@@ -67,7 +67,7 @@ impl Queues {
         name: &str,
         change: impl FnOnce(&mut ExtraSettings),
     ) -> Result<bool, RequestError> {
-        let found = self.describe(name).await?;
+        let found = self.read(name, false).await?;
         let mut extra = found.extra.clone();
         change(&mut extra);
         if extra == found.extra {

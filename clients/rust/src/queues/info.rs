@@ -2,7 +2,7 @@
 //!
 //! Invariant: this adds nothing to what the nodes say, except sums.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use lockstep_model::id::ShardId;
 use lockstep_proto::queue::v1 as wire;
@@ -44,6 +44,19 @@ pub struct QueueDescription {
     pub info: QueueInfo,
     /// Its retention, its labels, and whether it counts timeouts.
     pub extra: ExtraSettings,
+    /// By partition: how many of the ready and delayed messages another queue has given up. 0 before cluster version 4.
+    pub dead_letters_received: BTreeMap<u32, u64>,
+    /// How many of its messages wait in its dead-letter queue; none if it has none, or the number is unknown.
+    pub in_dead_letter_queue: Option<u64>,
+}
+
+impl QueueDescription {
+    /// How many [dead letters](super::Queues::dead_letters) the queue holds: its own, and those of other queues.
+    #[must_use]
+    pub fn dead_letters(&self) -> u64 {
+        let depth = self.info.depth();
+        depth.dead + depth.moving + self.dead_letters_received.values().sum::<u64>()
+    }
 }
 
 /// A partition of a queue.

@@ -6,6 +6,7 @@
 //! Small requests and full ones are pipelined. Behind any other, the next one fills until the answer comes: batches grow
 //! with the load, and a lone message waits for nobody.
 
+mod failure_log;
 mod outbox;
 mod sender;
 
@@ -21,7 +22,10 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 
-use self::outbox::{Outbox, Submission};
+use self::{
+    failure_log::FailureLog,
+    outbox::{Outbox, Submission},
+};
 use super::{error::PublishError, message::Message};
 use crate::{client::Client, lease_time::LeaseTime, trace};
 
@@ -67,12 +71,23 @@ pub enum Published {
 }
 
 /// Resolves when the cluster has answered for a message. The message is sent whether or not anybody
-/// waits for this.
+/// waits for this; if nobody does, a failure is logged.
 #[must_use = "only this says whether the message is stored"]
 #[derive(Debug)]
 pub struct Confirmation {
     answer: oneshot::Receiver<Result<Published, PublishError>>,
+    failures: Arc<FailureLog>,
     _span: tracing::Span,
+}
+
+impl Drop for Confirmation {
+    fn drop(&mut self) {
+        // From here on, the outbox logs the failure.
+        self.answer.close();
+        if let Ok(Err(error)) = self.answer.try_recv() {
+            self.failures.add(error);
+        }
+    }
 }
 
 impl Future for Confirmation {
@@ -91,6 +106,7 @@ struct Shared {
     /// `queue` names a topic.
     is_topic: bool,
     outbox: Mutex<Outbox>,
+    failures: Arc<FailureLog>,
     /// Wakes the task: there is something to send, or nothing more will come.
     wake: Notify,
     /// Bytes that may still be given to the producer.
@@ -109,6 +125,19 @@ struct Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         self.shared.close();
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        let messages = self.outbox.get_mut().unconfirmed();
+        if messages > 0 {
+            tracing::warn!(
+                to = self.queue,
+                messages,
+                "the runtime ended with unconfirmed messages, which may be lost: await Producer::close first"
+            );
+        }
     }
 }
 
@@ -131,6 +160,7 @@ impl Producer {
 
     fn spawn(client: Client, queue: String, is_topic: bool) -> Self {
         let shared = Arc::new(Shared {
+            failures: Arc::new(FailureLog::new(queue.clone())),
             client,
             queue,
             is_topic,
@@ -172,11 +202,13 @@ impl Producer {
             bytes,
             started: LeaseTime::now(),
             result,
+            failures: Arc::clone(&shared.failures),
             room,
         });
         shared.wake.notify_one();
         Ok(Confirmation {
             answer,
+            failures: Arc::clone(&shared.failures),
             _span: span,
         })
     }
@@ -206,5 +238,6 @@ impl Producer {
         let mut ended = self.handle.shared.ended.subscribe();
         // The sender lives as long as this handle.
         let _ended = ended.wait_for(|ended| *ended).await;
+        self.handle.shared.failures.flush();
     }
 }

@@ -140,6 +140,7 @@ impl Topics {
         page_token: &str,
     ) -> Result<Page<Topic>, RequestError> {
         let request = wire::ListTopicsRequest {
+            readable_only: self.client.readable_only,
             page_size,
             page_token: page_token.to_owned(),
         };

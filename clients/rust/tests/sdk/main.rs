@@ -3,5 +3,6 @@
 mod cache;
 mod cluster;
 mod coordination;
+mod logs;
 mod queues;
 mod watch;

@@ -191,6 +191,7 @@ async fn list_at(mut door: Door) -> anyhow::Result<Vec<LockInfo>> {
             prefix: PREFIX.to_owned(),
             page_size: PAGE,
             page_token,
+            ..Default::default()
         };
         let page = door.list_locks(request).await?.into_inner();
         locks.extend(page.locks);

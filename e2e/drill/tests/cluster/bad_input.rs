@@ -421,6 +421,7 @@ async fn questions(client: &mut LockServiceClient<Channel>, findings: &mut Findi
             prefix,
             page_size,
             page_token,
+            ..Default::default()
         };
         findings.check(&what, client.list_locks(request).await, INVALID);
     }

@@ -2,6 +2,7 @@
 
 mod at_rest;
 mod files;
+mod least_rights;
 mod members;
 mod methods;
 mod streams;

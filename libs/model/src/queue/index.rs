@@ -61,6 +61,8 @@ pub(crate) struct Index {
     pub(crate) redrivable: BTreeSet<MessageAt>,
     /// Rows that are dead or moving, and those that were given up elsewhere and are not leased.
     pub(crate) dead_letters: BTreeSet<MessageAt>,
+    /// How many waiting rows each partition has of each queue that gave them up. Never 0.
+    pub(crate) received: BTreeMap<(PartitionId, QueueId), u64>,
     /// Memory that error texts take.
     pub(crate) error_bytes: usize,
     pub(crate) moving: BTreeMap<(PartitionId, MoveNumber), Sequence>,
@@ -120,6 +122,9 @@ impl Index {
         let mut is_sound = true;
         if matches!(state, State::Ready | State::Delayed) {
             is_sound &= change(&mut self.waiting, at, is_in);
+            if let Some(origin) = row.origin {
+                self.count_received((id, origin.source.queue), is_in);
+            }
             if let Some(expires) = row.expires {
                 self.set_due(expires, Due::Ttl(at), is_in);
             }
@@ -154,6 +159,14 @@ impl Index {
             }
         }
         is_sound
+    }
+
+    fn count_received(&mut self, key: (PartitionId, QueueId), is_in: bool) {
+        let count = self.received.entry(key).or_default();
+        *count = count.saturating_add_signed(if is_in { 1 } else { -1 });
+        if *count == 0 {
+            self.received.remove(&key);
+        }
     }
 
     fn note_key(

@@ -49,6 +49,13 @@ pub enum QueueQuery {
         /// Only dead letters: messages that are dead or moving, or were given up elsewhere and are not leased.
         dead_only: bool,
     },
+    /// How many dead letters of other queues wait in these queues. Nodes know it from cluster version 4 on.
+    Received {
+        /// Only the first [`crate::types::page::MAX_PAGE`] count.
+        queues: Vec<QueueId>,
+        /// Only those that this queue gave up.
+        source: Option<QueueId>,
+    },
     /// Is this lease still there? Asked before a body that is missing is taken for damage.
     Holds {
         /// The partition.
@@ -80,6 +87,8 @@ pub enum QueueAnswer {
     Messages(Vec<MessageView>),
     /// A page of messages, each with its last error text.
     Inspected(Vec<(MessageView, Option<ErrorText>)>),
+    /// The number of dead letters, for each partition that has some.
+    Received(Vec<(PartitionId, u64)>),
     /// Whether the lease is there.
     Holds(bool),
     /// A page of consumers.

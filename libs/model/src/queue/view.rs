@@ -56,6 +56,12 @@ impl Queues {
                     all.filter_map(inspect).take(limit).collect()
                 })
             }
+            QueueQuery::Received { queues, source } => {
+                let queues = queues.iter().take(page(MAX_PAGE));
+                let partitions = queues.flat_map(|queue| self.partitions_of(*queue));
+                let counts = partitions.map(|id| (id, self.count_received(id, *source)));
+                QueueAnswer::Received(counts.filter(|(_, count)| *count > 0).collect())
+            }
             QueueQuery::Holds {
                 partition,
                 consumer,
@@ -67,6 +73,13 @@ impl Queues {
                 limit,
             } => QueueAnswer::Consumers(self.view_consumers(*partition, *after, page(*limit))),
         }
+    }
+
+    fn count_received(&self, id: PartitionId, source: Option<QueueId>) -> u64 {
+        let first = (id, source.unwrap_or(QueueId(0)));
+        let last = (id, source.unwrap_or(QueueId(u64::MAX)));
+        let counts = self.index.received.range(first..=last);
+        counts.map(|(_, count)| count).sum()
     }
 
     fn view_queue(&self, queue: QueueId, known: &Known) -> QueueView {

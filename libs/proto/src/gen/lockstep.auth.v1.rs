@@ -15,7 +15,7 @@ pub struct Rule {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct User {
     /// 1 to 253 bytes without spaces. The name in a token or a client certificate,
-    /// `system:serviceaccount:NAMESPACE:NAME` for a Kubernetes ServiceAccount, or `oidc:SUBJECT`.
+    /// `system:serviceaccount:NAMESPACE:NAME` for a Kubernetes ServiceAccount, `oidc:SUBJECT`, or `oidc-group:GROUP`.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "2")]
@@ -76,8 +76,13 @@ pub struct PutUserRequest {
     #[prost(string, tag = "4")]
     pub manager: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutUserResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutUserResponse {
+    /// For the administrator to read: names the subscriptions that go on delivering, although this change took away the
+    /// right to their topic or queue. Empty if there are none.
+    #[prost(string, tag = "1")]
+    pub warning: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserRequest {
     #[prost(string, tag = "1")]
@@ -85,8 +90,12 @@ pub struct DeleteUserRequest {
     #[prost(string, tag = "2")]
     pub manager: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteUserResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteUserResponse {
+    /// See `PutUserResponse.warning`.
+    #[prost(string, tag = "1")]
+    pub warning: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetUserRequest {
     #[prost(string, tag = "1")]
@@ -112,8 +121,12 @@ pub struct PutRoleRequest {
     #[prost(message, repeated, tag = "2")]
     pub rules: ::prost::alloc::vec::Vec<Rule>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutRoleResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutRoleResponse {
+    /// See `PutUserResponse.warning`.
+    #[prost(string, tag = "1")]
+    pub warning: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRoleRequest {
     #[prost(string, tag = "1")]

@@ -692,6 +692,9 @@ pub struct ListLocksRequest {
     pub page_size: u32,
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
+    /// Leave out what the caller may not read. Otherwise the caller needs the right to the whole list.
+    #[prost(bool, tag = "4")]
+    pub readable_only: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListLocksResponse {

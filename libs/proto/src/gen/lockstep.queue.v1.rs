@@ -69,6 +69,9 @@ pub struct ListTopicsRequest {
     pub page_size: u32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    /// Leave out what the caller may not read. Otherwise the caller needs the right to the whole list.
+    #[prost(bool, tag = "3")]
+    pub readable_only: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTopicsResponse {
@@ -265,6 +268,12 @@ pub struct DeleteQueueResponse {}
 pub struct GetQueueRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Also fill in `topics`.
+    #[prost(bool, tag = "2")]
+    pub with_topics: bool,
+    /// Also fill in `in_dead_letter_queue` and each partition's `dead_letters_received`, from cluster version 4 on.
+    #[prost(bool, tag = "3")]
+    pub with_dead_letters: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetQueueResponse {
@@ -272,6 +281,12 @@ pub struct GetQueueResponse {
     pub queue: ::core::option::Option<Queue>,
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionInfo>,
+    /// The topics that feed this queue, by name, whether or not the caller may read them.
+    #[prost(string, repeated, tag = "3")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many of its messages wait in its dead-letter queue. Unset if it has none, or that queue does not answer.
+    #[prost(uint64, optional, tag = "4")]
+    pub in_dead_letter_queue: ::core::option::Option<u64>,
 }
 /// PartitionInfo tells of one partition. Add them up for the queue.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -307,6 +322,9 @@ pub struct PartitionInfo {
     /// Since the queue was created.
     #[prost(message, optional, tag = "11")]
     pub totals: ::core::option::Option<PartitionTotals>,
+    /// Those of `ready` and `delayed` that another queue has given up. See `GetQueueRequest.with_dead_letters`.
+    #[prost(uint64, tag = "12")]
+    pub dead_letters_received: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionTotals {
@@ -340,6 +358,9 @@ pub struct ListQueuesRequest {
     /// Only queues whose names start with this. The right to read those is enough.
     #[prost(string, tag = "110")]
     pub prefix: ::prost::alloc::string::String,
+    /// Leave out what the caller may not read. Otherwise the caller needs the right to the whole list.
+    #[prost(bool, tag = "3")]
+    pub readable_only: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListQueuesResponse {
@@ -1535,7 +1556,7 @@ pub mod queue_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Drops all messages that wait. Leased ones are finished by their consumers; dead ones stay, see
-        /// `PurgeDeadLetters`.
+        /// `PurgeDeadLetters`. Dead letters that came from another queue wait like any message, so they are dropped.
         pub async fn purge(
             &mut self,
             request: impl tonic::IntoRequest<super::PurgeRequest>,
@@ -1813,7 +1834,7 @@ pub mod queue_service_server {
             tonic::Status,
         >;
         /// Drops all messages that wait. Leased ones are finished by their consumers; dead ones stay, see
-        /// `PurgeDeadLetters`.
+        /// `PurgeDeadLetters`. Dead letters that came from another queue wait like any message, so they are dropped.
         async fn purge(
             &self,
             request: tonic::Request<super::PurgeRequest>,

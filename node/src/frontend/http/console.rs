@@ -6,6 +6,7 @@
 
 mod events;
 mod files;
+mod hash_field;
 mod login;
 mod offer;
 mod queues;
@@ -22,6 +23,8 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{any, get, post},
 };
+use lockstep_model::rule::What;
+use lockstep_proto::queue::v1::ListQueuesRequest;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::Semaphore, time::timeout};
 use tokio_util::sync::CancellationToken;
@@ -33,7 +36,7 @@ use self::{
     queues::Holdings,
 };
 use crate::{
-    auth::Authorizer,
+    auth::{Access, Authorizer, Caller, Service},
     error::{fault::Fault, reason::Reason},
     frontend::http::gateway::{
         Audited, Calls,
@@ -91,6 +94,7 @@ impl Console {
             .route("/api/queues", post(queues))
             .route("/api/queue-page", post(queue_page))
             .route("/api/value", post(value))
+            .route("/api/hash-field", post(hash_field))
             .route("/api/{service}/{method}", post(call))
             .route("/api/events", get(events::serve))
             .route("/api/login", post(login::login))
@@ -103,13 +107,28 @@ impl Console {
             .layer(from_fn_with_state(host_check, host_check::guard))
     }
 
-    /// Whoever may list queues may see their depths.
-    async fn may_list(&self, prefix: &str, head: &Parts) -> Result<(), Refusal> {
-        let one = written(&serde_json::json!({"prefix": prefix, "pageSize": 1}))?;
-        self.calls
-            .call(offer::QUEUE, "ListQueues", &one, head)
+    async fn caller(&self, head: &Parts, method: &'static str) -> Result<Caller, Fault> {
+        let remote = Remote::of(&head.extensions);
+        self.authorizer
+            .identify_bearer(&remote, &head.headers, method)
             .await
-            .map(drop)
+    }
+
+    /// Whoever may list a queue may see its depth.
+    async fn may_list(&self, prefix: &str, head: &Parts) -> Result<Access, Refusal> {
+        let caller = self.caller(head, "ListQueues").await?;
+        let one = ListQueuesRequest {
+            prefix: prefix.to_owned(),
+            page_size: 1,
+            readable_only: true,
+            ..Default::default()
+        };
+        self.calls
+            .services()
+            .queues
+            .list_queues(&caller, one)
+            .await?;
+        Ok(caller.access(Service::Queue, "ListQueues"))
     }
 
     /// The JSON of an answer, if there is room for another call and it comes in time.
@@ -162,10 +181,10 @@ async fn queues(
     is_json(&head.headers)?;
     let asked = async {
         let asked: queues::Asked = parse(&message)?;
-        console.may_list(&asked.prefix, &head).await?;
+        let access = console.may_list(&asked.prefix, &head).await?;
         let router = console.entry.router()?;
         let table = console.holdings.table(&router).await?;
-        written(&table.page(&asked))
+        written(&table.page(&asked, |name| access.may_see(&What::Name(name.as_bytes()))))
     };
     console.answer(asked).await.map(json)
 }
@@ -179,9 +198,9 @@ async fn queue_page(
     is_json(&head.headers)?;
     let asked = async {
         let asked: queues::page::Asked = parse(&message)?;
-        console.may_list(&asked.prefix, &head).await?;
+        let access = console.may_list(&asked.prefix, &head).await?;
         let router = console.entry.router()?;
-        written(&queues::page::read(&router, &asked).await?)
+        written(&queues::page::read(&router, &access, &asked).await?)
     };
     console.answer(asked).await.map(json)
 }
@@ -195,12 +214,24 @@ async fn value(
     is_json(&head.headers)?;
     offer(offer::CACHE, "Get", console.authorizer.authenticates())?;
     let asked = async {
-        let remote = Remote::of(&head.extensions);
-        let caller = console
-            .authorizer
-            .identify_bearer(&remote, &head.headers, "Get");
-        let (caller, asked) = (caller.await?, parse(&message)?);
+        let (caller, asked) = (console.caller(&head, "Get").await?, parse(&message)?);
         written(&value::read(console.calls.services(), &caller, &asked).await?)
+    };
+    console.answer(asked).await.map(json)
+}
+
+/// Changes one field of a hash.
+async fn hash_field(
+    State(console): State<Console>,
+    head: Parts,
+    message: Bytes,
+) -> Result<Response, Refusal> {
+    is_json(&head.headers)?;
+    offer(offer::CACHE, "Put", console.authorizer.authenticates())?;
+    let asked = async {
+        let (caller, change) = (console.caller(&head, "Put").await?, parse(&message)?);
+        let _charge = caller.charge_bytes(message.len())?;
+        written(&hash_field::write(&console.entry, &caller, &change).await?)
     };
     console.answer(asked).await.map(json)
 }

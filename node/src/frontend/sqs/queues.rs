@@ -86,7 +86,13 @@ impl Call<'_> {
     async fn get(&self, name: &str) -> Result<pb::GetQueueResponse, Fault> {
         let name = name.to_owned();
         self.queues
-            .get_queue(self.caller, pb::GetQueueRequest { name })
+            .get_queue(
+                self.caller,
+                pb::GetQueueRequest {
+                    name,
+                    ..Default::default()
+                },
+            )
             .await
     }
 
@@ -256,7 +262,9 @@ impl Call<'_> {
 
     pub(super) async fn get_attributes(&self, request: GetAttributes) -> Reply {
         let name = queue_name(&request.queue_url)?;
-        let pb::GetQueueResponse { queue, partitions } = self.get(name).await?;
+        let pb::GetQueueResponse {
+            queue, partitions, ..
+        } = self.get(name).await?;
         let settings = queue.and_then(|queue| queue.settings).unwrap_or_default();
         let mut all = Settings::of(name, settings).attributes(self.region);
         let sum = |count: fn(&pb::PartitionInfo) -> u64| {

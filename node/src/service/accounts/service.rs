@@ -7,13 +7,15 @@ use std::sync::Arc;
 use lockstep_model::{
     MetaCommand, MetaReply, Reply, ShardId, Timestamp,
     accounts::{AccountChange, AccountRefusal, Accounts},
+    name::Name,
+    rule::Rule,
 };
 use lockstep_proto::auth::v1 as pb;
 use tokio::sync::Mutex;
 
 use super::{
     convert::{self, manager, name, rules},
-    following, share,
+    following, share, subscriptions,
 };
 use crate::{
     auth::{Authorizer, Call},
@@ -60,6 +62,36 @@ impl AuthServer {
         following::announce(&router, &self.authorizer).await;
         Ok(())
     }
+
+    /// Makes a change that may take rules from a user or role. Returns a warning, or an empty text.
+    async fn change_rules(
+        &self,
+        who: &str,
+        rules_of: fn(&Accounts, &Name) -> Vec<Rule>,
+        change: AccountChange,
+    ) -> Result<String, Fault> {
+        let (who, router) = (name("name", who)?, self.entry.router()?);
+        let mut accounts = self.read().await?;
+        let before = rules_of(&accounts, &who);
+        self.change(change.clone()).await?;
+        // On the copy, because a second read could fail after the change is made.
+        let after = accounts
+            .apply(change)
+            .map(|_| rules_of(&accounts, &who))
+            .unwrap_or_default();
+        let warning = subscriptions::warning(&router, &who, &before, &after).await;
+        Ok(warning
+            .inspect(|warning| tracing::warn!("{warning}"))
+            .unwrap_or_default())
+    }
+}
+
+fn user_rules(accounts: &Accounts, user: &Name) -> Vec<Rule> {
+    accounts.rules_of(user.as_str()).cloned().collect()
+}
+
+fn role_rules(accounts: &Accounts, role: &Name) -> Vec<Rule> {
+    accounts.roles.get(role).cloned().unwrap_or_default()
 }
 
 /// The bodies of the operations in `entry.rs`.
@@ -89,8 +121,8 @@ impl AuthServer {
             rules: rules(&request.rules)?,
             manager: manager(request.manager)?,
         };
-        self.change(change).await?;
-        Ok(pb::PutUserResponse {})
+        let warning = self.change_rules(&request.name, user_rules, change).await?;
+        Ok(pb::PutUserResponse { warning })
     }
 
     pub(super) async fn delete_user(
@@ -102,8 +134,8 @@ impl AuthServer {
             name: name("name", &request.name)?,
             manager: manager(request.manager)?,
         };
-        self.change(change).await?;
-        Ok(pb::DeleteUserResponse {})
+        let warning = self.change_rules(&request.name, user_rules, change).await?;
+        Ok(pb::DeleteUserResponse { warning })
     }
 
     pub(super) async fn get_user(
@@ -148,8 +180,8 @@ impl AuthServer {
             name: name("name", &request.name)?,
             rules: rules(&request.rules)?,
         };
-        self.change(change).await?;
-        Ok(pb::PutRoleResponse {})
+        let warning = self.change_rules(&request.name, role_rules, change).await?;
+        Ok(pb::PutRoleResponse { warning })
     }
 
     pub(super) async fn delete_role(

@@ -23,7 +23,7 @@ operations! {
     unary GetNamespace get_namespace(pb::GetNamespaceRequest) -> pb::GetNamespaceResponse:
         Read, |it, need| need.name(&it.name);
     unary ListNamespaces list_namespaces(pb::ListNamespacesRequest) -> pb::ListNamespacesResponse:
-        Read, |_, need| need.all();
+        Read, |it, need| need.listing("", it.readable_only);
 
     unary Get get(pb::GetRequest) -> pb::GetResponse:
         Read, |it, need| need.name(&it.namespace);

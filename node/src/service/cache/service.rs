@@ -41,6 +41,7 @@ use crate::{
         cache::coherence::{latency, now},
         context::{EntryPoint, NodeContext},
         propagate::Told as _,
+        readable,
     },
 };
 
@@ -252,20 +253,31 @@ impl CacheServer {
 
     pub(super) async fn list_namespaces(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::ListNamespacesRequest,
     ) -> Result<pb::ListNamespacesResponse, Fault> {
         let limit = convert::page_size(request.page_size)?;
-        let after = match request.page_token.as_str() {
-            "" => None,
-            token => Some(namespace_name("page_token", token)?),
+        let context = &self.entry.context()?;
+        let fetch = |token: String, limit| async move {
+            let after = (!token.is_empty())
+                .then(|| namespace_name("page_token", &token))
+                .transpose()?;
+            let query = Query::Meta(MetaQuery::Namespaces { after, limit });
+            let Answer::Meta(MetaAnswer::Namespaces(page)) =
+                context.query(ShardId::META, query).await?
+            else {
+                return Ok(Default::default());
+            };
+            Ok::<_, Fault>(page)
         };
-        let context = self.entry.context()?;
-        let query = Query::Meta(MetaQuery::Namespaces { after, limit });
-        let answer = context.query(ShardId::META, query).await;
-        let Answer::Meta(MetaAnswer::Namespaces(page)) = answer? else {
-            return Ok(pb::ListNamespacesResponse::default());
-        };
+        let range = ("", request.page_token.as_str(), limit);
+        let page = readable::page(
+            call.access(),
+            range,
+            |row: &NamespaceRecord| row.name.as_str(),
+            fetch,
+        )
+        .await?;
         let last = page.rows.last().filter(|_| page.more);
         let next = last.map(|record| record.name.as_str().to_owned());
         Ok(pb::ListNamespacesResponse {

@@ -71,7 +71,7 @@ operations! {
     unary GetLock get_lock(pb::GetLockRequest) -> pb::GetLockResponse:
         Read, |it, need| need.name(&it.name);
     unary ListLocks list_locks(pb::ListLocksRequest) -> pb::ListLocksResponse:
-        Read, |it, need| need.prefix(&it.prefix);
+        Read, |it, need| need.listing(&it.prefix, it.readable_only);
     server_stream Watch watch(pb::WatchRequest) -> pb::WatchResponse:
         Read, |it, need| match &it.target {
             Some(Target::Name(name)) => need.name(name),

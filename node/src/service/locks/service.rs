@@ -7,7 +7,6 @@ use std::{cmp::Reverse, sync::Arc};
 use lockstep_model::{
     Answer, LockAnswer, LockName, LockQuery, Query, SessionId,
     locks::{deadlock::MAX_REMEMBERED, query::LockView},
-    page::Page,
     request::RequestId,
 };
 use lockstep_proto::lock::v1 as pb;
@@ -20,7 +19,7 @@ use super::{
     detached::detached,
     lanes::Lanes,
     legacy::{self, Api, Reader},
-    look, operation,
+    listing, look, operation,
     owner::Owners,
     stream::{self, SessionStream, Shared, acked, acked_below, session_id, unary_serial},
     watch,
@@ -356,18 +355,8 @@ impl LockServer {
         let router = self.router()?;
         let limit = convert::page_size(request.page_size)?;
         let after = page_start(&request.prefix, &request.page_token)?;
-        let query = Query::Lock(LockQuery::Locks {
-            prefix: request.prefix,
-            after,
-            limit,
-        });
-        let mut pages = Vec::new();
-        for (_, answer) in everywhere(&router, &query).await? {
-            if let Answer::Lock(LockAnswer::Locks(page)) = answer {
-                pages.push(page);
-            }
-        }
-        let page = Page::merge(pages, limit, |view| view.name.clone());
+        let patterns = call.access().readable(&request.prefix);
+        let page = listing::page(&router, patterns, after, limit).await?;
         let next = page.rows.last().filter(|_| page.more);
         let next = next.map(|view| view.name.as_str().to_owned());
         let shard_of = |view: &LockView| router.directory().shard_of_lock(&view.name);

@@ -356,6 +356,7 @@ pub fn partition(view: &PartitionView, shard: u32, age: Millis) -> pb::Partition
         bytes: counts.bytes,
         consumers: counts.consumers,
         oldest_age_ms: age.0,
+        dead_letters_received: 0,
         totals: Some(pb::PartitionTotals {
             published: totals.published,
             acknowledged: totals.acked,

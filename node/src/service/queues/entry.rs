@@ -35,7 +35,7 @@ operations! {
     unary GetQueue get_queue(pb::GetQueueRequest) -> pb::GetQueueResponse:
         Read, |it, need| need.name(&it.name);
     unary ListQueues list_queues(pb::ListQueuesRequest) -> pb::ListQueuesResponse:
-        Read, |it, need| if it.prefix.is_empty() { need.all() } else { need.prefix(&it.prefix) };
+        Read, |it, need| need.listing(&it.prefix, it.readable_only);
     unary ListConsumers list_consumers(pb::ListConsumersRequest) -> pb::ListConsumersResponse:
         Read, |it, need| need.name(&it.queue);
 

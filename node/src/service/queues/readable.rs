@@ -2,7 +2,7 @@
 //!
 //! Invariant: a page's token is the name of one of its own queues, so it reveals no other.
 
-use lockstep_model::{page::MAX_PAGE, rule::What};
+use lockstep_model::page::MAX_PAGE;
 use lockstep_proto::queue::v1 as pb;
 
 use super::{convert, listing, service::described};
@@ -22,11 +22,8 @@ pub(super) async fn list(
         return Ok(found);
     }
     loop {
-        let page = listing::page(router, prefix, &after, MAX_PAGE).await?;
+        let page = listing::page(router, access, prefix, &after, MAX_PAGE).await?;
         for record in &page.records {
-            if !access.may_see(&What::Name(record.name.as_str().as_bytes())) {
-                continue;
-            }
             if let Some(last) = found.queues.last().filter(|_| found.queues.len() >= limit) {
                 found.next_page_token = last.name.clone();
                 return Ok(found);

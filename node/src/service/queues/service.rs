@@ -26,7 +26,7 @@ use tonic::{Status, Streaming};
 
 use self::publish_stream::publish_all;
 use super::{
-    census, convert,
+    census, convert, dead_letter_counts,
     dead_letter_sources::{self, RedriveAllowPolicy},
     dead_letters::{self, Action, Tally},
     definitions::{self, Definitions, Queue, is_gone, view},
@@ -37,7 +37,7 @@ use super::{
     receipt::is_any_later,
     receive::{MAX_WAIT, Receivers},
     settle::settle,
-    stream,
+    stream, topics,
 };
 use crate::{
     auth::Call,
@@ -312,20 +312,39 @@ impl QueueServer {
                 .extend(of_shard.map(|part| convert::partition(part, shard.0, age(part, now))));
         }
         partitions.sort_by_key(|part| part.partition);
-        Ok(pb::GetQueueResponse {
+        let mut found = pb::GetQueueResponse {
             queue: Some(wire),
             partitions,
-        })
+            ..Default::default()
+        };
+        if request.with_dead_letters {
+            dead_letter_counts::add(&router, &queue, &mut found).await?;
+        }
+        if request.with_topics {
+            let feeding = topics::subscriptions(&router, |_, queue| *queue == name).await?;
+            found.topics = feeding
+                .iter()
+                .map(|(topic, _)| topic.as_str().to_owned())
+                .collect();
+        }
+        Ok(found)
     }
 
     pub(super) async fn list_queues(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::ListQueuesRequest,
     ) -> Result<pb::ListQueuesResponse, Fault> {
         let limit = convert::limit("page_size", request.page_size, 100)?;
         let router = self.entry.router()?;
-        let page = listing::page(&router, &request.prefix, &request.page_token, limit).await?;
+        let page = listing::page(
+            &router,
+            call.access(),
+            &request.prefix,
+            &request.page_token,
+            limit,
+        )
+        .await?;
         let name_of = |id: QueueId| page.records.iter().find(|row| row.queue == id);
         let mut queues = Vec::with_capacity(page.records.len());
         for record in &page.records {

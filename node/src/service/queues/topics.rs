@@ -8,7 +8,7 @@ pub mod service;
 use lockstep_model::{
     Answer, MetaAnswer, MetaCommand, MetaQuery, Query, ShardId,
     name::Name,
-    page::Page,
+    page::{MAX_PAGE, Page},
     topic::{Topic, TopicChange, TopicRefusal},
 };
 
@@ -39,6 +39,32 @@ pub async fn page(router: &Router, after: Option<Name>, limit: u32) -> Result<Pa
         return Err(wrong_answer());
     };
     Ok(page)
+}
+
+/// The pairs of a topic and a subscribed queue that are `wanted`, by topic.
+///
+/// # Errors
+/// If the meta shard does not answer.
+pub async fn subscriptions(
+    router: &Router,
+    wanted: impl Fn(&Name, &Name) -> bool,
+) -> Result<Vec<(Name, Name)>, Fault> {
+    let (mut found, mut after) = (Vec::new(), None);
+    // An older cluster has no topics.
+    let mut more = check_version(router).is_ok();
+    while more {
+        let topics = page(router, after.take(), MAX_PAGE).await?;
+        more = topics.more;
+        for topic in topics.rows {
+            let queues = topic
+                .subscriptions
+                .into_keys()
+                .filter(|queue| wanted(&topic.name, queue));
+            found.extend(queues.map(|queue| (topic.name.clone(), queue)));
+            after = Some(topic.name);
+        }
+    }
+    Ok(found)
 }
 
 async fn ask(router: &Router, query: MetaQuery) -> Result<MetaAnswer, Fault> {

@@ -30,7 +30,10 @@ impl ExternalClient for SyncQueue {
     ) -> Result<Option<Resource<Definition>>, Status> {
         let mut client = QueueServiceClient::new(member.channel());
         let name = name.to_owned();
-        let asked = member.request(GetQueueRequest { name });
+        let asked = member.request(GetQueueRequest {
+            name,
+            ..Default::default()
+        });
         let answer = if_found(client.get_queue(asked).await)?;
         Ok(answer.and_then(|answer| resource(answer, this)))
     }

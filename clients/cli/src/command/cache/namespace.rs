@@ -71,7 +71,7 @@ pub(super) async fn act(
         NamespaceAction::Update { name, settings } => {
             update(client, &name, &settings, output).await
         }
-        NamespaceAction::Ls { limit } => list(client, limit, output).await,
+        NamespaceAction::Ls { limit } => list(&client.listing_readable(), limit, output).await,
         NamespaceAction::Describe { name } => {
             let found = namespaces.describe(&name).await?;
             match output.format() {

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use lockstep_client::{Client, Consumer, Delivery, SettleError};
+use nix::sys::signal::Signal;
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -89,7 +90,7 @@ impl Consuming<'_> {
         consumer: &mut Consumer,
         signals: &mut Signals,
     ) -> Result<End, Failure> {
-        let end = loop {
+        let mut end = loop {
             if self.options.count.is_some_and(|count| self.taken >= count) {
                 break End::Enough;
             }
@@ -115,7 +116,13 @@ impl Consuming<'_> {
         }
         loop {
             tokio::select! {
-                signal = signals.ending() => return Ok(End::Signal(signal)),
+                signal = signals.ending() => {
+                    // The first SIGTERM drains, also once --count is reached.
+                    if signal != Signal::SIGTERM as u8 || matches!(end, End::Signal(_)) {
+                        return Ok(End::Signal(signal));
+                    }
+                    end = End::Signal(signal);
+                }
                 handled = self.handling.join_next() => match handled {
                     Some(handled) => self.note(handled)?,
                     None => return Ok(end),

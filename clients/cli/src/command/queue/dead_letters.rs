@@ -2,7 +2,7 @@
 //!
 //! Invariant: each says what it did, and what it left and why.
 
-use lockstep_client::{Queues, Redriven};
+use lockstep_client::{QueueDescription, Queues, Redriven};
 
 use crate::{
     args::{Format, MessageAt},
@@ -21,6 +21,11 @@ pub(super) async fn purge(
     in_flight: bool,
     output: &Output,
 ) -> Result<(), Failure> {
+    let before = if dead {
+        None
+    } else {
+        queues.describe(name).await.ok()
+    };
     let messages = match one {
         Some((partition, sequence)) => {
             queues.delete_dead_letter(name, partition, sequence).await?;
@@ -39,6 +44,16 @@ pub(super) async fn purge(
         Format::Table => {
             output.write(&format!("{messages} messages were dropped from {shown}\n"))?;
         }
+    }
+    let received: u64 = before.map_or(0, |found| found.dead_letters_received.values().sum());
+    if received > 0 {
+        output.hint(format_args!(
+            "{} of them were dead letters of other queues",
+            received.min(messages)
+        ));
+    }
+    if dead && one.is_none() {
+        hint_elsewhere(queues, name, "purge --dead", output).await;
     }
     if !dead && let Ok(info) = queues.get(name).await {
         let left = info.depth().dead + info.depth().moving;
@@ -81,6 +96,9 @@ pub(super) async fn redrive(
             "{messages} dead letters are redelivered: {shown}\n"
         ))?,
     }
+    if one.get().is_none() {
+        hint_elsewhere(queues, name, "redrive", output).await;
+    }
     if moving > 0 {
         output.hint(format_args!(
             "{moving} of them have not arrived yet: they follow as soon as their queue has room"
@@ -92,4 +110,26 @@ pub(super) async fn redrive(
         )));
     }
     Ok(())
+}
+
+/// Says that `command` has not reached the messages in the queue's dead-letter queue.
+pub(super) async fn hint_elsewhere(queues: &Queues, name: &str, command: &str, output: &Output) {
+    if let Ok(found) = queues.describe(name).await
+        && let Some(words) = elsewhere(&found, command)
+    {
+        output.hint(words);
+    }
+}
+
+/// Where a queue's dead letters are, unless its dead-letter queue is known to have none of them.
+pub(super) fn elsewhere(found: &QueueDescription, command: &str) -> Option<String> {
+    let other = found.info.queue.settings.dead_letter_queue.as_ref()?;
+    let which = match found.in_dead_letter_queue {
+        Some(0) => return None,
+        Some(count) => format!("{count} of its dead letters are in"),
+        None => "its dead letters go to".to_owned(),
+    };
+    Some(format!(
+        "{which} {other}: run `queue {command}` on that queue"
+    ))
 }

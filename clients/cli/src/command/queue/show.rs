@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use lockstep_client::{
-    Client, Depth, ExtraSettings, PartitionInfo, PeekedDetails, PeekedState, Queue, QueueInfo,
-    Reason, RequestError,
+    Client, ExtraSettings, PeekedDetails, PeekedState, Queue, QueueDescription, Reason,
+    RequestError,
 };
 
+use super::dead_letters::{elsewhere, hint_elsewhere};
 use crate::{
     args::Format,
     command::collect,
@@ -31,7 +32,7 @@ pub(super) async fn list(
     limit: u32,
     output: &Output,
 ) -> Result<(), Failure> {
-    let queues = client.queues();
+    let queues = client.listing_readable().queues();
     let page = |rows, token: String| {
         let queues = queues.clone();
         async move { queues.list_prefix(prefix, rows, &token).await }
@@ -41,7 +42,7 @@ pub(super) async fn list(
     for names in listed.chunks(LOOKS) {
         let looks = names.iter().map(|queue| {
             let (queues, name) = (queues.clone(), queue.name.clone());
-            tokio::spawn(async move { queues.get(&name).await })
+            tokio::spawn(async move { queues.describe(&name).await })
         });
         let looks: Vec<_> = looks.collect();
         for look in looks {
@@ -94,21 +95,24 @@ pub(super) async fn list(
 /// Shows a queue's settings, and what each partition holds.
 pub(super) async fn describe(client: &Client, name: &str, output: &Output) -> Result<(), Failure> {
     let found = client.queues().describe(name).await?;
-    let (found, extra) = (found.info, found.extra);
+    let topics = client.queues().topics_of(name).await?;
     match output.format() {
-        Format::Json => output.json(&row::Queue::with_partitions(&found).with_extra(extra)),
-        Format::Table => output.write(&in_words(&found, &extra, output.has_colour())),
+        Format::Json => {
+            output.json(&row::Queue::with_partitions(&found, topics).with_extra(found.extra))
+        }
+        Format::Table => output.write(&in_words(&found, &topics, output.has_colour())),
     }
 }
 
-fn cells(info: &QueueInfo) -> [Cell; 8] {
+fn cells(found: &QueueDescription) -> [Cell; 8] {
+    let info = &found.info;
     let depth = info.depth();
     [
         info.queue.name.as_str().into(),
         depth.ready.into(),
         depth.in_flight.into(),
         depth.delayed.into(),
-        dead(depth),
+        dead(found.dead_letters()),
         oldest(depth.oldest).into(),
         depth.consumers.into(),
         state(&info.queue).into(),
@@ -123,9 +127,7 @@ fn oldest(age: Duration) -> String {
     }
 }
 
-/// Those that wait for room in another queue count too.
-fn dead(depth: Depth) -> Cell {
-    let count = depth.dead + depth.moving;
+fn dead(count: u64) -> Cell {
     match count {
         0 => count.into(),
         _ => Cell::bad(count.to_string()),
@@ -162,7 +164,8 @@ fn extra_rows(extra: &ExtraSettings) -> Vec<(String, String)> {
     retention.into_iter().chain(counts).chain(labels).collect()
 }
 
-fn in_words(info: &QueueInfo, extra: &ExtraSettings, colour: bool) -> String {
+fn in_words(found: &QueueDescription, topics: &[String], colour: bool) -> String {
+    let (info, extra) = (&found.info, &found.extra);
     let settings = &info.queue.settings;
     let number = |bound: Option<u64>| bound.map_or("none".to_owned(), |bound| bound.to_string());
     let mut table = Table::new(["SETTING", "VALUE"]);
@@ -202,14 +205,20 @@ fn in_words(info: &QueueInfo, extra: &ExtraSettings, colour: bool) -> String {
     if let Some(manager) = &info.queue.manager {
         text += &format!(", managed by {}", printable(manager));
     }
+    if !topics.is_empty() {
+        text += &format!("\nfed by topics: {}", printable(&topics.join(", ")));
+    }
+    if let Some(words) = elsewhere(found, "peek --dead") {
+        text += &format!("\n{}", printable(&words));
+    }
     text += "\n\n";
     text += &table.render(colour);
     text += "\n";
-    text += &partitions(&info.partitions).render(colour);
+    text += &partitions(found).render(colour);
     text
 }
 
-fn partitions(all: &[PartitionInfo]) -> Table {
+fn partitions(found: &QueueDescription) -> Table {
     let mut table = Table::new([
         "PARTITION",
         "SHARD",
@@ -223,7 +232,8 @@ fn partitions(all: &[PartitionInfo]) -> Table {
         "PUBLISHED",
         "DONE",
     ]);
-    for partition in all {
+    for partition in &found.info.partitions {
+        let received = found.dead_letters_received.get(&partition.partition);
         let depth = partition.depth;
         table.row([
             partition.partition.into(),
@@ -231,7 +241,7 @@ fn partitions(all: &[PartitionInfo]) -> Table {
             depth.ready.into(),
             depth.in_flight.into(),
             depth.delayed.into(),
-            dead(depth),
+            dead(depth.dead + depth.moving + received.unwrap_or(&0)),
             oldest(depth.oldest).into(),
             depth.consumers.into(),
             depth.bytes.into(),
@@ -279,6 +289,9 @@ pub(super) async fn peek(
             left = left.saturating_sub(u32::try_from(page.len()).unwrap_or(u32::MAX));
             messages.extend(page);
         }
+    }
+    if dead_only {
+        hint_elsewhere(&queues, name, "peek --dead", output).await;
     }
     match output.format() {
         Format::Json => output.json(&MessageList {

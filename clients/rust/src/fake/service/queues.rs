@@ -230,6 +230,7 @@ impl Node {
                     }),
                     ..queue::PartitionInfo::default()
                 }],
+                ..Default::default()
             })
         })
     }

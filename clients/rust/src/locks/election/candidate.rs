@@ -67,6 +67,7 @@ impl Candidate {
                         decided => return decided,
                     }
                 }
+                Err(RequestError::Refused(error)) if error.is_token_lapse() => error.to_string(),
                 Err(RequestError::Refused(error)) => return Err(AcquireError::Other(error)),
                 Err(RequestError::InvalidName(error)) => return Err(error.into()),
                 Err(error @ (RequestError::Unreachable { .. } | RequestError::Backup(_))) => {

@@ -21,7 +21,7 @@ use crate::{
     backoff,
     client::Client,
     config::ATTEMPTS_PER_TIMEOUT,
-    error::{Disposition, Reason, RequestError, ServerError},
+    error::{Disposition, Reason, RequestError},
     placement::Key,
 };
 
@@ -135,7 +135,7 @@ impl Task {
     }
 
     async fn refused(&mut self, status: &Status, served: bool) -> End {
-        let error = ServerError::from_status(status);
+        let error = self.client.channels().error(status);
         if error.reason == Reason::WatchCompacted {
             let shard = error.metadata.get("shard");
             let shard = shard.and_then(|shard| shard.parse().ok()).map(ShardId);

@@ -20,6 +20,7 @@ use crate::{
     config::{ATTEMPTS_PER_TIMEOUT, OVERDUE},
     error::{RequestError, ServerError},
     lease_time::LeaseTime,
+    outage::OutageLog,
     queues::{
         delivery::{Delivery, Received},
         locate::locate,
@@ -46,6 +47,7 @@ struct Task {
     deliveries: mpsc::Sender<Result<Delivery, RequestError>>,
     /// Failed streams in a row.
     failures: u32,
+    outage: OutageLog,
 }
 
 /// A stream to a node.
@@ -62,6 +64,7 @@ pub(super) async fn run(
 ) {
     let ended = Arc::clone(&shared);
     let task = Task {
+        outage: shared.client.channels().outage_log(),
         shared,
         deliveries,
         failures: 0,
@@ -94,6 +97,7 @@ impl Task {
                     return;
                 }
                 End::Failed(words) => {
+                    self.outage.failed(&words);
                     tracing::debug!(queue = self.shared.queue, node = ?failed, words, "a consumer's stream ended");
                     if let Some(address) = &failed {
                         self.shared.client.suspect(address);
@@ -134,29 +138,30 @@ impl Task {
                 return End::Failed("no answer".to_owned());
             }
             tokio::select! {
-                // A stream that does not take it has ended, and says so below.
-                Ok(permit) = link.outbound.reserve(), if has_news => {
-                    if let Some(request) = self.shared.leases.lock().next(LeaseTime::now()) {
-                        permit.send(request);
-                    }
-                }
-                message = link.inbound.message() => match message {
-                    Ok(Some(message)) => {
-                        link.heard = LeaseTime::now();
-                        self.failures = 0;
-                        self.receive(message);
-                    }
-                    Ok(None) => return End::Failed("the node ended the stream".to_owned()),
-                    Err(status) => return refused(&status),
-                },
-                Ok(()) = placement.changed() => {
-                    let leads = !placement.borrow_and_update().leads_nothing(address);
-                    has_led |= leads;
-                    is_deposed = has_led && !leads;
-                }
-                () = self.shared.wake.notified() => {}
-                () = sleep(due.map_or(silent, |due| due.min(silent)).left()) => {}
-            }
+                            // A stream that does not take it has ended, and says so below.
+                            Ok(permit) = link.outbound.reserve(), if has_news => {
+                                if let Some(request) = self.shared.leases.lock().next(LeaseTime::now()) {
+                                    permit.send(request);
+                                }
+                            }
+                            message = link.inbound.message() => match message {
+                                Ok(Some(message)) => {
+                                    link.heard = LeaseTime::now();
+                                    self.failures = 0;
+            self.outage.succeeded();
+                                    self.receive(message);
+                                }
+                                Ok(None) => return End::Failed("the node ended the stream".to_owned()),
+                                Err(status) => return self.refused(&status),
+                            },
+                            Ok(()) = placement.changed() => {
+                                let leads = !placement.borrow_and_update().leads_nothing(address);
+                                has_led |= leads;
+                                is_deposed = has_led && !leads;
+                            }
+                            () = self.shared.wake.notified() => {}
+                            () = sleep(due.map_or(silent, |due| due.min(silent)).left()) => {}
+                        }
         }
         // The end of the requests tells the node that the consumer has left.
         let Link {
@@ -182,7 +187,7 @@ impl Task {
         let opened = timeout(patience, service.consume(ReceiverStream::new(outgoing)));
         match self.ticking(opened).await {
             Err(_) => Err(End::Failed("no answer".to_owned())),
-            Ok(Err(status)) => Err(refused(&status)),
+            Ok(Err(status)) => Err(self.refused(&status)),
             Ok(Ok(response)) => Ok(Link {
                 outbound,
                 inbound: response.into_inner(),
@@ -224,13 +229,13 @@ impl Task {
             let _given_back = self.deliveries.try_send(Ok(delivery));
         }
     }
-}
 
-fn refused(status: &Status) -> End {
-    let error = ServerError::from_status(status);
-    if error.may_pass() {
-        End::Failed(error.to_string())
-    } else {
-        End::Refused(error)
+    fn refused(&self, status: &Status) -> End {
+        let error = self.shared.client.channels().error(status);
+        if error.may_pass() {
+            End::Failed(error.to_string())
+        } else {
+            End::Refused(error)
+        }
     }
 }

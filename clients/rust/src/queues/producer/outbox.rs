@@ -8,6 +8,7 @@ mod requests;
 
 use std::{
     collections::{HashMap, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
@@ -16,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 pub(super) use self::requests::MAX_UNDER_WAY;
 use self::requests::UnderWay;
-use super::{PUBLISH_LIMIT, Published};
+use super::{PUBLISH_LIMIT, Published, failure_log::FailureLog};
 use crate::{
     error::{Reason, ServerError},
     lease_time::LeaseTime,
@@ -30,6 +31,7 @@ pub(super) struct Submission {
     pub(super) bytes: usize,
     pub(super) started: LeaseTime,
     pub(super) result: oneshot::Sender<Result<Published, PublishError>>,
+    pub(super) failures: Arc<FailureLog>,
     /// Given back when it is answered.
     pub(super) room: OwnedSemaphorePermit,
 }
@@ -136,6 +138,11 @@ impl Outbox {
     /// from being stored again.
     pub(super) fn forgettable(&self) -> Option<u64> {
         (!self.has_stray).then_some(self.producer)
+    }
+
+    /// How many messages have no answer.
+    pub(super) fn unconfirmed(&self) -> usize {
+        self.pending.len()
     }
 
     /// That of the next message to come.
@@ -337,8 +344,9 @@ impl Submission {
 
     fn answer(self, result: Result<Published, PublishError>) {
         drop(self.room);
-        // Whoever does not wait any more need not know.
-        let _nobody = self.result.send(result);
+        if let Err(Err(error)) = self.result.send(result) {
+            self.failures.add(error);
+        }
     }
 }
 

@@ -227,7 +227,7 @@ impl Sender {
         let opened = service.publish_stream(ReceiverStream::new(outgoing));
         let error = match timeout(patience, opened).await {
             Ok(Ok(response)) => return Ok(Link::new(address, requests, response.into_inner())),
-            Ok(Err(status)) => ServerError::from_status(&status),
+            Ok(Err(status)) => self.shared.client.channels().error(&status),
             Err(_) => {
                 let words = format!("{address}: no answer");
                 self.fail(address);

@@ -165,7 +165,10 @@ async fn update(
     let is_paused = is_paused.unwrap_or(queue.is_paused);
     let present = node
         .queues()
-        .get_queue(pb::GetQueueRequest { name: name(at) })
+        .get_queue(pb::GetQueueRequest {
+            name: name(at),
+            ..Default::default()
+        })
         .await?;
     let request = pb::UpdateQueueRequest {
         name: name(at),

@@ -57,7 +57,10 @@ pub(in crate::model_based) async fn observe(node: &Node) -> Result<Observed, Sto
     let listed = client.list_queues(pb::ListQueuesRequest::default()).await?;
     for pb::Queue { name, .. } in listed.into_inner().queues {
         let described = client
-            .get_queue(pb::GetQueueRequest { name: name.clone() })
+            .get_queue(pb::GetQueueRequest {
+                name: name.clone(),
+                ..Default::default()
+            })
             .await?
             .into_inner();
         let mut messages = Vec::new();

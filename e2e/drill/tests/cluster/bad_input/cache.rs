@@ -191,6 +191,7 @@ async fn namespaces(client: &mut Client, findings: &mut Findings) {
         let request = pb::ListNamespacesRequest {
             page_size,
             page_token: page_token.to_owned(),
+            ..Default::default()
         };
         let answer = client.list_namespaces(request).await;
         findings.check("ListNamespaces", answer, INVALID);

@@ -264,6 +264,7 @@ async fn questions(client: &mut Client, findings: &mut Findings) {
             page_size,
             page_token,
             prefix: String::new(),
+            ..Default::default()
         };
         findings.check(
             &format!("{request:?}"),

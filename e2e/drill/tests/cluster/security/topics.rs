@@ -22,7 +22,15 @@ async fn a_topic_opens_no_queue_to_those_without_the_right() -> anyhow::Result<(
         fails PERMISSION_DENIED as outsider topic publish events </dev/null
         fails PERMISSION_DENIED as billing topic rm events
         echo paid | as shop topic publish events
-        test "$(as billing queue consume billing --count 1)" = paid"#;
+        test "$(as billing queue consume billing --count 1)" = paid
+
+        as outsider queue describe billing | grep 'fed by topics: events'
+        lockstepctl role add team --allow 'queue use ev*'
+        test -z "$(lockstepctl role add team --allow 'queue use e*' 2>&1 | grep remain)"
+        for change in 'user add billing' 'user rm outsider'; do
+            lockstepctl $change 2>&1 | grep 'remain.*events -> billing'
+        done
+        lockstepctl role add team --allow 'queue read e*' 2>&1 | grep 'remain.*events -> billing' "#;
     let options = alone("test-topic-rights", Protection::Tls);
     with_cluster(options, READY_LIMIT * 2, async |cluster| {
         shell(cluster, SCRIPT).await.map(drop)

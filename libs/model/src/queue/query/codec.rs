@@ -15,6 +15,7 @@ tagged!(QueueQuery, "queue query", {
     4 => Holds { partition, consumer, number },
     5 => Consumers { partition, after, limit: decode_limit },
     45 => Inspect { partition, after, limit: decode_limit, dead_only },
+    60 => Received { queues, source },
 });
 
 tagged!(QueueAnswer, "queue answer", {
@@ -24,6 +25,7 @@ tagged!(QueueAnswer, "queue answer", {
     4 => Holds(is_held),
     5 => Consumers(consumers),
     45 => Inspected(messages),
+    60 => Received(counts),
 });
 
 fields!(QueueView {

@@ -8,11 +8,11 @@ use axum::{
     body::Bytes,
     extract::{Request, State},
     http::{
-        HeaderMap, HeaderValue,
+        HeaderMap, HeaderName, HeaderValue,
         header::{AUTHORIZATION, COOKIE, SET_COOKIE},
         request::Parts,
     },
-    response::IntoResponse,
+    response::{AppendHeaders, IntoResponse},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::Deserialize;
@@ -24,7 +24,18 @@ use crate::{
     net::transport::origin::{Origin, Remote},
 };
 
-const NAME: &str = "lockstep-token=";
+/// Holds a short token, in base64.
+const NAME: &str = "lockstep-token";
+/// Hold the pieces of a long one, which is a JWT and needs no encoding. With more, requests would pass the 16 KiB of headers
+/// that HTTP/2 servers take.
+const PIECES: [&str; 4] = [
+    "lockstep-jwt-1",
+    "lockstep-jwt-2",
+    "lockstep-jwt-3",
+    "lockstep-jwt-4",
+];
+/// Browsers silently drop a cookie of over 4 KiB, with its name and attributes.
+const MAX_COOKIE_BYTES: usize = 3_500;
 /// How long a browser keeps it: a working day.
 const LIFE_SECONDS: u32 = 12 * 3_600;
 
@@ -48,29 +59,26 @@ pub(super) async fn login(
         .authorizer
         .authenticate(&Remote::of(&head.extensions), &headers)
         .await?;
-    Ok((
-        [(SET_COOKIE, cookie(&head, token.trim(), LIFE_SECONDS))],
-        json("{}"),
-    ))
+    Ok((set_cookies(&head, token.trim())?, json("{}")))
 }
 
 pub(super) async fn logout(head: Parts) -> Result<impl IntoResponse, Refusal> {
     is_json(&head.headers)?;
-    Ok(([(SET_COOKIE, cookie(&head, "", 0))], json("{}")))
+    Ok((set_cookies(&head, "")?, json("{}")))
 }
 
 /// Shows the cookie's token as a client would, unless the request shows one itself.
 pub(super) async fn show_token(mut request: Request) -> Request {
-    let headers = request.headers().get_all(COOKIE).iter();
-    let mut cookies = headers
-        .filter_map(|header| header.to_str().ok())
-        .flat_map(|header| header.split(';'));
-    let token = cookies.find_map(|cookie| {
-        URL_SAFE_NO_PAD
-            .decode(cookie.trim().strip_prefix(NAME)?)
-            .ok()
-    });
-    if let Some(shown) = token.as_deref().and_then(bearer) {
+    let headers = request.headers();
+    let token = match cookie(headers, NAME) {
+        Some(short) => URL_SAFE_NO_PAD.decode(short).unwrap_or_default(),
+        None => PIECES
+            .iter()
+            .filter_map(|name| cookie(headers, name))
+            .flat_map(str::bytes)
+            .collect(),
+    };
+    if let Some(shown) = bearer(&token).filter(|_| !token.is_empty()) {
         request.headers_mut().entry(AUTHORIZATION).or_insert(shown);
     }
     request
@@ -82,12 +90,57 @@ fn bearer(token: &[u8]) -> Option<HeaderValue> {
     Some(value)
 }
 
-fn cookie(head: &Parts, token: &str, seconds: u32) -> String {
+fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let headers = headers
+        .get_all(COOKIE)
+        .iter()
+        .filter_map(|header| header.to_str().ok());
+    let mut cookies = headers.flat_map(|header| header.split(';'));
+    cookies.find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Stores a token, and deletes what is left of an earlier one.
+fn set_cookies(
+    head: &Parts,
+    token: &str,
+) -> Result<AppendHeaders<Vec<(HeaderName, String)>>, Fault> {
+    let encoded = URL_SAFE_NO_PAD.encode(token);
+    let (short, long) = if encoded.len() <= MAX_COOKIE_BYTES {
+        (encoded.as_str(), "")
+    } else {
+        ("", token)
+    };
+    let most = PIECES.len() * MAX_COOKIE_BYTES;
+    if long.len() > most
+        || !long
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    {
+        let words = format!(
+            "has {} bytes, and the console takes a JWT of up to {most}: get one with fewer groups",
+            long.len()
+        );
+        return Err(Fault::invalid("token", words));
+    }
     let secure = if Remote::of(&head.extensions).origin == Origin::Unasked {
         ""
     } else {
         "; Secure"
     };
-    let token = URL_SAFE_NO_PAD.encode(token);
-    format!("{NAME}{token}; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}")
+    let mut chunks = long
+        .as_bytes()
+        .chunks(MAX_COOKIE_BYTES)
+        .flat_map(str::from_utf8);
+    let pieces = PIECES.map(|name| (name, chunks.next().unwrap_or_default()));
+    let pieces = pieces
+        .into_iter()
+        .filter(|(name, value)| !value.is_empty() || cookie(&head.headers, name).is_some());
+    let headers = pieces.chain([(NAME, short)]).map(|(name, value)| {
+        let seconds = if value.is_empty() { 0 } else { LIFE_SECONDS };
+        (
+            SET_COOKIE,
+            format!("{name}={value}; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}"),
+        )
+    });
+    Ok(AppendHeaders(headers.collect()))
 }

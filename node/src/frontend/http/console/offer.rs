@@ -13,7 +13,7 @@ const AUTH: &str = "lockstep.auth.v1.AuthService";
 pub(super) const CLUSTER: &str = "lockstep.cluster.v1.ClusterService";
 const SESSION: &str = "lockstep.session.v1.SessionService";
 const LOCK: &str = "lockstep.lock.v1.LockService";
-pub(super) const QUEUE: &str = "lockstep.queue.v1.QueueService";
+const QUEUE: &str = "lockstep.queue.v1.QueueService";
 const TOPIC: &str = "lockstep.queue.v1.TopicService";
 pub(super) const CACHE: &str = "lockstep.cache.v1.CacheService";
 

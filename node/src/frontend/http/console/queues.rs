@@ -25,7 +25,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::cluster::router::{RouteError, Router};
+use crate::{
+    cluster::router::{RouteError, Router},
+    service::queues::dead_letter_counts,
+};
 
 /// For how long a table is shown at least.
 const FRESH: Duration = Duration::from_millis(1_500);
@@ -101,6 +104,7 @@ struct Holding {
     ready: u64,
     in_flight: u64,
     delayed: u64,
+    /// With the dead letters of other queues, which are also ready or delayed.
     dead: u64,
     moving: u64,
     bytes: u64,
@@ -191,10 +195,13 @@ impl Table {
         })
     }
 
-    /// The rows that were asked for.
-    pub(super) fn page(&self, asked: &Asked) -> Page {
+    /// The rows that were asked for, of those that the caller may see.
+    pub(super) fn page(&self, asked: &Asked, may_see: impl Fn(&str) -> bool) -> Page {
         let prefix = asked.prefix.as_str();
-        let found = self.rows.iter().filter(|row| row.name.starts_with(prefix));
+        let found = self
+            .rows
+            .iter()
+            .filter(|row| row.name.starts_with(prefix) && may_see(&row.name));
         let mut found: Vec<&Row> = found.collect();
         let mut all = Holding::default();
         for row in &found {
@@ -318,7 +325,14 @@ async fn add_shard(
             return Ok(());
         };
         after = last.queue;
+        let queues = page.iter().map(|view| view.queue).collect();
+        let received = dead_letter_counts::on_shard(router, shard, queues, None).await?;
         let mut rows = rows.lock();
+        for (partition, count) in received {
+            if let Some(row) = rows.get_mut(&partition.queue) {
+                row.holding.dead += count;
+            }
+        }
         for view in &page {
             // One that was created or deleted meanwhile is missing once.
             let Some(row) = rows.get_mut(&view.queue) else {
@@ -376,7 +390,7 @@ mod tests {
     fn a_page_begins_with_what_is_most() {
         let table = table(&[("a", 1, 0), ("b/1", 5, 0), ("b/2", 7, 1), ("b/3", 7, 0)]);
         let page = |text: &str| {
-            let page = table.page(&serde_json::from_str(text).unwrap());
+            let page = table.page(&serde_json::from_str(text).unwrap(), |_| true);
             let names: Vec<_> = page.rows.iter().map(|row| row.name.clone()).collect();
             (names.join(" "), page.found, page.all.ready)
         };

@@ -26,7 +26,7 @@ operations! {
     unary GetTopic get_topic(pb::GetTopicRequest) -> pb::GetTopicResponse:
         Read, |it, need| need.name(&it.name);
     unary ListTopics list_topics(pb::ListTopicsRequest) -> pb::ListTopicsResponse:
-        Read, |_, need| need.all();
+        Read, |it, need| need.listing("", it.readable_only);
     unary Subscribe subscribe(pb::SubscribeRequest) -> pb::SubscribeResponse:
         Use, |it, need| need.names([&it.topic, &it.queue]);
     unary Unsubscribe unsubscribe(pb::UnsubscribeRequest) -> pb::UnsubscribeResponse:

@@ -17,6 +17,7 @@ use crate::{
     service::{
         context::EntryPoint,
         queues::{convert, definitions::Definitions, publish::Publisher},
+        readable,
     },
 };
 
@@ -123,16 +124,18 @@ impl TopicServer {
 
     pub(super) async fn list_topics(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::ListTopicsRequest,
     ) -> Result<pb::ListTopicsResponse, Fault> {
         let limit = convert::limit("page_size", request.page_size, 100)?;
-        let after = match request.page_token.as_str() {
-            "" => None,
-            token => Some(convert::name("page_token", token)?),
+        let router = &self.entry.router()?;
+        let fetch = |token: String, limit| async move {
+            let after = (!token.is_empty()).then(|| convert::name("page_token", &token));
+            page(router, after.transpose()?, limit).await
         };
-        let router = self.entry.router()?;
-        let page = page(&router, after, limit).await?;
+        let range = ("", request.page_token.as_str(), limit);
+        let page =
+            readable::page(call.access(), range, |row: &Topic| row.name.as_str(), fetch).await?;
         let last = page.rows.last().filter(|_| page.more);
         Ok(pb::ListTopicsResponse {
             next_page_token: last.map_or_else(String::new, |last| last.name.to_string()),

@@ -42,6 +42,7 @@ impl Fixture {
             bytes,
             started: self.start,
             result,
+            failures: Arc::default(),
             room: Arc::clone(&self.room).try_acquire_owned().unwrap(),
         });
         answer

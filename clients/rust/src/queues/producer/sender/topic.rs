@@ -6,11 +6,7 @@ use lockstep_proto::queue::v1::{CloseTopicProducerRequest, PublishRequest, Publi
 use tokio::time::timeout;
 
 use super::{Fate, LEAVE_LIMIT, Sender, answer_of};
-use crate::{
-    address::Address,
-    error::{Disposition, ServerError},
-    placement::Key,
-};
+use crate::{address::Address, error::Disposition, placement::Key};
 
 impl Sender {
     /// Sends a request, and waits for its answer.
@@ -31,7 +27,7 @@ impl Sender {
                 return Fate::Answered(published.into_inner().results);
             }
             Some(Err(status)) => {
-                let error = ServerError::from_status(&status);
+                let error = self.shared.client.channels().error(&status);
                 if !error.reason.as_str().is_empty() || error.disposition() != Disposition::Retry {
                     // This node may be cut off from the others.
                     self.failed = Some(address);

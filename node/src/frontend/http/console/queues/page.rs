@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::{join_all, try_join_all};
+use futures::future::{join, join_all, try_join_all};
 use lockstep_model::{
     ShardId,
     queue::{id::PartitionNumber, route::shard_of_partition},
@@ -15,9 +15,10 @@ use tokio::time::timeout;
 
 use super::{Holding, MAX_ROWS, Row, SHARD_LIMIT};
 use crate::{
+    auth::Access,
     cluster::router::Router,
     error::fault::Fault,
-    service::queues::{definitions::view, listing},
+    service::queues::{dead_letter_counts, definitions::view, listing},
 };
 
 #[derive(Debug, Default, Deserialize)]
@@ -39,10 +40,11 @@ pub(in crate::frontend::http::console) struct Page {
 
 pub(in crate::frontend::http::console) async fn read(
     router: &Router,
+    access: &Access,
     asked: &Asked,
 ) -> Result<Page, Fault> {
     let limit = u32::try_from(asked.rows.clamp(1, MAX_ROWS)).unwrap_or(1);
-    let listed = listing::page(router, &asked.prefix, &asked.after, limit).await?;
+    let listed = listing::page(router, access, &asked.prefix, &asked.after, limit).await?;
     let shards = router.directory().settings.shards;
     let mut by_shard: BTreeMap<ShardId, BTreeSet<_>> = BTreeMap::new();
     for record in &listed.records {
@@ -52,15 +54,23 @@ pub(in crate::frontend::http::console) async fn read(
         }
     }
     let answers = by_shard.into_iter().map(|(shard, queues)| async move {
+        let received =
+            dead_letter_counts::on_shard(router, shard, Vec::from_iter(queues.clone()), None);
         let views = queues.into_iter().map(|queue| view(router, queue, shard));
-        (shard, timeout(SHARD_LIMIT, try_join_all(views)).await)
+        (
+            shard,
+            timeout(SHARD_LIMIT, join(try_join_all(views), received)).await,
+        )
     });
     let (mut holdings, mut silent_shards) = (BTreeMap::<_, Holding>::new(), Vec::new());
     for (shard, answer) in join_all(answers).await {
-        let Ok(Ok(views)) = answer else {
+        let Ok((Ok(views), Ok(received))) = answer else {
             silent_shards.push(shard.0);
             continue;
         };
+        for (partition, count) in received {
+            holdings.entry(partition.queue).or_default().dead += count;
+        }
         for view in views.into_iter().flatten() {
             let holding = holdings.entry(view.queue).or_default();
             for partition in &view.partitions {
