@@ -42,11 +42,21 @@ function Dialog({ act, close }) {
   const box = useRef();
   const last = useRef();
   const { fields = [] } = act;
-  const [values, setValues] = useState(() => Object.fromEntries(fields.map(({ name, value = '' }) => [name, value])));
+  const [entered, setEntered] = useState(() => Object.fromEntries(fields.map(({ name, value = '' }) => [name, value])));
+  const values = { ...entered, ...Object.fromEntries(fields.filter((field) => field.trim).map(({ name }) => [name, entered[name].trim()])) };
   const [typed, type] = useState('');
   const [is, set] = useState({});
   useEffect(() => box.current.showModal(), []);
   useEffect(() => is.done && last.current.focus(), [is.done]);
+  const change = (field, value) => {
+    try {
+      const others = field.convert?.(entered, value);
+      setEntered((all) => ({ ...all, ...others, [field.name]: value }));
+      if (is.refused) set({});
+    } catch (fault) {
+      set({ refused: `${fault.message}.` });
+    }
+  };
   const run = async (event) => {
     event.preventDefault();
     set({ busy: true });
@@ -68,7 +78,7 @@ function Dialog({ act, close }) {
       ${act.words && html`<p>${act.words}</p>`}
       ${fields.length > 0 &&
       html`<fieldset disabled=${Boolean(is.done)}>
-        ${fields.map((field) => html`<${Field} field=${field} value=${values[field.name]} set=${(value) => setValues((all) => ({ ...all, [field.name]: value }))} />`)}
+        ${fields.map((field) => html`<${Field} field=${field} value=${entered[field.name]} set=${(value) => change(field, value)} />`)}
       </fieldset>`}
       ${act.name &&
       html`<label><span>Type <strong>${act.name}</strong> to confirm</span><input value=${typed} onInput=${(event) => type(event.target.value)} autocomplete="off" spellcheck="false" /></label>`}
@@ -85,7 +95,7 @@ function Dialog({ act, close }) {
 /**
  * A button for one change. `act` has its `label`, the dialog's `title` and `words`, the shell's `line`, and `run`. Optional:
  * `fields` to fill in, whose values go to `line`, `run` and `next`; the `name` to type, or `destroys` for a single item;
- * the `submit` button's text; the address to go to `next`.
+ * the `submit` button's text; the address to go to `next`. A field may `trim` its text, or `convert` the others when it changes.
  */
 export function Act({ act }) {
   // As it was at the click: an open dialog must not turn into its opposite, nor a form overwrite a newer revision.

@@ -1,6 +1,7 @@
 // The frame around all pages: where one can go, and how the cluster is.
 
 import { html, render, useEffect, useRef } from './view.js';
+import { Access } from './access.js';
 import { signOut, whoAmI } from './calls.js';
 import { CachePage } from './cache.js';
 import { Changes } from './changes.js';
@@ -38,10 +39,8 @@ function findingsOf(seen) {
     const words = 'The node that served this page is not responding.';
     return [{ level: 'down', words, advice: 'Open another node’s console, or restart this node. This page reconnects by itself.' }];
   }
-  if (fault && !data) {
-    const label = fault.code === 'permission_denied' ? 'Access denied' : 'Not serving';
-    return [{ level: 'warning', label, words: `${fault.message}.` }];
-  }
+  if (fault?.code === 'permission_denied') return [{ level: 'busy', label: 'Limited access', words: `${fault.message}.` }];
+  if (fault && !data) return [{ level: 'warning', label: 'Not serving', words: `${fault.message}.` }];
   return data ? health(data) : [];
 }
 
@@ -87,10 +86,12 @@ function App() {
   });
   if (seen.fault?.code === 'unauthenticated') return html`<${SignIn} />`;
   const happened = seen.data ? changes.current.see(seen.data, seen.at) : [];
-  const status = seen.data;
+  const isLimited = seen.fault?.code === 'permission_denied';
+  const status = !isLimited && seen.data;
   const unknown = html`<${Unknown} seen=${seen} findings=${findings} since=${since} />`;
+  const home = isLimited && identity.data ? html`<${Access} caller=${identity.data} />` : unknown;
   const pages = {
-    overview: () => (status ? html`<${Overview} status=${status} findings=${findings} since=${since} changes=${happened} />` : unknown),
+    overview: () => (status ? html`<${Overview} status=${status} findings=${findings} since=${since} changes=${happened} />` : home),
     locks: () => html`<${Locks} at=${at} />`,
     sessions: () => html`<${Sessions} at=${at} />`,
     queues: () => html`<${Queues} at=${at} />`,
@@ -99,7 +100,7 @@ function App() {
     cluster: () => (status ? html`<${Problem} seen=${seen} /><${Cluster} status=${status} />` : unknown),
   };
   return html`
-    <${Head} page=${known[0]} seen=${seen} findings=${findings} caller=${identity.data} />
+    <${Head} page=${known[0]} seen=${seen} findings=${findings} caller=${identity.data?.name} />
     <main id="main" tabindex="-1">
       <h1 class="hidden">${known[1]}</h1>
       ${(identity.at > 0 || identity.fault || known[0] === 'overview') && pages[known[0]]()}

@@ -75,7 +75,7 @@ function Activity({ at }) {
 function Namespaces({ at }) {
   const { after = '' } = at;
   const load = async (signal) => {
-    const page = await cache('ListNamespaces', { pageSize: PAGE_SIZE, pageToken: after }, signal);
+    const page = await cache('ListNamespaces', { pageSize: PAGE_SIZE, pageToken: after, readableOnly: true }, signal);
     const sizes = page.namespaces.map((one) => cache('GetNamespace', { name: one.name }, signal).catch(() => undefined));
     return { ...page, sizes: await Promise.all(sizes) };
   };

@@ -4,7 +4,7 @@ import { cache } from './calls.js';
 import { operand, quoted } from './health.js';
 import { to } from './route.js';
 import { BYTES, DURATION, choice, settingsForm } from './settings.js';
-import { valueFields, valueOf } from './value.js';
+import { typedText, valueFields, valueOf } from './value.js';
 import { asText, duration, fromBase64, hex, parseDuration, text, toBase64, toBytes } from './words.js';
 
 export const WRITE_POLICY = choice([
@@ -33,7 +33,7 @@ export function createNamespace() {
   return {
     label: 'Create namespace',
     title: 'Create a namespace',
-    fields: [{ name: 'name', label: 'Name', required: true }, ...form.fields],
+    fields: [{ name: 'name', label: 'Name', required: true, trim: true }, ...form.fields],
     line: (values) => values.name && `lockstepctl cache ns create${form.options(values)} ${operand(values.name)}`,
     run: (values) => cache('CreateNamespace', { name: values.name, settings: form.settings(values) }).then(() => 'Created.'),
     next: ({ name }) => to('cache', { namespace: name }),
@@ -82,12 +82,10 @@ function ttl(words) {
   return milliseconds === '0' ? undefined : { ttlMs: milliseconds };
 }
 
-const typedText = (values) => (values.encoding === 'text' ? values.value : undefined);
-
 export const addKey = (at) => ({
   label: 'Add key',
   title: `Add a key to ${at.namespace}`,
-  fields: [{ name: 'key', label: 'Key', required: true, wide: true }, ...valueFields('Value'), { name: 'ttl', label: 'TTL', hint: 'the namespace’s default; e.g. 10m' }],
+  fields: [{ name: 'key', label: 'Key', required: true, trim: true, wide: true }, ...valueFields('Value'), { name: 'ttl', label: 'TTL', hint: 'the namespace’s default; e.g. 10m' }],
   line: (values) => {
     const lifetime = ttl(values.ttl);
     return values.key && command(`put --if-absent${lifetime ? ` --ttl ${duration(lifetime.ttlMs)}` : ''}`, at.namespace, toBytes(values.key), typedText(values));

@@ -18,13 +18,21 @@ export class Fault extends Error {
   }
 }
 
-export const signIn = (token) => call('login', { token });
+export async function signIn(token) {
+  await call('login', { token });
+  // A browser drops a cookie without a word.
+  await whoAmI().catch((fault) => {
+    throw fault.code === 'unauthenticated' ? new Error('The token is valid, but its cookie did not come back: allow cookies for this site, and check any proxy') : fault;
+  });
+}
+
 export const signOut = () => call('logout');
 
-/** Asks the node who calls; empty where it does not ask callers. */
+/** Asks the node who calls, with which rules. The name is empty where it does not ask callers. */
 export async function whoAmI(signal) {
-  caller = (await auth('WhoAmI', {}, signal)).name;
-  return caller;
+  const found = await auth('WhoAmI', {}, signal);
+  caller = found.name;
+  return found;
 }
 
 export const isSignedIn = () => caller !== '';

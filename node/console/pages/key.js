@@ -4,20 +4,12 @@ import { html } from './view.js';
 import { Act, Actions, NeedsSignIn } from './act.js';
 import { editValue, removeKey, setTtl } from './cache_actions.js';
 import { cache, cachedValue, isSignedIn } from './calls.js';
-import { Details, Nothing, Problem, Refresh, Table } from './elements.js';
+import { Details, Problem, Refresh, Table } from './elements.js';
+import { Hash, addField } from './hash.js';
 import { ONCE, useLive } from './live.js';
 import { to } from './route.js';
 import { MAX_EDITED_BYTES, Value } from './value.js';
-import { beginning, bytes, constant, count, fromHex, span, text, toBase64, toBytes } from './words.js';
-
-/** Most fields of a hash that are shown, and characters of each name and value. */
-const MAX_FIELDS = 500;
-const MAX_SHOWN = 1_000;
-
-const Hash = ({ fields }) => html`<${Table} caption="Fields" columns=${['Field', 'Value']} class="hash">
-  ${fields.slice(0, MAX_FIELDS).map(({ name, value }) => html`<tr><th scope="row" class="code">${beginning(text(name), MAX_SHOWN)}</th><td class="code wrap">${beginning(text(value), MAX_SHOWN)}</td></tr>`)}
-  ${fields.length > MAX_FIELDS && html`<${Nothing} columns="2">The first ${MAX_FIELDS} of ${count(fields.length)} fields.<//>`}
-<//>`;
+import { bytes, constant, fromHex, span, text, toBase64, toBytes } from './words.js';
 
 /** Loaded once: each read is audited. */
 function Content({ asked, close }) {
@@ -36,10 +28,11 @@ function Content({ asked, close }) {
         <dt>Type</dt><dd>${found.fields ? 'hash' : 'string'}</dd>
         <dt>TTL</dt><dd>${found.ttlMs === null ? 'unknown' : found.ttlMs > 0 ? span(found.ttlMs - (Date.now() - seen.at)) : 'none'}</dd>
       </dl>
-      ${found.fields ? html`<${Hash} fields=${found.fields} />` : html`<${Value} label="Value" data=${found.value} size=${found.bytes} whole=${whole} />`}`}
+      ${found.fields ? html`<${Hash} hash=${asked} fields=${found.fields} />` : html`<${Value} label="Value" data=${found.value} size=${found.bytes} whole=${whole} />`}`}
     <${Actions}>
       <${Refresh} />
       ${found && !found.fields && found.bytes <= MAX_EDITED_BYTES && html`<${Act} act=${editValue(asked, found)} />`}
+      ${found?.fields && html`<${Act} act=${addField(asked)} />`}
       ${found && html`<${Act} act=${setTtl(asked)} /><${Act} act=${removeKey(asked, close)} />`}
     <//>
   `;

@@ -39,7 +39,7 @@ function Lock({ name, labels, at }) {
 
 function List({ at, labels }) {
   const { prefix = '', after = '' } = at;
-  const asked = { prefix, pageSize: PAGE_SIZE, pageToken: after };
+  const asked = { prefix, pageSize: PAGE_SIZE, pageToken: after, readableOnly: true };
   const seen = useLive((signal) => locks('ListLocks', asked, signal), `${prefix}\n${after}`);
   const found = seen.data?.locks ?? [];
   const next = seen.data?.nextPageToken;

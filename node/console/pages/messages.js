@@ -50,11 +50,12 @@ function Message({ queue, found, isDead }) {
   </li>`;
 }
 
-/** Loaded once: each look is audited, and a list that moves cannot be read. */
-export function Messages({ name, at, deadOnly }) {
+/** Loaded once: each look is audited, and a list that moves cannot be read. `isElsewhere`: the page links to a dead-letter queue. */
+export function Messages({ name, at, deadOnly, isElsewhere }) {
   const asked = { queue: name, deadOnly, limit: PAGE_SIZE, maxDataBytes: MAX_DATA_BYTES, pageToken: at.after ?? '' };
   const seen = useLive((signal) => queues('PeekQueue', asked, signal), JSON.stringify(asked), ONCE);
   const { messages = [], nextPageToken } = seen.data ?? {};
+  if (isElsewhere && messages.length === 0 && !at.after) return html`<${Problem} seen=${seen} />`;
   return html`
     <${Actions}>
       <${Refresh} />

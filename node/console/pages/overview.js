@@ -5,6 +5,7 @@ import { queueSummary } from './calls.js';
 import { Command, Figure, inAWord, Nothing, Sign, Table, Usage, numbers } from './elements.js';
 import { problemsOf } from './health.js';
 import { useLive } from './live.js';
+import { to } from './route.js';
 import { bytes, clock, count, several, span, staleness } from './words.js';
 
 const STATES = {
@@ -97,7 +98,7 @@ function Figures({ status, findings }) {
       <${Figure} name="Replication factor" value=${status.replicationFactor} note=${missing > 0 && `${several(missing, 'shard')} under-replicated`} level=${missing > 0 && 'warning'} />
       <${Figure} name="Cluster version" value=${status.clusterVersion} note=${status.availableClusterVersion > 0 && `${status.availableClusterVersion} available`} />
       <${Figure} name="Messages ready" value=${all ? count(all.ready) : '–'} note=${all && all.ready + all.delayed + all.inFlight > 0 && `oldest ${span(all.oldestAgeMs)}`} />
-      <${Figure} name="Dead messages" value=${all ? count(all.dead) : '–'} level=${all?.dead > 0 && 'warning'} />
+      <${Figure} name="Dead messages" value=${all ? count(all.dead) : '–'} level=${all?.dead > 0 && 'warning'} note=${all?.dead > 0 && html`<a href=${to('queues', { order: 'dead' })}>by queue</a>`} />
       <${Figure} name="Queue size" value=${all ? bytes(all.bytes) : '–'} note=${all && staleness(seen.data.ageMs)} />
     </dl>
   `;

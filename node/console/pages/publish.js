@@ -1,7 +1,7 @@
 // The form that publishes one message, to a queue or a topic.
 
 import { quoted } from './health.js';
-import { valueFields, valueOf } from './value.js';
+import { typedText, valueFields, valueOf } from './value.js';
 import { toBase64 } from './words.js';
 
 /** `name=value` on each line, as pairs. */
@@ -16,10 +16,11 @@ export const publishing = (name, command, send) => ({
   label: 'Publish',
   title: `Publish a message to ${name}`,
   fields: [...valueFields('Message'), { name: 'key', label: 'Ordering key', hint: 'none' }, { name: 'headers', label: 'Headers (name=value, one per line)', rows: 2 }],
-  line: ({ value, encoding, key, headers }) => {
+  line: (values) => {
+    const { value, key, headers } = values;
     const options = [...(key ? [`--key=${key}`] : []), ...parseHeaders(headers).map((pair) => `--header=${pair.join('=')}`)];
     const words = options.map((option) => ` ${option.replace(/=(.*)/s, (_, text) => `=${quoted(text)}`)}`).join('');
-    return encoding === 'text' && `printf %s ${quoted(value)} | ${command(`publish --null${words}`)}`;
+    return typedText(values) !== undefined && `printf %s ${quoted(value)} | ${command(`publish --null${words}`)}`;
   },
   run: (values) => send({ data: toBase64(valueOf(values)), key: values.key, headers: Object.fromEntries(parseHeaders(values.headers)) }),
 });

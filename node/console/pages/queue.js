@@ -10,7 +10,7 @@ import { Messages } from './messages.js';
 import { QUEUE_SETTINGS, edit, pause, publish, purge, queueCommand, remove } from './queue_actions.js';
 import { to } from './route.js';
 import { Settings } from './settings.js';
-import { bytes, count, span } from './words.js';
+import { bytes, count, several, span } from './words.js';
 
 const TABS = [
   ['', 'Summary'],
@@ -19,8 +19,13 @@ const TABS = [
 ];
 const MAX_CONSUMERS = 100;
 
+/** The node has to go through all topics. */
+const TOPICS_MS = 10_000;
+
+/** Dead letters of other queues. They wait here, so they count as ready or delayed too. */
+const received = (partition) => Number(partition.deadLettersReceived ?? 0);
 /** Those that wait for room in another queue are dead letters too. */
-const dead = (partition) => Number(partition.dead) + Number(partition.moving);
+const dead = (partition) => Number(partition.dead) + Number(partition.moving) + received(partition);
 const age = (milliseconds) => (Number(milliseconds) > 0 ? span(milliseconds) : '–');
 
 const Consumer = ({ one }) => {
@@ -68,12 +73,22 @@ const Partitions = ({ partitions }) => html`
   <//>
 `;
 
+function FeedingTopics({ name }) {
+  const seen = useLive((signal) => queues('GetQueue', { name, withTopics: true }, signal), '', TOPICS_MS);
+  const topics = seen.data?.topics;
+  const links = topics?.map((topic) => html`<div><a href=${to('topics', { topic })}>${topic}</a></div>`);
+  return html`<dt>Fed by topics</dt><dd>${topics?.length === 0 ? 'none' : (links ?? '–')}</dd>`;
+}
+
 function Body({ seen, at }) {
-  const { queue, partitions } = seen.data;
+  const { queue, partitions, inDeadLetterQueue: moved } = seen.data;
+  const { deadLetterQueue } = queue.settings;
+  const target = deadLetterQueue && html`<a href=${to('queues', { queue: deadLetterQueue, tab: 'dead' })}>${deadLetterQueue}</a>`;
   const { tab = '' } = at;
   const sum = (read) => partitions.reduce((all, one) => all + Number(read(one) ?? 0), 0);
   const [ready, inFlight] = [sum((one) => one.ready), sum((one) => one.inFlight)];
   const totals = { published: sum((one) => one.totals?.published), acknowledged: sum((one) => one.totals?.acknowledged) };
+  const allDead = sum(dead) + Number(moved ?? 0);
   const labels = Object.entries(queue.settings.labels?.pairs ?? {}).sort();
   // The charts stay mounted on the other tabs, or they would lose their history.
   return html`
@@ -81,7 +96,7 @@ function Body({ seen, at }) {
       <${Figure} name="Ready" value=${count(ready)} />
       <${Figure} name="In flight" value=${count(inFlight)} />
       <${Figure} name="Delayed" value=${count(sum((one) => one.delayed))} />
-      <${Figure} name="Dead" value=${count(sum(dead))} level=${sum(dead) > 0 && 'warning'} />
+      <${Figure} name="Dead" value=${count(allDead)} level=${allDead > 0 && 'warning'} note=${moved > 0 ? html`${count(moved)} in ${target}` : sum(received) > 0 && `${count(sum(received))} from other queues`} />
       <${Figure} name="Oldest" value=${age(Math.max(0, ...partitions.map((one) => Number(one.oldestAgeMs))))} />
       <${Figure} name="Size" value=${bytes(sum((one) => one.bytes))} />
     </dl>
@@ -92,29 +107,32 @@ function Body({ seen, at }) {
       <${Chart} title="Backlog" at=${seen.at} lines=${{ ready, 'in flight': inFlight }} />
       <${Chart} title="Messages per second" counters at=${seen.at} lines=${totals} />
     </div>
+    ${tab === 'dead' && target && html`<p>${moved > 0 ? `${several(Number(moved), 'dead letter')} of this queue moved` : 'This queue’s dead letters move'} to ${target}. See, redrive or delete them there.</p>`}
     ${tab === ''
       ? html`<div class="columns">
           <div><${Consumers} name=${queue.name} /><${Partitions} partitions=${partitions} /></div>
           <div>
             <h2>Settings</h2>
             <${Settings} all=${QUEUE_SETTINGS} of=${queue.settings}>
+              <${FeedingTopics} name=${queue.name} />
               ${labels.length > 0 && html`<dt>Labels</dt><dd>${labels.map((pair) => html`<div>${pair.join('=')}</div>`)}</dd>`}
               ${queue.manager && html`<dt>Managed by</dt><dd>${queue.manager}</dd>`}
             <//>
           </div>
         </div>`
       : isSignedIn()
-        ? html`<${Messages} key=${tab} name=${queue.name} at=${at} deadOnly=${tab === 'dead'} />`
+        ? html`<${Messages} key=${tab} name=${queue.name} at=${at} deadOnly=${tab === 'dead'} isElsewhere=${tab === 'dead' && Boolean(target)} />`
         : html`<${NeedsSignIn} what="see messages" />`}
   `;
 }
 
 export function Queue({ name, at }) {
-  const seen = useLive((signal) => queues('GetQueue', { name }, signal));
+  const seen = useLive((signal) => queues('GetQueue', { name, withDeadLetters: true }, signal));
   const queue = seen.data?.queue;
+  const purging = (of) => purge(of, seen.data.partitions.reduce((sum, one) => sum + received(one), 0));
   return html`
     <${Title} parent="Queues" back=${to('queues', { prefix: at.prefix, order: at.order })} name=${name} tag=${queue?.settings.paused && 'paused'}>
-      ${queue && html`<${Actions}>${[publish, pause, edit, purge, remove].map((act) => html`<${Act} act=${act(queue)} />`)}<//>`}
+      ${queue && html`<${Actions}>${[publish, pause, edit, purging, remove].map((act) => html`<${Act} act=${act(queue)} />`)}<//>`}
     <//>
     <${Problem} seen=${seen} />
     ${queue && html`<${Body} seen=${seen} at=${at} />`}

@@ -46,7 +46,7 @@ export function create() {
   return {
     label: 'Create queue',
     title: 'Create a queue',
-    fields: [{ name: 'name', label: 'Name', required: true, wide: true }, ...form.fields],
+    fields: [{ name: 'name', label: 'Name', required: true, trim: true, wide: true }, ...form.fields],
     line: (values) => values.name && queueCommand(`create${form.options(values)}`, values.name),
     run: (values) => queues('CreateQueue', { name: values.name, settings: form.settings(values) }).then(() => 'Created.'),
     next: ({ name }) => to('queues', { queue: name }),
@@ -84,10 +84,11 @@ export const pause = ({ name, settings, revision }) => ({
   run: async () => void (await queues('UpdateQueue', { name, settings: { ...settings, paused: !settings.paused }, expectedRevision: revision })),
 });
 
-export const purge = ({ name }) => ({
+/** `received`: how many of the waiting messages are dead letters of other queues. */
+export const purge = ({ name }, received) => ({
   label: 'Purge',
   title: `Delete all waiting messages of ${name}`,
-  words: 'This cannot be undone. In-flight and dead messages are kept.',
+  words: `This cannot be undone. It also deletes ${received > 0 ? `the ${several(received, 'dead letter')}` : 'any dead letters'} that came here from other queues. Only messages in flight, and those that failed in this queue itself, stay.`,
   name,
   line: queueCommand('purge', name),
   run: () => queues('Purge', { queue: name }).then(deleted),
@@ -106,7 +107,7 @@ export const remove = ({ name }) => ({
 export const redriveAll = (name) => ({
   label: 'Redrive all',
   title: `Redrive all dead letters of ${name}`,
-  words: 'Each goes to the tail of its source queue.',
+  words: 'Each one in this queue goes to the tail of its source queue.',
   line: queueCommand('redrive', name),
   run: async () => {
     const done = await queues('Redrive', { queue: name });

@@ -8,6 +8,8 @@ import { cluster } from './calls.js';
 
 /** The pause before the next stream. */
 const AGAIN_MS = 1_000;
+/** The same after a denial, which is a line in the audit log. */
+const DENIED_MS = 10_000;
 /** The node sends an event every second, a little later while it waits for a frozen node. */
 const SILENCE_MS = 5_000;
 
@@ -51,6 +53,7 @@ async function follow(signal, show) {
   const tell = (data) => show({ data, fault: undefined, at: Date.now() });
   while (!signal.aborted) {
     await listen(signal, tell);
+    let pause = AGAIN_MS;
     try {
       tell(await cluster('GetStatus', {}, signal));
     } catch (fault) {
@@ -58,8 +61,9 @@ async function follow(signal, show) {
       show((last) => ({ ...last, fault }));
       // Only signing in helps.
       if (fault.code === 'unauthenticated') return;
+      if (fault.code === 'permission_denied') pause = DENIED_MS;
     }
-    await new Promise((over) => setTimeout(over, AGAIN_MS));
+    await new Promise((over) => setTimeout(over, pause));
   }
 }
 

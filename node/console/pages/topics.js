@@ -17,7 +17,7 @@ const command = (verb, ...names) => `lockstepctl topic ${verb} ${names.some((one
 const create = {
   label: 'Create topic',
   title: 'Create a topic',
-  fields: [{ name: 'name', label: 'Name', required: true, wide: true }],
+  fields: [{ name: 'name', label: 'Name', required: true, trim: true, wide: true }],
   line: ({ name }) => name && command('create', name),
   run: ({ name }) => topics('CreateTopic', { name }).then(() => 'Created.'),
   next: ({ name }) => to('topics', { topic: name }),
@@ -89,7 +89,7 @@ function Topic({ name, at }) {
 
 export function Topics({ at }) {
   const { after = '' } = at;
-  const seen = useLive((signal) => topics('ListTopics', { pageSize: PAGE_SIZE, pageToken: after }, signal), after);
+  const seen = useLive((signal) => topics('ListTopics', { pageSize: PAGE_SIZE, pageToken: after, readableOnly: true }, signal), after);
   const { topics: found = [], nextPageToken } = seen.data ?? {};
   return html`<div class=${at.topic ? 'beside' : ''}>
     <div>

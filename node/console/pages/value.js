@@ -72,18 +72,41 @@ export function Value({ data, size, whole, label }) {
 /** Most bytes of a value that is typed or edited here. */
 export const MAX_EDITED_BYTES = 64 << 10;
 
-/** Form fields for a value. One with carriage returns is edited as hex, because a text area would drop them. */
-export function valueFields(label, raw = new Uint8Array()) {
-  const text = raw.includes(13) ? undefined : asText(raw);
+/** Bytes for a text area, which knows only LF; nothing if it would change them. */
+function editable(raw) {
+  const text = asText(raw);
+  const crlf = raw.includes(13);
+  if (text === undefined || (crlf && /\r(?!\n)|(?<!\r)\n/.test(text))) return undefined;
+  return { value: text.replaceAll('\r', ''), crlf };
+}
+
+/** The same bytes in the other encoding. */
+function converted(values, encoding) {
+  const raw = valueOf(values);
+  const found = encoding === 'hex' ? { value: hex(raw, ' ') } : editable(raw);
+  if (!found) throw new Error('This value is binary or has mixed line endings, so it can only be edited as hex');
+  return found;
+}
+
+/** Form fields for a value: for these bytes, or for a new one. */
+export function valueFields(label, raw) {
+  const text = editable(raw ?? new Uint8Array());
+  // People type the digits of a new value first, and then say that they are hex.
+  const isTypedHex = (values) => !raw && values.encoding === 'text' && /^\s*([0-9a-f]{2}\s*)*$/i.test(values.value);
+  const convert = (values, encoding) => (isTypedHex(values) ? {} : converted(values, encoding));
   return [
-    { name: 'value', label, rows: 8, value: text ?? hex(raw, ' ') },
-    { name: 'encoding', label: 'Encoding', value: text === undefined ? 'hex' : 'text', options: [['text', 'Text (UTF-8)'], ['hex', 'Hex']] },
+    { name: 'value', label, rows: 8, value: text?.value ?? hex(raw, ' ') },
+    { name: 'encoding', label: 'Encoding', value: text ? 'text' : 'hex', options: [['text', 'Text (UTF-8)'], ['hex', 'Hex']], convert },
+    { name: 'crlf', label: 'Lines of text end with CR LF', value: text?.crlf ?? false },
   ];
 }
 
+/** The value in those fields, if a shell command can show it. */
+export const typedText = ({ value, encoding, crlf }) => (encoding === 'text' && !crlf ? value : undefined);
+
 /** The bytes in those fields. */
-export function valueOf({ value, encoding }) {
-  const raw = encoding === 'hex' ? fromHex(value) : new TextEncoder().encode(value);
+export function valueOf({ value, encoding, crlf }) {
+  const raw = encoding === 'hex' ? fromHex(value) : new TextEncoder().encode(crlf ? value.replaceAll('\n', '\r\n') : value);
   if (raw.length > MAX_EDITED_BYTES) throw new Error(`The console writes at most ${bytes(MAX_EDITED_BYTES)}: use lockstepctl`);
   return raw;
 }

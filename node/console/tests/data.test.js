@@ -5,7 +5,7 @@ import { test } from 'node:test';
 
 import { perSecond, remember } from '../pages/history.js';
 import { patched } from '../pages/status.js';
-import { dump, indented } from '../pages/value.js';
+import { dump, indented, valueFields, valueOf } from '../pages/value.js';
 import { asText, duration, fromHex, parseDuration } from '../pages/words.js';
 
 test('a patch merges objects, replaces lists, removes nulls, and leaves the old status alone', () => {
@@ -41,4 +41,16 @@ test('a duration is read back as it was written', () => {
   assert.deepEqual(['1500ms', '120s', ' 2 d', ''].map((words) => parseDuration(words, 'TTL')), ['1500', '120000', '172800000', '0']);
   assert.deepEqual(['1500', '120000', '172800000'].map(duration), ['1500ms', '2m', '48h']);
   for (const words of ['5', '-1s', '1.5h']) assert.throws(() => parseDuration(words, 'TTL'), /TTL must be/);
+});
+
+test('switching the encoding of a value keeps its bytes, or is refused', () => {
+  const switched = (digits, ...encodings) => {
+    const fields = valueFields('Value', fromHex(digits));
+    const first = Object.fromEntries(fields.map(({ name, value }) => [name, value]));
+    return valueOf(encodings.reduce((values, encoding) => ({ ...values, ...fields[1].convert(values, encoding), encoding }), first));
+  };
+  for (const digits of ['', '3132', '610d0a62', '610a62', 'efbbbf61']) {
+    for (const steps of [[], ['hex'], ['hex', 'text']]) assert.deepEqual(switched(digits, ...steps), fromHex(digits));
+  }
+  for (const digits of ['00ff', '610d62', '0d0a0a']) assert.throws(() => switched(digits, 'text'), /only be edited as hex/);
 });

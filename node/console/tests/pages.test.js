@@ -187,7 +187,9 @@ test('a change shows its line for the shell, and asks for the name where somethi
 
 test('a page that the rights do not cover says so, and others work', async () => {
   await on(fixtures.limited, '', async (page) => {
-    await page.getByRole('status').getByText('Access denied. "orders" may not read everything').waitFor();
+    await page.getByRole('region', { name: 'Your rights' }).waitFor();
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('status').getByText('Limited access. "orders" may not read everything').waitFor();
     await page.getByRole('link', { name: 'Locks' }).click();
     await page.getByRole('link', { name: 'orders/42' }).waitFor();
   });

@@ -8,6 +8,7 @@ import { after, before, test } from 'node:test';
 import { connect } from 'node:tls';
 
 import { isAccessible, launch, open, signIn } from './browser.js';
+import { startIssuer } from './issuer.js';
 import { Cluster, skip, until } from './nodes.js';
 
 const cluster = new Cluster();
@@ -15,6 +16,7 @@ const path = (name) => join(cluster.dir, name);
 const ctl = async (...args) => (await cluster.ctl(...args)).stdout.trim();
 const tokens = {};
 let browser;
+let issuer;
 
 before(async () => {
   if (skip) return;
@@ -25,7 +27,9 @@ before(async () => {
   tokens.ops = await ctl('token', 'new', 'ops', '--add-to', 'auth/tokens');
   await writeFile(path('ops.token'), tokens.ops);
   cluster.client = { LOCKSTEP_CA: 'pki/ca.crt', LOCKSTEP_TOKEN_FILE: 'ops.token' };
-  await cluster.found({ TLS_DIR: path('pki/{name}'), AUTH_DIR: path('auth'), AUDIT_FILE: path('{name}.audit') }, { frontEnds: true });
+  issuer = await startIssuer(path('pki/node-1'));
+  process.env.SSL_CERT_FILE = path('pki/ca.crt');
+  await cluster.found({ ...issuer.settings, TLS_DIR: path('pki/{name}'), AUTH_DIR: path('auth'), AUDIT_FILE: path('{name}.audit') }, { frontEnds: true });
   await ctl('role', 'add', 'viewer', '--allow', '* read *');
   await ctl('user', 'add', 'ada', '--role', 'viewer');
   tokens.ada = await ctl('token', 'new', 'ada');
@@ -99,7 +103,7 @@ const described = async (...args) => JSON.parse(await ctl(...args, '-o', 'json')
 
 test('a queue is created, edited, watched, cleared of dead letters one by one, and deleted', { skip }, () =>
   as('ops', 'queues', async (page) => {
-    await act(page, 'Create queue', /Created/, { Name: 'jobs', Partitions: '2', 'Max deliveries': '1' });
+    await act(page, 'Create queue', /Created/, { Name: 'jobs ', Partitions: '2', 'Max deliveries': '1' });
     await act(page, 'Edit', /Saved/, { 'Visibility timeout': '2m' });
     await page.getByText('Visibility timeout2m').waitFor();
     for (const Message of ['first', 'second']) await act(page, 'Publish', /Published/, { Message });
@@ -160,7 +164,7 @@ test('a key is added, edited, given a TTL and deleted, and an edit never overwri
     assert.doesNotMatch(await readFile(path('node-1.audit'), 'utf8'), /secret-|c2VjcmV0/);
   }));
 
-test('a hash of a Redis client is shown by field', { skip }, async () => {
+test('a hash of a Redis client is shown and changed by field', { skip }, async () => {
   const [host, port] = cluster.nodes[0].redis.split(':');
   const socket = connect({ host, port, rejectUnauthorized: false });
   const ask = async (...words) => {
@@ -169,6 +173,8 @@ test('a hash of a Redis client is shown by field', { skip }, async () => {
   };
   try {
     assert.deepEqual([await ask('AUTH', tokens.ops), await ask('HSET', 'cart', 'apples', '2', 'pears', '5')], ['+OK', ':2']);
+    const many = Array.from({ length: 600 }, (_, at) => [`sku-${at}`, at === 599 ? `${'x'.repeat(1_500)}end` : '1']);
+    assert.equal(await ask('HSET', 'cart', ...many.flat()), ':600');
   } finally {
     socket.destroy();
   }
@@ -176,6 +182,20 @@ test('a hash of a Redis client is shown by field', { skip }, async () => {
     await page.getByRole('row', { name: /^cart hash/ }).getByRole('link').click();
     await page.getByRole('row', { name: 'pears 5' }).waitFor();
     await act(page, 'Set TTL', /Saved/, { TTL: '10m' });
+    await page.getByText(/TTL\d+ min/).first().waitFor();
+    await act(page, 'Add field', /exists/, { Field: 'pears', Value: 'lost' });
+    await act(page, 'Add field', /hash/, { Field: 'large', Value: 'x'.repeat(65_000) });
+    await page.getByRole('button', { name: 'pears' }).click();
+    await act(page, 'Edit field', /Saved/, { Value: 'six' });
+    await page.getByRole('group', { name: 'Value' }).getByText('six').waitFor();
+    await act(page, 'Delete field', /Deleted/);
+    await page.getByText('of 601').waitFor();
+    await act(page, 'Add field', /Added/, { Field: 'plums' });
+    await page.getByText('of 602').waitFor();
+    await page.getByRole('searchbox', { name: 'Fields' }).fill('599');
+    await page.getByRole('button', { name: 'sku-599' }).click();
+    await page.getByText(/^x{1500}end$/).waitFor();
+    await isAccessible(page, 'hash');
     await page.getByText(/TTL\d+ min/).first().waitFor();
     await act(page, 'Delete key', /Deleted/);
     await page.getByText('No keys.').waitFor();
@@ -190,6 +210,8 @@ test('a topic passes a message to the queue that subscribes', { skip }, () =>
     await page.getByRole('row', { name: /^billing status=paid/ }).waitFor();
     for (const status of ['paid', 'open']) await act(page, 'Publish', /Published/, { Message: status, Headers: `status=${status}` });
     assert.equal((await described('queue', 'peek', 'billing')).messages.length, 1);
+    await page.getByRole('link', { name: 'billing' }).click();
+    await page.getByText('Fed by topicsorders').getByRole('link', { name: 'orders' }).click();
     await act(page, 'Unsubscribe', /Unsubscribed/);
     await page.getByText('No subscriptions').waitFor();
     await act(page, 'Delete topic', /Deleted/, { Type: 'orders' });
@@ -202,14 +224,75 @@ test('rights to a prefix list its queues, and show no others and no values', { s
   await ctl('cache', 'ns', 'create', 'private');
   await ctl('cache', 'put', 'private', 'pin', '1234');
   await as('shop', 'queues', async (page) => {
-    await page.locator('.problem').getByText('may not').waitFor();
-    await page.getByRole('searchbox').fill('shop/');
     await page.getByRole('link', { name: 'shop/orders' }).waitFor();
     await page.getByText('Queues1', { exact: true }).waitFor();
+    assert.deepEqual(await page.getByRole('rowheader').allTextContents(), ['shop/orders']);
     const ask = async (name, message) => (await import('./console/calls.js')).call(name, message).catch((fault) => fault.code);
-    for (const call of [['value', { namespace: 'private', key: btoa('pin') }], ['queue-page', { prefix: 'sho' }], ['queues', { prefix: 'm' }]]) {
+    for (const call of [['value', { namespace: 'private', key: btoa('pin') }], ['hash-field', { namespace: 'shop', key: 'YQ==', name: '' }], ['queue-page', { prefix: 'm' }], ['queues', { prefix: 'm' }]]) {
       assert.equal(await page.evaluate(`(${ask})(...${JSON.stringify(call)})`), 'permission_denied', call[0]);
     }
+  });
+});
+
+test('a user with rights to single names clicks through to them', { skip }, async () => {
+  await ctl('queue', 'create', 'mails-2');
+  await ctl('cache', 'ns', 'create', 'prices');
+  await ctl('cache', 'put', 'prices', 'list', 'a\r\nb');
+  await ctl('user', 'add', 'app', '--allow', 'queue use mails', '--allow', 'cache use prices');
+  tokens.app = await ctl('token', 'new', 'app');
+  await as('app', '', async (page) => {
+    for (const [list, name] of [['Queues', 'mails'], ['Cache', 'prices']]) {
+      await page.getByRole('link', { name: 'Overview' }).click();
+      await page.getByRole('region', { name: 'Your rights' }).getByRole('link', { name: list }).click();
+      await page.getByRole('rowheader').waitFor();
+      assert.deepEqual(await page.getByRole('rowheader').allTextContents(), [name]);
+    }
+    await page.getByRole('link', { name: 'prices' }).click();
+    await page.getByRole('link', { name: 'list' }).click();
+    await page.getByRole('button', { name: 'Edit value' }).click();
+    for (const [encoding, shown] of [['hex', '61 0d 0a 62'], ['text', 'a\nb']]) {
+      await page.getByLabel('Encoding').selectOption(encoding);
+      await until(async () => (await page.locator('textarea').inputValue()) === shown, shown);
+    }
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('Saved.').waitFor();
+    assert.equal(await ctl('cache', 'get', 'prices', 'list'), 'a\r\nb');
+  });
+});
+
+test('dead letters in a dead-letter queue are counted and linked, and Purge says that they go', { skip }, async () => {
+  await ctl('queue', 'create', 'failed');
+  await ctl('queue', 'create', 'tasks', '--max-deliveries', '1', '--dead-letter-queue', 'failed');
+  const publishing = cluster.ctl('queue', 'publish', 'tasks');
+  publishing.child.stdin.end('a\nb\n');
+  await publishing;
+  await assert.rejects(ctl('queue', 'consume', 'tasks', '--count', '2', '--exec', 'false'));
+  await until(async () => (await described('queue', 'describe', 'failed')).ready === 2, 'they have moved');
+  await as('ops', '', async (page) => {
+    await page.getByText('Dead messages2').getByRole('link').click();
+    await page.getByRole('row', { name: /^failed 2 0 0 2 / }).waitFor();
+    await page.getByRole('link', { name: 'tasks' }).click();
+    await page.getByRole('link', { name: 'Dead letters' }).click();
+    await page.getByText('2 dead letters of this queue moved to').getByRole('link').click();
+    await page.getByText('2 from other queues').waitFor();
+    await page.getByRole('button', { name: 'Purge' }).click();
+    await page.getByRole('dialog').getByText('also deletes the 2 dead letters').waitFor();
+  });
+});
+
+test('a large token of a slow issuer signs in with the rights of its groups', { skip }, async () => {
+  const groups = (length) => [...Array.from({ length }, (_, at) => `engineering-platform-services-team-${at}`), 'On Call'];
+  await ctl('user', 'add', 'oidc-group:On%20Call', '--allow', 'queue read mails');
+  tokens['oidc:ann'] = issuer.token(512, { sub: 'ann', groups: groups(240) });
+  await writeFile(path('ann.token'), tokens['oidc:ann']);
+  const caller = await until(() => described('--token-file', 'ann.token', '--only-endpoints', 'whoami').catch(() => {}), 'the node has the keys');
+  assert.deepEqual(caller.rules, ['queue read mails']);
+  await as('oidc:ann', 'queues', async (page) => {
+    await page.getByRole('link', { name: 'mails' }).waitFor();
+    await page.getByRole('button', { name: 'Sign out' }).click();
+    await signIn(page, issuer.token(384, { sub: 'ann', groups: groups(400) }));
+    await page.getByRole('alert').getByText('fewer groups').waitFor();
+    assert.deepEqual(await page.context().cookies(), []);
   });
 });
 

@@ -28,6 +28,7 @@ macro_rules! files {
 
 /// All of them; a test compares with the folder.
 const FILES: &[File] = files![
+    "access.js",
     "act.js",
     "app.js",
     "cache.js",
@@ -38,6 +39,7 @@ const FILES: &[File] = files![
     "cluster.js",
     "deadlocks.js",
     "elements.js",
+    "hash.js",
     "health.js",
     "history.js",
     "holders.js",
