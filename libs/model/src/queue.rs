@@ -2,7 +2,7 @@
 //!
 //! Invariants: a message that was acknowledged to its publisher is there until a consumer acknowledges
 //! it, or it is dropped for a reason that is counted; at any time at most one consumer has leased it; of
-//! the messages of one key at most one is leased, and they are leased in their order.
+//! the messages of one key at most one is leased, or one batch of an SQS receive, and they are leased in their order.
 //!
 //! # Delivery
 //! Credit is no part of the state: the leader keeps it, and puts [`QueueCommand::Offer`] into the entries
@@ -52,6 +52,7 @@ pub mod route;
 mod row;
 mod settle;
 mod snapshot;
+mod sqs;
 mod succeed;
 mod suspect;
 mod transfer;
@@ -79,7 +80,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
     collections::{cow_map::CowMap, sequence_set::SequenceSet},
-    types::id::{LogIndex, ShardTime},
+    types::id::{LogIndex, ShardTime, Timestamp},
 };
 use failure::Failures;
 use id::{ConsumerEpoch, MessageId, PartitionId, QueueId};
@@ -117,6 +118,8 @@ pub struct Queues {
     windows: CowMap<(PartitionId, Numberer), Window>,
     ids: CowMap<(PartitionId, MessageId), RememberedId>,
     failures: Failures,
+    /// When a client of Amazon SQS first received each message.
+    first_received: CowMap<MessageAt, Timestamp>,
     index: Index,
     /// The entry in hand; no part of the state.
     entry: Entry,
@@ -174,9 +177,11 @@ impl Queues {
             QueueCommand::Attach { partition, consumer, received } => self.attach(partition, consumer, received),
             QueueCommand::Detach { partition, consumer } => self.detach(partition, consumer),
             QueueCommand::Offer { partition, offers } => {
-                self.offer(partition, Head::Plain, &offers)
+                self.offer(partition, Head::Plain, &offers, None)
             }
-            QueueCommand::OfferFor { partition, head, offers } => self.offer(partition, head, &offers),
+            QueueCommand::OfferFor { partition, head, offers } => self.offer(partition, head, &offers, None),
+            QueueCommand::OfferWithSqs { partition, head, offers, sqs } => self.offer(partition, head, &offers, Some(&sqs)),
+            QueueCommand::ForgetIds { partition, below } => self.forget_ids(partition, below),
             QueueCommand::MarkOldest { partition, consumer, number, oldest } => {
                 self.mark_oldest(partition, consumer, number, oldest)
             }

@@ -261,6 +261,7 @@ impl Shard {
         queues.encode_failures(out);
         sections::encode(RESTORE_SECTION, restore, out);
         queues.encode_id_sequences(out);
+        queues.encode_first_receives(out);
         locks.encode_limits(out);
         locks.encode_records(out);
     }
@@ -282,6 +283,7 @@ impl Shard {
         queues.decode_failures(input)?;
         let restore = sections::decode(RESTORE_SECTION, input)?;
         queues.decode_id_sequences(input)?;
+        queues.decode_first_receives(input)?;
         locks.decode_limits(input)?;
         locks.decode_records(input)?;
         Ok(Self {

@@ -222,6 +222,18 @@ impl Progress {
 }
 
 impl RestoreCommand {
+    /// True if nodes cannot read it before cluster version 4.
+    pub(crate) fn needs_version_4(&self) -> bool {
+        let Self::Import {
+            piece: Piece::Messages { items, .. },
+            ..
+        } = self
+        else {
+            return false;
+        };
+        items.iter().any(Item::needs_version_4)
+    }
+
     /// The bodies that come with it, in order.
     #[must_use]
     pub fn bodies(&self) -> &[Body] {

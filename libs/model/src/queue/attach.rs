@@ -66,7 +66,7 @@ impl Queues {
         })
     }
 
-    fn new_consumer(
+    pub(super) fn new_consumer(
         &mut self,
         id: PartitionId,
         consumer: ConsumerId,

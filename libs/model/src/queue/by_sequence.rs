@@ -31,7 +31,7 @@ impl Queues {
     ) -> bool {
         let at = (id, verdict.sequence);
         let Some(lease) = self.leases.get(&at).copied() else {
-            return self.settle_waiting(at, verdict.settlement);
+            return self.settle_waiting(definition, at, verdict.settlement);
         };
         self.settle_one(definition, at, verdict.settlement);
         let is_own = (lease.consumer, lease.number) == (verdict.consumer, verdict.number);
@@ -46,7 +46,12 @@ impl Queues {
     }
 
     /// Its last try has been counted already, so no other one is.
-    fn settle_waiting(&mut self, at: MessageAt, settlement: Settlement) -> bool {
+    fn settle_waiting(
+        &mut self,
+        definition: &Definition,
+        at: MessageAt,
+        settlement: Settlement,
+    ) -> bool {
         let row = self.rows.get(&at);
         let waits =
             row.is_none_or(|row| matches!(row.standing, Standing::Ready | Standing::Retrying(_)));
@@ -57,6 +62,11 @@ impl Queues {
         }
         let delay = match settlement {
             Settlement::Ack => return self.drop_message(at, End::Acked),
+            Settlement::Extend { by }
+                if self.first_received(at).is_some() && row.is_none_or(|row| row.key.is_none()) =>
+            {
+                return self.resume_lease(definition, at, by);
+            }
             Settlement::Nack { delay } | Settlement::Extend { by: delay } => delay,
             Settlement::Reject | Settlement::GiveBack => return false,
         };

@@ -5,6 +5,8 @@
 
 mod codec;
 
+use std::collections::BTreeMap;
+
 use super::{
     definition::Definition,
     failure::ErrorText,
@@ -18,7 +20,7 @@ use super::{
 use crate::types::{
     body::Body,
     cluster_version::ClusterVersion,
-    id::Millis,
+    id::{Millis, Timestamp},
     properties::{V2, V3, V4, properties},
 };
 
@@ -228,6 +230,25 @@ pub enum QueueCommand {
         /// 1..=[`MAX_VERDICTS`].
         verdicts: Vec<MessageVerdict>,
     },
+    /// As [`Self::OfferFor`], where some of the consumers receive for clients of Amazon SQS.
+    OfferWithSqs {
+        /// The partition.
+        partition: PartitionId,
+        /// The kind of message.
+        head: Head,
+        /// 1..=[`MAX_OFFERS`].
+        offers: Vec<Offer>,
+        /// Those consumers.
+        sqs: SqsConsumers,
+    },
+    /// Forgets the ids of messages that are not leased, so that they can be sent again. At most [`MAX_EXPIRED`]: again
+    /// until none is left. Its reply counts no messages.
+    ForgetIds {
+        /// The partition.
+        partition: PartitionId,
+        /// Only those of messages with a lower sequence.
+        below: Sequence,
+    },
 }
 
 /// The weight of a message, an offer or a verdict, without its texts.
@@ -263,6 +284,8 @@ properties!(QueueCommand, {
     Purge { .. }                      => V2,   false, true,      None, 0;
     PurgeAll { .. }                   => V3,   false, true,      None, 0;
     SettleBySequence { verdicts, .. } => V3,   false, true,      None, verdicts.len() * EACH;
+    OfferWithSqs { offers, .. }       => V4,   false, true,      None, offers.len() * 2 * EACH;
+    ForgetIds { .. }                  => V4,   false, true,      None, 0;
 });
 
 impl QueueCommand {
@@ -299,6 +322,8 @@ impl QueueCommand {
             | Self::Offer { .. }
             | Self::Settle { .. }
             | Self::OfferFor { .. }
+            | Self::OfferWithSqs { .. }
+            | Self::ForgetIds { .. }
             | Self::MarkOldest { .. }
             | Self::SettleWithErrors { .. }
             | Self::RedriveEach { .. }
@@ -423,6 +448,24 @@ pub struct Offer {
     pub number: OfferNumber,
     /// For so many messages.
     pub credit: u32,
+}
+
+/// The consumers of an offer that receive for clients of Amazon SQS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SqsConsumers {
+    /// 1..=[`MAX_OFFERS`].
+    pub modes: BTreeMap<ConsumerEpoch, SqsMode>,
+    /// The time of the receive. It is only shown to clients.
+    pub wall: Timestamp,
+}
+
+/// How a client of Amazon SQS takes messages that have a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SqsMode {
+    /// One of a key at a time.
+    Standard,
+    /// As many of a key as it has room for.
+    Fifo,
 }
 
 /// What the next message of a partition is, as far as that decides where a consumer's credit goes. Greater ones go first.

@@ -13,7 +13,10 @@ use super::{
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields},
-    types::{body::BodyRef, id::ShardTime},
+    types::{
+        body::BodyRef,
+        id::{ShardTime, Timestamp},
+    },
 };
 
 /// Something for the leader to do.
@@ -91,6 +94,10 @@ pub struct Delivery {
     pub origin: Option<Origin>,
     /// True if a lease of it has run out, but only once: its isolation is limited to [`super::FIRST_ISOLATION`].
     pub is_first_suspect: bool,
+    /// When a client of Amazon SQS first received it.
+    pub first_received: Option<Timestamp>,
+    /// In a batch of one key: the message before it, without which no client may get it.
+    pub previous: Option<Sequence>,
 }
 
 /// Where a message was given up that moved here.

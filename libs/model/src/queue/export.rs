@@ -18,7 +18,7 @@ use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields, tagged},
     types::{
         body::BodyRef,
-        id::{Millis, ShardTime},
+        id::{Millis, ShardTime, Timestamp},
         page::MAX_PAGE_BYTES,
     },
 };
@@ -40,6 +40,7 @@ enum Position {
         /// Later ones are left out, or busy producers could keep the reading from ending.
         last: Sequence,
     },
+    FirstReceived(Sequence),
 }
 
 /// A message, or something else that a partition remembers.
@@ -74,6 +75,11 @@ pub(super) enum Saved {
         row: Row,
         error: Option<ErrorText>,
     },
+    /// Of a message that came before. From cluster version 4 on.
+    FirstReceived {
+        sequence: Sequence,
+        time: Timestamp,
+    },
     /// Comes last.
     Counters(Counters),
 }
@@ -89,15 +95,22 @@ pub(super) struct Counters {
 }
 
 impl Item {
+    /// True if nodes cannot read it before cluster version 4.
+    pub(crate) const fn needs_version_4(&self) -> bool {
+        matches!(self.saved, Saved::FirstReceived { .. })
+    }
+
     /// Where its body is, if it is a message.
     #[must_use]
     pub const fn body(&self) -> Option<BodyRef> {
         match &self.saved {
             Saved::Plain { body, .. } => Some(*body),
             Saved::Row { row, .. } => Some(row.body),
-            Saved::Window { .. } | Saved::Id { .. } | Saved::IdOf { .. } | Saved::Counters(_) => {
-                None
-            }
+            Saved::Window { .. }
+            | Saved::Id { .. }
+            | Saved::IdOf { .. }
+            | Saved::FirstReceived { .. }
+            | Saved::Counters(_) => None,
         }
     }
 
@@ -111,7 +124,11 @@ impl Item {
                 }
                 Standing::Dead(_) | Standing::Moving { .. } => return None,
             },
-            Saved::Window { .. } | Saved::Id { .. } | Saved::IdOf { .. } | Saved::Counters(_) => {
+            Saved::Window { .. }
+            | Saved::Id { .. }
+            | Saved::IdOf { .. }
+            | Saved::FirstReceived { .. }
+            | Saved::Counters(_) => {
                 return None;
             }
         };
@@ -155,6 +172,7 @@ impl Queues {
             .saved_windows(id, &after.position)
             .chain(self.saved_ids(id, &after.position))
             .chain(self.saved_messages(id, core, &after.position))
+            .chain(self.saved_first_receives(id, &after.position))
             .chain(iter::once((Position::Start, counters)));
         let (mut items, mut encoded, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut position = Position::Start;
@@ -180,7 +198,7 @@ impl Queues {
         let from = match after {
             Position::Start => Some(Bound::Included((id, Numberer::Producer(ProducerEpoch(0))))),
             Position::Window(of) => Some(Bound::Excluded((id, *of))),
-            Position::Id(_) | Position::Message { .. } => None,
+            Position::Id(_) | Position::Message { .. } | Position::FirstReceived(_) => None,
         };
         let windows = from.map(|from| self.windows.range_from(from.as_ref()));
         let windows = windows.into_iter().flatten();
@@ -202,7 +220,7 @@ impl Queues {
                 least.map(|least| Bound::Included((id, least)))
             }
             Position::Id(last) => Some(Bound::Excluded((id, last.clone()))),
-            Position::Message { .. } => None,
+            Position::Message { .. } | Position::FirstReceived(_) => None,
         };
         let ids = from.map(|from| self.ids.range_from(from.as_ref()));
         let ids = ids.into_iter().flatten();
@@ -224,6 +242,29 @@ impl Queues {
         })
     }
 
+    fn saved_first_receives(
+        &self,
+        id: PartitionId,
+        after: &Position,
+    ) -> impl Iterator<Item = (Position, Saved)> {
+        let after = match after {
+            Position::Start | Position::Window(_) | Position::Id(_) | Position::Message { .. } => {
+                Sequence(0)
+            }
+            Position::FirstReceived(last) => *last,
+        };
+        let all = self
+            .first_received
+            .range_from(Bound::Excluded(&(id, after)));
+        let own = all.take_while(move |((partition, _), _)| *partition == id);
+        own.map(|(&(_, sequence), &time)| {
+            (
+                Position::FirstReceived(sequence),
+                Saved::FirstReceived { sequence, time },
+            )
+        })
+    }
+
     fn saved_messages(
         &self,
         id: PartitionId,
@@ -235,6 +276,7 @@ impl Queues {
                 (Sequence(0), core.last_sequence)
             }
             Position::Message { after, last } => (*after, *last),
+            Position::FirstReceived(_) => (core.last_sequence, core.last_sequence),
         };
         let messages = self.messages_after(id, after);
         let messages = messages.take_while(move |(_, sequence)| *sequence <= last);
@@ -277,6 +319,7 @@ tagged!(Position, "position in a partition", {
     2 => Window(of),
     3 => Id(id),
     4 => Message { after, last },
+    5 => FirstReceived(sequence),
 });
 
 tagged!(Saved, "saved part of a partition", {
@@ -286,4 +329,5 @@ tagged!(Saved, "saved part of a partition", {
     4 => Row { sequence, row, error },
     5 => Counters(counters),
     80 => IdOf { id, until, sequence },
+    81 => FirstReceived { sequence, time },
 });

@@ -142,6 +142,9 @@ impl Queues {
     /// A message is gone, or begins anew.
     pub(super) fn forget_failures(&mut self, at: MessageAt) {
         // Every acknowledgement comes here.
+        if self.first_received.len() > 0 {
+            self.first_received.remove(&at);
+        }
         if self.failures.suspects.len() + self.failures.errors.len() > 0 {
             self.failures.suspects.remove(&at);
             self.forget_error(at);

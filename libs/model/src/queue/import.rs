@@ -35,7 +35,7 @@ impl Queues {
                     Numberer::Producer(epoch) => window.id.is_some() && epoch.0 <= MAX_NUMBER,
                     Numberer::Source(_) => window.id.is_none(),
                 },
-                Saved::Id { .. } | Saved::IdOf { .. } => true,
+                Saved::Id { .. } | Saved::IdOf { .. } | Saved::FirstReceived { .. } => true,
                 Saved::Plain { sequence, .. } => follows(*sequence),
                 Saved::Row { sequence, row, .. } => {
                     let order = row.order((id, *sequence));
@@ -113,6 +113,11 @@ impl Queues {
                     if let Some(error) = error {
                         self.note_error((id, sequence), error);
                     }
+                }
+                Saved::FirstReceived { sequence, time } => {
+                    self.first_received.insert((id, sequence), time);
+                    // Leases are not restored.
+                    self.undo_first_receive((id, sequence));
                 }
                 Saved::Counters(counters) => self.import_counters(id, counters),
             }

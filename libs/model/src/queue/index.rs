@@ -10,6 +10,7 @@ use std::{
 };
 
 use super::{
+    command::MAX_EXPIRED,
     id::{
         ConsumerEpoch, ConsumerId, DeliveryNumber, MessageId, MoveNumber, OrderingKey, PartitionId,
         ProducerEpoch, ProducerId, QueueId, Rank, Sequence,
@@ -70,8 +71,8 @@ pub(crate) struct Index {
     unkeyed: BTreeSet<(PartitionId, Rank, Sequence)>,
     /// Messages with keys that have a place in their key's order.
     keyed: BTreeMap<(PartitionId, OrderingKey, Sequence), Rank>,
-    /// Keys of which a message is leased, or waits to be tried again.
-    busy: BTreeMap<(PartitionId, OrderingKey), Sequence>,
+    /// Those of them that are leased, or wait to be tried again.
+    busy: BTreeSet<(PartitionId, OrderingKey, Sequence)>,
     /// Always some key: none is where a range begins.
     open: BTreeSet<(PartitionId, Rank, Option<OrderingKey>)>,
     /// As whose rank a key is among `open`.
@@ -181,12 +182,12 @@ impl Index {
         let mut is_sound = change_map(&mut self.keyed, at, rank, is_in);
         let at = (id, key.clone());
         if is_busy {
-            is_sound &= change_map(&mut self.busy, at.clone(), sequence, is_in);
+            is_sound &= change(&mut self.busy, (id, key.clone(), sequence), is_in);
         }
         if let Some(rank) = self.ranks.remove(&at) {
             self.open.remove(&(id, rank, Some(key.clone())));
         }
-        if !self.busy.contains_key(&at) {
+        if !self.is_busy(id, key) {
             let first = (id, key.clone(), Sequence(0));
             let first = self.keyed.range(first..).next();
             let is_its = |of: &&(PartitionId, OrderingKey, Sequence)| of.0 == id && of.1 == *key;
@@ -200,13 +201,40 @@ impl Index {
 
     /// True if a message of the key is leased, or waits to be tried again.
     pub(crate) fn is_busy(&self, id: PartitionId, key: &OrderingKey) -> bool {
-        self.busy.contains_key(&(id, key.clone()))
+        self.first_busy(id, key).is_some()
     }
 
-    /// True if no earlier message has a place in this key's order.
-    pub(crate) fn is_first_of_key(&self, (id, sequence): MessageAt, key: &OrderingKey) -> bool {
-        let earlier = (id, key.clone(), Sequence(0))..(id, key.clone(), sequence);
-        self.keyed.range(earlier).next().is_none()
+    /// The first such message.
+    pub(crate) fn first_busy(&self, id: PartitionId, key: &OrderingKey) -> Option<Sequence> {
+        let (of, found, sequence) = self.busy.range((id, key.clone(), Sequence(0))..).next()?;
+        (*of == id && found == key).then_some(*sequence)
+    }
+
+    /// The message after this one in the order of its key.
+    pub(crate) fn next_of_key(&self, at: MessageAt, key: &OrderingKey) -> Option<Sequence> {
+        let ((of, found, sequence), _) = self
+            .keyed
+            .range((at.0, key.clone(), at.1.next())..)
+            .next()?;
+        (*of == at.0 && found == key).then_some(*sequence)
+    }
+
+    /// The message before this one in the order of its key.
+    pub(crate) fn previous_of_key(&self, at: MessageAt, key: &OrderingKey) -> Option<Sequence> {
+        let ((of, found, sequence), _) =
+            self.keyed.range(..(at.0, key.clone(), at.1)).next_back()?;
+        (*of == at.0 && found == key).then_some(*sequence)
+    }
+
+    /// True if a lease or a delay in a partition is over, and among the next to be ended.
+    pub(crate) fn has_overdue(&self, id: PartitionId, now: ShardTime) -> bool {
+        [&self.due, &self.timers].into_iter().any(|all| {
+            let mut over = all
+                .iter()
+                .take_while(|(at, _)| *at <= now)
+                .take(MAX_EXPIRED);
+            over.any(|(_, due)| matches!(due, Due::Lease(at) | Due::Delay(at) if at.0 == id))
+        })
     }
 
     /// The first of the rows without a key that are ready, by priority.

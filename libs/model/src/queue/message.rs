@@ -142,6 +142,9 @@ impl Queues {
             Some(row) => row.clone(),
             None => Row::of_plain(self.partitions.get(&at.0)?.bodies.get(at.1)?),
         };
+        let first_received = self.first_received(at);
+        let batch_key = row.key.as_ref().filter(|_| first_received.is_some());
+        let previous = batch_key.and_then(|key| self.index.previous_of_key(at, key));
         Some(Delivery {
             number: lease.number,
             sequence: at.1,
@@ -153,6 +156,8 @@ impl Queues {
             deadline: lease.deadline,
             origin: row.origin,
             is_first_suspect: self.is_first_suspect(at),
+            first_received,
+            previous,
         })
     }
 
@@ -189,6 +194,7 @@ impl Queues {
     /// A leased message is as it was before it was leased. A plain one gets no row by it.
     pub(super) fn give_back(&mut self, at: MessageAt) {
         let (id, sequence) = at;
+        self.undo_first_receive(at);
         self.touched.insert(id);
         if self.rows.contains_key(&at) {
             if let Some(Lifted { at, row }) = self.lift(at) {

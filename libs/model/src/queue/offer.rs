@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Definition, Delivery, Offered, Oldest, QueueEffect, QueueRefusal, QueueReply, Queues,
-    command::{Head, MAX_MESSAGES, Offer},
+    command::{Head, MAX_MESSAGES, Offer, SqsConsumers, SqsMode},
     id::{ConsumerEpoch, OrderingKey, PartitionId, Rank, Sequence},
     partition::Round,
 };
@@ -27,6 +27,7 @@ impl Queues {
         id: PartitionId,
         head: Head,
         offers: &[Offer],
+        sqs: Option<&SqsConsumers>,
     ) -> Result<QueueReply, QueueRefusal> {
         let definition = self.definition(id)?;
         self.touched.insert(id);
@@ -35,7 +36,7 @@ impl Queues {
             .iter()
             .map(|offer| self.count_offer(id, &definition, offer, &mut room))
             .collect();
-        let given = self.assign(id, &definition, head, room);
+        let given = self.assign(id, &definition, head, room, sqs);
         let answers = offers.iter().zip(counted).map(|(offer, counted)| {
             let given = given.get(&offer.consumer).map_or(0, Vec::len);
             // At most MAX_MESSAGES.
@@ -94,6 +95,7 @@ impl Queues {
         definition: &Definition,
         head: Head,
         room: BTreeMap<ConsumerEpoch, u32>,
+        sqs: Option<&SqsConsumers>,
     ) -> BTreeMap<ConsumerEpoch, Vec<Delivery>> {
         let mut given: BTreeMap<ConsumerEpoch, Vec<Delivery>> = BTreeMap::new();
         if definition.paused {
@@ -106,14 +108,16 @@ impl Queues {
         let (mut turns, after): (Vec<_>, Vec<_>) =
             has_room.partition(|(consumer, _)| *consumer > served);
         turns.extend(after);
+        let mut next_in_batch = None;
         for _ in 0..MAX_MESSAGES {
             let Some((consumer, left)) = turns.first_mut() else {
                 break;
             };
-            let Some(pick) = self.pick(id) else {
+            let Some(pick) = next_in_batch.take().or_else(|| self.pick(id)) else {
                 break;
             };
-            if self.drop_if_expired((id, pick.sequence)) {
+            let at = (id, pick.sequence);
+            if self.drop_if_expired(at) || self.give_up_if_exhausted(definition, at) {
                 continue;
             }
             let consumer = *consumer;
@@ -123,22 +127,50 @@ impl Queues {
                 break;
             }
             self.take_turn(id, &pick);
-            let Some(delivery) = self.lease((id, pick.sequence), consumer, deadline) else {
+            let receive = sqs.and_then(|sqs| Some((*sqs.modes.get(&consumer)?, sqs.wall)));
+            if let Some((_, wall)) = receive
+                && self.first_received(at).is_none()
+            {
+                self.first_received.insert(at, wall);
+            }
+            let Some(delivery) = self.lease(at, consumer, deadline) else {
                 break;
             };
             if head == Head::Suspect {
-                self.failures
-                    .oldest
-                    .insert((id, pick.sequence), Oldest::Alone);
+                self.failures.oldest.insert(at, Oldest::Alone);
             }
             given.entry(consumer).or_default().push(delivery);
             if is_full {
                 turns.remove(0);
-            } else {
+                continue;
+            }
+            if matches!(receive, Some((SqsMode::Fifo, _))) {
+                next_in_batch = self.pick_after(id, pick);
+            }
+            if next_in_batch.is_none() {
                 turns.rotate_left(1);
             }
         }
         given
+    }
+
+    /// The next message of the same key, unless it has to be delivered alone.
+    fn pick_after(&self, id: PartitionId, pick: Pick) -> Option<Pick> {
+        let sequence = self
+            .index
+            .next_of_key((id, pick.sequence), pick.key.as_ref()?)?;
+        let is_isolated = self.is_isolated((id, sequence), self.entry.at);
+        (!is_isolated).then_some(Pick { sequence, ..pick })
+    }
+
+    /// True if a receive has nothing to wait for: no message can be delivered, is about to be ready, or is on its way to
+    /// another queue, where the caller may look next.
+    #[must_use]
+    pub fn is_idle(&self, id: PartitionId, now: ShardTime) -> bool {
+        let core = self.partitions.get(&id);
+        self.head(id, now).is_none()
+            && core.is_none_or(|core| core.counts.moving == 0)
+            && !self.index.has_overdue(id, now)
     }
 
     /// True if credit for this kind of message may take the next one.

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use super::{
     QueueEffect, QueueRefusal, QueueReply, Queues,
     command::MAX_EXPIRED,
-    id::{PartitionId, Sequence},
+    id::{MessageId, PartitionId, Sequence},
     message::End,
 };
 
@@ -32,6 +32,29 @@ impl Queues {
             count += u32::from(self.drop_message((id, oldest), End::Purged));
         }
         (count, next(self).is_some())
+    }
+
+    pub(super) fn forget_ids(
+        &mut self,
+        id: PartitionId,
+        below: Sequence,
+    ) -> Result<QueueReply, QueueRefusal> {
+        self.definition(id)?;
+        let least = MessageId::new("\0").ok().map(|least| (id, least));
+        let stays = |sequence| sequence >= below || self.leases.contains_key(&(id, sequence));
+        let forgotten: Vec<_> = least
+            .iter()
+            .flat_map(|least| self.ids.range_from(Bound::Included(least)))
+            .take_while(|((of, _), _)| *of == id)
+            .filter(|(_, remembered)| !remembered.sequence.is_some_and(stays))
+            .map(|((_, message), _)| message.clone())
+            .take(MAX_EXPIRED)
+            .collect();
+        let more = forgotten.len() == MAX_EXPIRED;
+        for message in forgotten {
+            self.forget_id(id, message);
+        }
+        Ok(QueueReply::Handled { count: 0, more })
     }
 
     pub(super) fn purge_all(

@@ -72,7 +72,8 @@ impl Queues {
         let Some(lifted) = self.lift_failed(at, tries) else {
             return;
         };
-        if lifted.row.attempts >= definition.max_deliveries {
+        let is_deferred = delay.0 == 0 && self.dies_at_next_receive(at, &lifted.row);
+        if lifted.row.attempts >= definition.max_deliveries && !is_deferred {
             self.die(definition, lifted, DeathReason::MaxDeliveries);
             return;
         }

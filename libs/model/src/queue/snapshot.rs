@@ -87,6 +87,7 @@ impl Queues {
             windows: self.windows.freeze(),
             ids: self.ids.freeze(),
             failures: self.failures.freeze(),
+            first_received: self.first_received.freeze(),
             ..Self::default()
         }
     }
@@ -225,7 +226,14 @@ impl Queues {
             partition.counts.add(state);
             partition.counts.bytes += u64::from(row.body.length);
             if !self.index.note(*at, row, state, true) {
-                return wrong("two messages in one place, or two of a key with consumers");
+                return wrong("two messages in one place");
+            }
+            if let (Some(lease), Some(key)) = (self.leases.get(at), &row.key)
+                && let Some(first) = self.index.first_busy(at.0, key)
+                && let Some(other) = self.leases.get(&(at.0, first))
+                && other.consumer != lease.consumer
+            {
+                return wrong("messages of one key with two consumers");
             }
         }
         Ok(())

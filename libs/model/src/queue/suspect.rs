@@ -63,6 +63,7 @@ impl Queues {
     /// The lease of a message has run out.
     pub(super) fn suspect(&mut self, definition: &Definition, at: MessageAt) {
         let before = self.failures.suspects.get(&at).copied();
+        let first_received = self.first_received(at);
         let mut uncounted = before.map_or(0, |suspect| suspect.uncounted);
         let oldest = self.failures.oldest.get(&at).copied();
         uncounted = uncounted.saturating_add(oldest.is_some().into());
@@ -80,6 +81,9 @@ impl Queues {
                 .then(|| self.entry.at.plus(FIRST_ISOLATION));
             let suspect = Suspect { until, uncounted };
             self.failures.suspects.insert(at, suspect);
+            if let Some(time) = first_received {
+                self.first_received.insert(at, time);
+            }
         }
     }
 

@@ -24,7 +24,7 @@ impl Queues {
                     && row
                         .key
                         .as_ref()
-                        .is_none_or(|key| self.index.is_first_of_key(at, key))
+                        .is_none_or(|key| self.index.previous_of_key(at, key).is_none())
             };
             if !self.leases.contains_key(&at)
                 && self.rows.get(&at).is_none_or(is_next)

@@ -80,9 +80,10 @@ impl Command {
 
     /// The cluster version from which every node can read it. No node sends it to a cluster of an older one.
     #[must_use]
-    pub const fn min_cluster_version(&self) -> ClusterVersion {
+    pub fn min_cluster_version(&self) -> ClusterVersion {
         match self {
             Self::Meta(command) => command.min_cluster_version(),
+            Self::Restore(command) if command.needs_version_4() => ClusterVersion::V4,
             Self::Restore(RestoreCommand::Import {
                 piece: Piece::LockRecords(_),
                 ..

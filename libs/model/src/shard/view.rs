@@ -20,7 +20,7 @@ use crate::{
         clock::Clock,
         id::{
             FencingToken, LockName, LogIndex, Millis, Party, Revision, Serial, SessionId, ShardId,
-            ShardTime, WaitEpoch,
+            ShardTime, Timestamp, WaitEpoch,
         },
     },
 };
@@ -242,6 +242,18 @@ impl Shard {
         let is_known = self.clock.time != ShardTime(0);
         let head = self.queues.head(partition, now).filter(|_| is_known);
         head.unwrap_or_default()
+    }
+
+    /// True if a receive has nothing to wait for in a partition.
+    #[must_use]
+    pub fn is_partition_idle(&self, partition: PartitionId, now: ShardTime) -> bool {
+        self.queues.is_idle(partition, now)
+    }
+
+    /// When a client of Amazon SQS first received a message.
+    #[must_use]
+    pub fn first_received(&self, partition: PartitionId, sequence: Sequence) -> Option<Timestamp> {
+        self.queues.first_received((partition, sequence))
     }
 
     /// The last error text that a consumer gave for a message.

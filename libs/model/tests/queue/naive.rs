@@ -324,6 +324,8 @@ impl Naive {
             | QueueCommand::RedriveEach { .. }
             | QueueCommand::MoveEach { .. }
             | QueueCommand::PurgeAll { .. }
+            | QueueCommand::OfferWithSqs { .. }
+            | QueueCommand::ForgetIds { .. }
             | QueueCommand::SettleBySequence { .. }
             | QueueCommand::DropEach { .. } => panic!("histories are of cluster version 2"),
             QueueCommand::ExpireDue => Ok(self.expire()),
@@ -881,6 +883,8 @@ fn delivery(message: &Message) -> Option<(ConsumerEpoch, Delivery)> {
         deadline,
         origin: message.origin,
         is_first_suspect: false,
+        first_received: None,
+        previous: None,
     };
     Some((consumer, delivery))
 }

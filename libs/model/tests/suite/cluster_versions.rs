@@ -27,6 +27,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V3, 7, 1..=2),
     (ClusterVersion::V3, 5, 25..=26),
     (ClusterVersion::V3, 5, 80..=81),
+    (ClusterVersion::V4, 5, 82..=83),
     (ClusterVersion::V3, 8, 1..=3),
     (ClusterVersion::V4, META, 110..=110),
     (ClusterVersion::V4, 5, 90..=90),

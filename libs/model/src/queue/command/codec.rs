@@ -5,7 +5,7 @@
 use super::{
     DeathReason, DeliveryError, Head, MAX_MESSAGES, MAX_OFFERS, MAX_SPAN, MAX_VERDICTS,
     MessageVerdict, MoveCause, MovedMessage, NewMessage, Numbering, Offer, QueueCommand, Received,
-    Settlement, Verdict,
+    Settlement, SqsConsumers, SqsMode, Verdict,
 };
 use crate::{
     codec::{
@@ -49,7 +49,19 @@ tagged!(QueueCommand, "queue command", {
     26 => CloseProducer { queue, producer },
     80 => PurgeAll { partition, below },
     81 => SettleBySequence { partition, verdicts: count_within("number of verdicts", 1..=MAX_VERDICTS) },
+    82 => OfferWithSqs { partition, head, offers: count_within("number of offers", 1..=MAX_OFFERS), sqs },
+    83 => ForgetIds { partition, below },
     90 => MoveEach { partition, sequences: count_within("number of messages", 1..=MAX_MESSAGES), to },
+});
+
+fields!(SqsConsumers {
+    modes: count_within("number of consumers", 1..=MAX_OFFERS),
+    wall
+});
+
+tagged!(SqsMode, "mode of an SQS consumer", {
+    1 => Standard,
+    2 => Fifo,
 });
 
 /// Any command but [`QueueCommand::InOrder`], so that damaged input cannot nest them without end.

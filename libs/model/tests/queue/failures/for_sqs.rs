@@ -1,12 +1,12 @@
 //! What queues can do for clients of Amazon SQS. Every step goes through a snapshot.
 
 use lockstep_model::{
-    ClusterVersion,
+    ClusterVersion, Timestamp,
     queue::{
         Labels,
-        command::MessageVerdict,
+        command::{MAX_EXPIRED, MessageVerdict, SqsConsumers, SqsMode},
         definition::UNLIMITED_DELIVERIES,
-        id::{DeliveryNumber, MessageId},
+        id::{DeliveryNumber, MessageId, OrderingKey},
         labels::{MAX_LABEL_BYTES, MAX_LABELS},
     },
 };
@@ -34,6 +34,38 @@ impl World {
             }],
         });
         (reply == QueueReply::Settled(vec![1]), lapsed(&effects))
+    }
+
+    /// An offer for a client of SQS, whose wall clock reads the shard's time.
+    fn receive(&mut self, mode: SqsMode, credit: u32) -> Vec<Delivery> {
+        let (_, effects) = self.apply(QueueCommand::OfferWithSqs {
+            partition: HERE,
+            head: Head::Plain,
+            offers: vec![Offer {
+                consumer: CONSUMER,
+                number: OfferNumber(self.index),
+                credit,
+            }],
+            sqs: SqsConsumers {
+                modes: [(CONSUMER, mode)].into(),
+                wall: Timestamp(self.at.0),
+            },
+        });
+        let deliveries = effects.into_iter().flat_map(|effect| match effect {
+            QueueEffect::Deliver { deliveries, .. } => deliveries,
+            _ => Vec::new(),
+        });
+        deliveries.collect()
+    }
+
+    /// How many messages are ready, leased, delayed and dead.
+    fn counts(&self) -> [u64; 4] {
+        let query = QueueQuery::Describe { queue: QueueId(1) };
+        let QueueAnswer::Queue(Some(view)) = self.queues.query(&query) else {
+            panic!("another answer");
+        };
+        let counts = view.partitions[0].counts;
+        [counts.ready, counts.leased, counts.delayed, counts.dead]
     }
 
     fn sequences(&self) -> Vec<u64> {
@@ -194,4 +226,102 @@ fn each_new_setting_needs_version_3_and_survives_its_encoding() {
         set.encode_into(&mut bytes);
         assert_eq!(QueueCommand::decode_from(&mut Reader::new(&bytes)), Ok(set));
     }
+}
+
+fn in_groups(groups: &str) -> Vec<NewMessage> {
+    let messages = groups.chars().map(|group| NewMessage {
+        key: Some(OrderingKey::new(&group.to_string()).unwrap()),
+        ..plain()
+    });
+    messages.collect()
+}
+
+#[test]
+fn a_batch_blocks_its_group_until_all_of_it_is_settled_or_lapsed() {
+    let mut world = World::new(counting(9), in_groups("abaaab"));
+    let batch = world.receive(SqsMode::Fifo, 3);
+    assert_eq!(tries(&batch), [(1, 0), (3, 0), (4, 0)]);
+    let previous: Vec<_> = batch.iter().map(|one| one.previous).collect();
+    assert_eq!(previous, [None, Some(Sequence(1)), Some(Sequence(3))]);
+    world.by_sequence(&batch[0], Settlement::Ack);
+    world.by_sequence(&batch[1], Settlement::Extend { by: Millis(2_000) });
+    world.wait(VISIBILITY);
+    assert_eq!(tries(&world.receive(SqsMode::Fifo, 9)), [(2, 0), (6, 0)]);
+    assert!(world.queues.is_idle(HERE, world.at));
+    assert!(!world.queues.is_idle(HERE, world.at.plus(VISIBILITY)));
+    world.wait(VISIBILITY);
+    assert_eq!(
+        tries(&world.receive(SqsMode::Fifo, 9)),
+        [(3, 1), (4, 1), (5, 0), (2, 1), (6, 1)]
+    );
+}
+
+#[test]
+fn other_consumers_get_one_message_of_a_group() {
+    let mut world = World::new(counting(9), in_groups("aa"));
+    assert_eq!(tries(&world.receive(SqsMode::Standard, 9)), [(1, 0)]);
+    world.wait(VISIBILITY);
+    assert_eq!(tries(&world.offer(Head::Plain, 9)), [(1, 1)]);
+}
+
+#[test]
+fn after_its_last_timeout_a_message_can_be_settled_until_the_next_receive() {
+    let mut world = World::new(counting(1), vec![plain(); 3]);
+    let all = world.receive(SqsMode::Standard, 3);
+    world.wait(VISIBILITY);
+    assert_eq!(world.counts(), [3, 0, 0, 0]);
+    world.by_sequence(&all[0], Settlement::Ack);
+    world.by_sequence(&all[1], Settlement::Extend { by: VISIBILITY });
+    assert_eq!(world.receive(SqsMode::Standard, 9), []);
+    assert_eq!(world.counts(), [0, 1, 0, 1]);
+    world.wait(VISIBILITY);
+    assert_eq!(world.offer(Head::Plain, 9), []);
+    assert_eq!(
+        world.inspect(true),
+        [(2, 1, String::new()), (3, 1, String::new())]
+    );
+}
+
+#[test]
+fn the_first_receive_is_the_first_that_was_not_given_back() {
+    for (definition, head) in [(counting(9), Head::Plain), (definition(), Head::Suspect)] {
+        let mut world = World::new(definition, vec![plain()]);
+        let unseen = world.receive(SqsMode::Standard, 1);
+        world.by_sequence(&unseen[0], Settlement::GiveBack);
+        world.wait(Millis(6));
+        let first = world.receive(SqsMode::Standard, 1);
+        world.wait(VISIBILITY);
+        world.by_sequence(&first[0], Settlement::Extend { by: VISIBILITY });
+        assert_eq!(world.counts(), [0, 1, 0, 0]);
+        world.wait(VISIBILITY);
+        assert_eq!(world.offer(head, 1)[0].first_received, Some(Timestamp(7)));
+    }
+}
+
+#[test]
+fn ids_are_forgotten_in_steps_except_those_of_leased_and_later_messages() {
+    let with = |id: usize| NewMessage {
+        id: Some(MessageId::new(&id.to_string()).unwrap()),
+        ..plain()
+    };
+    let last = MAX_EXPIRED + 3;
+    let mut world = World::new(definition(), (1..=3).map(with).collect());
+    world.publish((4..=last).map(with).collect());
+    world.offer(Head::Plain, 1);
+    let below = Sequence(last as u64);
+    for more in [true, false] {
+        let (reply, _) = world.apply(QueueCommand::ForgetIds {
+            partition: HERE,
+            below,
+        });
+        assert_eq!(reply, QueueReply::Handled { count: 0, more });
+    }
+    assert_eq!(
+        world.publish([1, 999, last].map(with).to_vec()),
+        QueueReply::Published(vec![
+            Published::DuplicateOf(Sequence(1)),
+            Published::Stored(Sequence(below.0 + 1)),
+            Published::DuplicateOf(below),
+        ])
+    );
 }
