@@ -159,7 +159,7 @@ async fn serve(
         ended = components.join_next() => ended,
     };
     tracing::info!("stopping");
-    let halting = halt(&node, &listening, &tending, tasks, components);
+    let halting = halt(&node, &entry, &listening, &tending, tasks, components);
     if timeout(STOP_TIMEOUT, halting).await.is_err() {
         tracing::warn!("not everything stopped in time");
     }
@@ -185,6 +185,7 @@ async fn outwait_sessions(lobby: &Lobby, mark: Option<Mark>) {
 
 async fn halt(
     node: &NodeContext,
+    entry: &EntryPoint,
     listening: &CancellationToken,
     tending: &CancellationToken,
     mut tasks: JoinSet<anyhow::Result<()>>,
@@ -198,6 +199,7 @@ async fn halt(
         );
     }
     leadership::give_up(node, None).await;
+    entry.drain().run().await;
     listening.cancel();
     let drained = async { while tasks.join_next().await.is_some() {} };
     if timeout(DRAIN_TIMEOUT, drained).await.is_err() {

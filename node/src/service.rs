@@ -7,6 +7,7 @@ pub mod admin;
 pub mod cache;
 pub mod connected;
 pub mod context;
+pub mod drain;
 pub mod locks;
 pub mod operation;
 pub mod propagate;

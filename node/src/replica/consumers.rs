@@ -18,13 +18,14 @@ use lockstep_model::{
     Command, QueueCommand, QueueEffect, QueueReply, Reply,
     queue::{
         Delivery, Head, Offered,
-        command::{MAX_OFFERS, Offer},
+        command::{MAX_OFFERS, Offer, SqsConsumers, SqsMode},
         id::{ConsumerEpoch, DeliveryNumber, OfferNumber, PartitionId, QueueId},
     },
 };
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
+use crate::process::clock;
 use heads::Reservation;
 
 /// Most partitions that one batch has offers for. Each takes a command, for which batches leave room; the others
@@ -94,6 +95,8 @@ struct Served {
     /// It wants all its credit back, also what is in an offer now.
     recalled: bool,
     reservation: Reservation,
+    /// Set if it receives for clients of Amazon SQS.
+    sqs: Option<SqsMode>,
     events: mpsc::UnboundedSender<ConsumerEvent>,
     registration: u64,
 }
@@ -111,6 +114,7 @@ pub struct Offers {
     /// What they are reserved for, unless it is plain.
     head: Head,
     offers: Vec<Offer>,
+    sqs: BTreeMap<ConsumerEpoch, SqsMode>,
 }
 
 impl Consumers {
@@ -147,6 +151,7 @@ impl Consumers {
             told: false,
             recalled: false,
             reservation: Reservation::default(),
+            sqs: None,
             events,
             registration,
         };
@@ -333,7 +338,7 @@ impl State {
         if head != Head::Plain && self.served.range(all_of(partition)).all(has_none) {
             head = Head::Plain;
         }
-        let mut offers = Vec::new();
+        let (mut offers, mut sqs) = (Vec::new(), BTreeMap::new());
         for ((_, consumer), served) in self.served.range_mut(all_of(partition)) {
             let credit = match head {
                 Head::Plain if served.stalled && !is_new => continue,
@@ -344,6 +349,7 @@ impl State {
                 continue;
             }
             self.last_offer += 1;
+            sqs.extend(served.sqs.map(|mode| (*consumer, mode)));
             offers.push(Offer {
                 consumer: *consumer,
                 number: OfferNumber(self.last_offer),
@@ -358,6 +364,7 @@ impl State {
             partition,
             head,
             offers,
+            sqs,
         }
     }
 
@@ -414,6 +421,13 @@ impl Served {
 }
 
 impl Registration<'_> {
+    /// The consumer receives for clients of Amazon SQS.
+    pub fn set_sqs(&self, mode: SqsMode) {
+        if let Some(served) = self.mine(&mut self.consumers.state.lock()) {
+            served.sqs = Some(mode);
+        }
+    }
+
     /// The consumer has room for more.
     pub fn add_credit(&self, credit: u32) {
         let mut state = self.consumers.state.lock();
@@ -472,6 +486,15 @@ impl Offers {
     pub fn command(&self) -> Command {
         let (partition, head, offers) = (self.partition, self.head, self.offers.clone());
         Command::Queue(match head {
+            _ if !self.sqs.is_empty() => QueueCommand::OfferWithSqs {
+                partition,
+                head,
+                offers,
+                sqs: SqsConsumers {
+                    modes: self.sqs.clone(),
+                    wall: clock::now(),
+                },
+            },
             Head::Plain => QueueCommand::Offer { partition, offers },
             Head::Urgent(_) | Head::Suspect => QueueCommand::OfferFor {
                 partition,

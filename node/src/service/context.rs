@@ -18,7 +18,7 @@ use crate::{
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
     process::memory::Memory,
-    service::{cache::coherence::Cache, connected::Connected},
+    service::{cache::coherence::Cache, connected::Connected, drain::Drain},
     storage::Storage,
 };
 
@@ -62,6 +62,7 @@ pub struct EntryPoint {
     lobby: Arc<Lobby>,
     context: Arc<OnceLock<Arc<NodeContext>>>,
     connected: Arc<Connected>,
+    drain: Drain,
 }
 
 impl EntryPoint {
@@ -72,6 +73,7 @@ impl EntryPoint {
             lobby,
             context: Arc::default(),
             connected: Arc::default(),
+            drain: Drain::default(),
         }
     }
 
@@ -174,6 +176,12 @@ impl EntryPoint {
     #[must_use]
     pub const fn connected(&self) -> &Arc<Connected> {
         &self.connected
+    }
+
+    /// What this node waits for before it stops.
+    #[must_use]
+    pub const fn drain(&self) -> &Drain {
+        &self.drain
     }
 
     /// What this node says of itself.

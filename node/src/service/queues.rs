@@ -37,5 +37,6 @@ pub mod receipt;
 pub mod receive;
 pub mod service;
 pub mod settle;
+pub mod sqs;
 pub mod stream;
 pub mod topics;

@@ -390,7 +390,7 @@ pub struct ReportVerdictRequest {
 pub struct ReportVerdictResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConsumePartitionRequest {
-    #[prost(oneof = "consume_partition_request::Request", tags = "1, 2, 3, 45")]
+    #[prost(oneof = "consume_partition_request::Request", tags = "1, 2, 3, 45, 46")]
     pub request: ::core::option::Option<consume_partition_request::Request>,
 }
 /// Nested message and enum types in `ConsumePartitionRequest`.
@@ -408,6 +408,9 @@ pub mod consume_partition_request {
         Recall(super::RecallCredit),
         #[prost(message, tag = "45")]
         Reserved(super::ReservedCredit),
+        /// Answered by `idle` with the same number, if a receive has nothing to wait for. From cluster version 4 on.
+        #[prost(uint64, tag = "46")]
+        Probe(u64),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -428,6 +431,11 @@ pub struct AttachConsumer {
     /// So much credit may wait at the partition for messages. What is above it and finds none is given back.
     #[prost(uint32, tag = "7")]
     pub standing_credit: u32,
+    /// It receives for clients of Amazon SQS; from a FIFO queue. From cluster version 4 on.
+    #[prost(bool, tag = "8")]
+    pub is_sqs: bool,
+    #[prost(bool, tag = "9")]
+    pub is_fifo: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecallCredit {}
@@ -451,7 +459,7 @@ pub struct ReservedCredit {
 pub struct ConsumePartitionResponse {
     #[prost(
         oneof = "consume_partition_response::Response",
-        tags = "1, 2, 3, 4, 5, 6, 45"
+        tags = "1, 2, 3, 4, 5, 6, 45, 46"
     )]
     pub response: ::core::option::Option<consume_partition_response::Response>,
 }
@@ -477,6 +485,9 @@ pub mod consume_partition_response {
         Deleted(super::QueueDeleted),
         #[prost(message, tag = "45")]
         Head(super::PartitionHead),
+        /// The answer to this `probe`.
+        #[prost(uint64, tag = "46")]
+        Idle(u64),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -524,6 +535,12 @@ pub struct PartitionDelivery {
     /// A lease of it has run out, but only once: it stays alone with its consumer for a limited time.
     #[prost(bool, tag = "45")]
     pub is_first_suspect: bool,
+    /// When a client of Amazon SQS first received it, in milliseconds of Unix time.
+    #[prost(uint64, optional, tag = "46")]
+    pub first_received_ms: ::core::option::Option<u64>,
+    /// In a batch of one key: the sequence of the message before it.
+    #[prost(uint64, optional, tag = "47")]
+    pub previous: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovedFrom {
@@ -558,6 +575,9 @@ pub struct MessageEnvelope {
     pub source: ::prost::alloc::string::String,
     #[prost(string, tag = "46")]
     pub error: ::prost::alloc::string::String,
+    /// And when a client of Amazon SQS first received it there, in milliseconds of Unix time.
+    #[prost(uint64, optional, tag = "47")]
+    pub first_received_ms: ::core::option::Option<u64>,
 }
 /// CacheAgent is the cache controller of one server process.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -5,26 +5,34 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use lockstep_model::queue::id::Sequence;
+use lockstep_model::{
+    ClusterVersion, Timestamp,
+    queue::{command::SqsMode, id::Sequence},
+};
 use lockstep_proto::queue::v1 as pb;
 use serde::Serialize;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
     ACCOUNT, Call, Reply, arn,
     attributes::{self, MAX_VISIBILITY_SECONDS, MAX_WAIT_SECONDS},
-    error::{Error, bounded},
+    error::bounded,
     handle, is_fifo, message, queue_name, reply,
     request::{Attribute, Attributes, Receive},
     settle::hide_for,
 };
 use crate::{
+    error::{fault::Fault, reason::Reason},
     process::clock,
-    service::queues::{definitions::Queue, receipt::Receipt},
+    service::queues::{
+        consumer::Delivered, definitions::Queue, receipt::Receipt, receive::cut_at_gaps,
+    },
 };
 
 /// A lease this near to what a call asks for is not worth another log entry.
 const LEASE_TOLERANCE_MS: u64 = 500;
+/// How long a poll at a stopping node waits for the port to close.
+const STOP_WAIT: Duration = Duration::from_secs(1);
 
 /// Most messages of one call, as in SQS.
 const MAX_MESSAGES: u32 = 10;
@@ -87,25 +95,29 @@ impl Call<'_> {
         let queue = self.queues.remembered(self.caller, name).await?;
         let definition = &queue.record.definition;
         let wait = wait.unwrap_or_else(|| attributes::wait_seconds(definition));
-        let polling = self.poll(&queue, most.unwrap_or(1), Duration::from_secs(wait.into()));
-        let polled = self
-            .server
-            .stop
-            .run_until_cancelled(Box::pin(polling))
-            .await;
-        let mut deliveries = polled.transpose()?.unwrap_or_default();
         let hidden = hidden.or_else(|| attributes::hides_nothing(definition).then_some(0));
-        if let Some(seconds) = hidden
-            // By the leases, because this node's copy of the definition may be old.
-            && deliveries.iter().any(|one| {
-                seconds == 0 || one.lease_ms.abs_diff(u64::from(seconds) * 1_000) > LEASE_TOLERANCE_MS
-            })
-        {
-            deliveries = self.hide(name, deliveries, seconds).await?;
-        }
+        let entry = &self.server.services.entry;
+        let version = entry.router()?.directory().version();
+        let receiving = async {
+            let _guard = entry.drain().guard()?;
+            let wait = Duration::from_secs(wait.into());
+            let deliveries = self.poll(&queue, most.unwrap_or(1), wait).await?;
+            match hidden {
+                Some(seconds) => self.hide(name, deliveries, seconds).await,
+                None => Ok(deliveries),
+            }
+        };
+        let deliveries = match Box::pin(receiving).await {
+            Err(fault) if fault.reason == Reason::ShuttingDown => {
+                // Its connection closes then, so that its next poll goes to another node.
+                let _ = timeout(STOP_WAIT, self.server.stop.cancelled()).await;
+                Vec::new()
+            }
+            received => received?,
+        };
         let messages = deliveries
             .into_iter()
-            .map(|delivery| self.convert(&queue, &request, delivery));
+            .map(|delivered| self.convert(&queue, &request, version, delivered));
         reply(&Received {
             messages: messages.collect(),
         })
@@ -116,7 +128,7 @@ impl Call<'_> {
         queue: &Queue,
         most: u32,
         wait: Duration,
-    ) -> Result<Vec<pb::Delivery>, Error> {
+    ) -> Result<Vec<Delivered>, Fault> {
         let until = Instant::now() + wait;
         let mut turn = None;
         if !wait.is_zero() {
@@ -133,7 +145,15 @@ impl Call<'_> {
             max_messages: most,
             wait_ms: u64::try_from(left.as_millis()).unwrap_or_default(),
         };
-        let deliveries = self.queues.receive(self.caller, request).await?.deliveries;
+        let mode = if is_fifo(&request.queue) {
+            SqsMode::Fifo
+        } else {
+            SqsMode::Standard
+        };
+        let deliveries = self
+            .queues
+            .receive_for_sqs(self.caller, request, mode)
+            .await?;
         if let Some(turn) = turn {
             turn.finish(!deliveries.is_empty());
         }
@@ -144,11 +164,19 @@ impl Call<'_> {
     async fn hide(
         &self,
         name: &str,
-        deliveries: Vec<pb::Delivery>,
+        deliveries: Vec<Delivered>,
         seconds: u32,
-    ) -> Result<Vec<pb::Delivery>, Error> {
-        let settlements = deliveries.iter().map(|delivery| pb::Settlement {
-            receipt: delivery.receipt.clone(),
+    ) -> Result<Vec<Delivered>, Fault> {
+        // By the leases, because this node's copy of the definition may be old.
+        let is_as_asked = |one: &Delivered| {
+            seconds > 0
+                && one.delivery.lease_ms.abs_diff(u64::from(seconds) * 1_000) <= LEASE_TOLERANCE_MS
+        };
+        if deliveries.iter().all(is_as_asked) {
+            return Ok(deliveries);
+        }
+        let settlements = deliveries.iter().map(|one| pb::Settlement {
+            receipt: one.delivery.receipt.clone(),
             verdict: Some(hide_for(seconds)),
         });
         let request = pb::SettleRequest {
@@ -160,10 +188,19 @@ impl Call<'_> {
             .into_iter()
             .zip(results)
             .filter(|(_, result)| result.failure.is_none());
-        Ok(hidden.map(|(delivery, _)| delivery).collect())
+        let mut hidden = hidden.map(|(delivery, _)| delivery).collect();
+        cut_at_gaps(&mut hidden);
+        Ok(hidden)
     }
 
-    fn convert(&self, queue: &Queue, request: &Receive, mut delivery: pb::Delivery) -> Message {
+    fn convert(
+        &self,
+        queue: &Queue,
+        request: &Receive,
+        version: ClusterVersion,
+        delivered: Delivered,
+    ) -> Message {
+        let mut delivery = delivered.delivery;
         let name = queue.record.name.as_str();
         let content = delivery.message.take().unwrap_or_default();
         let names = request
@@ -192,14 +229,20 @@ impl Call<'_> {
             &request.message_system_attribute_names,
         ];
         let names: Vec<_> = names.into_iter().flatten().flatten().collect();
+        let message_id = self.message_id(queue, &delivery, &content);
         let mut attributes = BTreeMap::new();
         if !names.is_empty() {
-            attributes = self.system_attributes(name, &delivery, &content);
+            attributes =
+                self.system_attributes(name, &delivery, &content, delivered.first_received);
+            if delivery.origin.is_some() && (is_fifo(name) || !content.id.is_empty()) {
+                // Sent back with its first id, a dead letter would be dropped as a duplicate.
+                attributes.insert("MessageDeduplicationId", message_id.clone());
+            }
             attributes.retain(|name, _| names.iter().any(|pattern| matches(pattern, name)));
         }
         Message {
-            message_id: self.message_id(queue, &delivery, &content),
-            receipt_handle: handle::encode(self.cluster, &receipt),
+            message_id,
+            receipt_handle: handle::encode(self.cluster, version, &receipt),
             md5: message::md5(body.as_bytes()),
             body,
             attributes,
@@ -233,6 +276,7 @@ impl Call<'_> {
         name: &str,
         delivery: &pb::Delivery,
         content: &pb::Message,
+        first_received: Option<Timestamp>,
     ) -> BTreeMap<&'static str, String> {
         let header = |name: &str| content.headers.get(name).cloned();
         let unless_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
@@ -252,7 +296,10 @@ impl Call<'_> {
                 Some(header(message::SENT).unwrap_or_else(published)),
             ),
             ("ApproximateReceiveCount", Some((earlier + 1).to_string())),
-            ("ApproximateFirstReceiveTimestamp", Some(now.to_string())),
+            (
+                "ApproximateFirstReceiveTimestamp",
+                Some(first_received.map_or(now, |time| time.0).to_string()),
+            ),
             ("SequenceNumber", number),
             (
                 "MessageGroupId",

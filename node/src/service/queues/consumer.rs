@@ -7,15 +7,15 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
-use futures::future::join_all;
 use lockstep_model::{
-    Answer, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply,
+    Timestamp,
     queue::{
         FIRST_ISOLATION, Head,
+        command::SqsMode,
         id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionId, PartitionNumber},
     },
 };
@@ -39,12 +39,14 @@ use super::{
 use crate::{
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    service::queues::propagate,
 };
 
+mod leave;
 mod link;
+mod pending;
 
 use link::{Link, LinkEvent, Order};
+use pending::Missed;
 
 /// Messages from partitions that wait for the consumer; a partition beyond that waits itself.
 const EVENTS_AHEAD: usize = 64;
@@ -63,11 +65,24 @@ pub struct ResumeState {
     pub held: BTreeSet<Receipt>,
 }
 
+/// A delivery, with what only this node needs to know of it.
+#[derive(Debug)]
+pub struct Delivered {
+    /// What a native client gets.
+    pub delivery: pb::Delivery,
+    /// Its receipt, decoded.
+    pub receipt: Receipt,
+    /// When a client of Amazon SQS first received it.
+    pub first_received: Option<Timestamp>,
+    /// In a batch of one key: the sequence of the message before it.
+    pub previous: Option<u64>,
+}
+
 /// What a consumer is told.
 #[derive(Debug)]
 pub enum News {
     /// Messages.
-    Deliveries(Vec<pb::Delivery>),
+    Deliveries(Vec<Delivered>),
     /// These leases are over.
     Lost(Vec<Receipt>),
     /// There is nothing more to come, for this reason.
@@ -94,6 +109,10 @@ pub struct Consumer {
     is_behind: bool,
     /// True if its client has consumed before, and may have messages of that time.
     came_back: bool,
+    /// Until its next delivery it goes by [`Queue::next_partition`]: it may not live to take another.
+    shares_turn: bool,
+    /// The number of the call that it serves, if it serves calls.
+    call: u64,
     stop: DropGuard,
 }
 
@@ -103,6 +122,9 @@ struct Place {
     connection: Option<u64>,
     /// In which of its times the partition knows the consumer; none if it never did.
     epoch: Option<ConsumerEpoch>,
+    missed: Missed,
+    /// The last call during which the partition was idle.
+    idle_in: u64,
 }
 
 impl Consumer {
@@ -114,11 +136,13 @@ impl Consumer {
         id: ConsumerId,
         window: u32,
         resumed: ResumeState,
+        sqs: Option<SqsMode>,
     ) -> Self {
         let ResumeState { received, held } = resumed;
         let stop = CancellationToken::new();
         let (told, events) = mpsc::channel(EVENTS_AHEAD);
         let mut credit = Credit::new(queue.partitions().count(), window);
+        credit.is_undivided = sqs == Some(SqsMode::Fifo);
         credit.brought(u32::try_from(held.len()).unwrap_or(u32::MAX));
         let places = queue.partitions().enumerate().map(|(place, partition)| {
             let (orders, given) = mpsc::unbounded_channel();
@@ -132,6 +156,7 @@ impl Consumer {
                 epoch,
                 last,
                 standing: credit.standing(),
+                sqs,
                 told: told.clone(),
             };
             tokio::spawn(stop.clone().run_until_cancelled_owned(link.run(given)));
@@ -139,6 +164,8 @@ impl Consumer {
                 orders,
                 connection: None,
                 epoch: None,
+                missed: Missed::Nothing,
+                idle_in: 0,
             }
         });
         let places = places.collect();
@@ -158,6 +185,8 @@ impl Consumer {
             in_hand: held,
             queue,
             came_back: !received.is_empty(),
+            shares_turn: true,
+            call: 0,
             stop: stop.drop_guard(),
         }
     }
@@ -166,7 +195,7 @@ impl Consumer {
     #[must_use]
     pub fn turn_to(&self, router: &Arc<Router>, queue: Arc<Queue>) -> Self {
         let window = self.credit.window();
-        Self::open(router, queue, self.id, window, ResumeState::default())
+        Self::open(router, queue, self.id, window, ResumeState::default(), None)
     }
 
     /// How many deliveries it takes at a time.
@@ -229,12 +258,6 @@ impl Consumer {
         self.arrivals.report(&self.in_hand);
     }
 
-    /// True if a partition may still deliver something.
-    #[must_use]
-    pub fn has_credit(&self) -> bool {
-        self.credit.is_lent()
-    }
-
     /// True if its client may have messages that are not settled, of this stream or of an earlier one.
     #[must_use]
     pub fn may_have_messages(&self) -> bool {
@@ -244,74 +267,6 @@ impl Consumer {
     /// Takes nothing more, and ends its connections to the partitions, which still know it.
     pub fn hang_up(&self) {
         self.stop.token().cancel();
-    }
-
-    /// Leaves for good: what it has not settled is ready again at once, and another consumer may take its place.
-    pub async fn leave(self, router: &Router) {
-        self.hang_up();
-        let places = self.places.iter().enumerate();
-        let leaving =
-            places.map(|(place, known)| self.detach(router, self.partition(place), known.epoch));
-        for fault in join_all(leaving).await.into_iter().filter_map(Result::err) {
-            tracing::debug!(fault.message, "a consumer's leases run out by themselves");
-        }
-    }
-
-    async fn detach(
-        &self,
-        router: &Router,
-        partition: PartitionId,
-        epoch: Option<ConsumerEpoch>,
-    ) -> Result<(), Fault> {
-        let tell = |command| propagate::command(router, &self.queue, partition.number, command);
-        let consumer = match epoch {
-            Some(epoch) => epoch,
-            // It leaves before the answer to its attach has come. Another attach tells the epoch.
-            None => {
-                let attach = QueueCommand::Attach {
-                    partition,
-                    consumer: self.id,
-                    received: None,
-                };
-                let reply = propagate::queue_reply(tell(attach).await?)?;
-                let QueueReply::Attached { consumer, .. } = reply else {
-                    return Ok(());
-                };
-                consumer
-            }
-        };
-        let detach = QueueCommand::Detach {
-            partition,
-            consumer,
-        };
-        tell(detach).await.map(drop)
-    }
-
-    /// The most leases that it has in any partition.
-    ///
-    /// # Errors
-    /// If a shard does not answer.
-    pub async fn most_leases(&self, router: &Router) -> Result<u32, Fault> {
-        let places = self.places.iter().enumerate();
-        let known = places.filter_map(|(place, known)| Some((self.partition(place), known.epoch?)));
-        let asking = known.map(|(partition, epoch)| {
-            let query = Query::Queue(QueueQuery::Consumers {
-                partition,
-                after: ConsumerEpoch(epoch.0.saturating_sub(1)),
-                limit: 1,
-            });
-            router.query(self.queue.shard_of(partition.number), query)
-        });
-        let asking: Vec<_> = asking.collect();
-        let mut most = 0;
-        for answer in join_all(asking).await {
-            if let Answer::Queue(QueueAnswer::Consumers(found)) = answer?
-                && let Some(view) = found.iter().find(|view| view.id == self.id)
-            {
-                most = most.max(view.in_flight);
-            }
-        }
-        Ok(most)
     }
 
     /// Waits for the next news. Nothing is lost if the wait is given up.
@@ -354,18 +309,23 @@ impl Consumer {
                 connection,
                 epoch,
                 leased,
+                missed,
             } => {
                 if let Some(place) = self.places.get_mut(place) {
                     place.connection = Some(connection);
                     place.epoch = Some(epoch);
+                    place.missed = missed.map_or(Missed::Nothing, Missed::UpTo);
                 }
                 self.is_gathering &= self.places.iter().any(|place| place.epoch.is_none());
                 self.forget_others(place, epoch, &leased)
             }
             LinkEvent::Detached => {
-                self.credit.lost(place);
+                let had_credit = self.credit.lost(place);
                 if let Some(place) = self.places.get_mut(place) {
                     place.connection = None;
+                    if had_credit {
+                        place.missed = Missed::Unknown;
+                    }
                 }
                 None
             }
@@ -391,6 +351,7 @@ impl Consumer {
             Response::Deliveries(all) => {
                 let count = u32::try_from(all.deliveries.len()).unwrap_or(u32::MAX);
                 self.credit.delivered(place, count);
+                self.shares_turn = false;
                 let all = all.deliveries.into_iter();
                 let all = all.filter_map(|one| self.deliver(place, epoch, one));
                 let all: Vec<_> = all.collect();
@@ -421,6 +382,7 @@ impl Consumer {
                     consumer: epoch,
                     number: DeliveryNumber(number),
                 };
+                self.stop_expecting(place, receipt.number);
                 let was_there = self.in_hand.remove(&receipt);
                 self.credit.settled(u32::from(was_there));
                 was_there.then(|| News::Lost(vec![receipt]))
@@ -433,6 +395,10 @@ impl Consumer {
                     words,
                 )))
             }
+            Response::Idle(call) => {
+                self.places.get_mut(place)?.idle_in = call;
+                None
+            }
             Response::Attached(_) => None,
         }
     }
@@ -444,12 +410,17 @@ impl Consumer {
         place: usize,
         epoch: ConsumerEpoch,
         delivery: wire::PartitionDelivery,
-    ) -> Option<pb::Delivery> {
+    ) -> Option<Delivered> {
         let receipt = Receipt {
             partition: self.partition(place),
             consumer: epoch,
             number: DeliveryNumber(delivery.number),
         };
+        self.stop_expecting(place, receipt.number);
+        let in_source = delivery
+            .origin
+            .as_ref()
+            .and_then(|_| content::first_received(delivery.body.clone()));
         let origin = delivery
             .origin
             .map(|from| content::origin(from, delivery.body.clone()));
@@ -467,7 +438,7 @@ impl Consumer {
         if delivery.is_first_suspect {
             self.first_suspect = Some((receipt, Instant::now()));
         }
-        Some(pb::Delivery {
+        let public = pb::Delivery {
             receipt: receipt.encode(),
             message: Some(pb::Message {
                 key: delivery.key,
@@ -480,6 +451,12 @@ impl Consumer {
             age_ms: delivery.age_ms,
             lease_ms: delivery.lease_ms,
             origin,
+        };
+        Some(Delivered {
+            delivery: public,
+            receipt,
+            first_received: in_source.or(delivery.first_received_ms.map(Timestamp)),
+            previous: delivery.previous,
         })
     }
 
@@ -521,7 +498,15 @@ impl Consumer {
                 .get(place)
                 .is_some_and(|place| place.connection.is_some())
         };
-        for Loan { partition, credit } in self.credit.lend(is_attached) {
+        let shared = &self.queue.next_partition;
+        if self.shares_turn {
+            self.credit.turn = shared.load(Ordering::Relaxed);
+        }
+        let loans = self.credit.lend(is_attached);
+        if self.shares_turn && !loans.is_empty() {
+            shared.store(self.credit.turn, Ordering::Relaxed);
+        }
+        for Loan { partition, credit } in loans {
             let request = match head {
                 Head::Plain => Request::Credit(credit),
                 Head::Urgent(_) | Head::Suspect => Request::Reserved(wire::ReservedCredit {
@@ -592,6 +577,8 @@ mod tests {
             is_gathering: false,
             is_behind: false,
             came_back: false,
+            shares_turn: false,
+            call: 0,
             stop: CancellationToken::new().drop_guard(),
         }
     }
@@ -615,6 +602,7 @@ mod tests {
             connection: 1,
             epoch: ConsumerEpoch(1),
             leased: leased.iter().copied().map(DeliveryNumber).collect(),
+            missed: None,
         }
     }
 
@@ -652,6 +640,33 @@ mod tests {
         let numbers: Vec<_> = consumer.in_hand().iter().map(|one| one.number).collect();
         assert_eq!(numbers, [DeliveryNumber(2)]);
         assert!(consumer.events.is_empty());
+    }
+
+    /// Else nobody would give it back, and it would be charged a try.
+    #[test]
+    fn a_delivery_that_was_lost_with_its_connection_is_expected_until_it_comes_again() {
+        let mut consumer = consumer(1);
+        consumer.places.push(Place {
+            orders: mpsc::unbounded_channel().0,
+            connection: None,
+            epoch: None,
+            missed: Missed::Nothing,
+            idle_in: 0,
+        });
+        consumer.credit.ready(0);
+        consumer.hear(0, attached(&[]));
+        consumer.resize(0);
+        let again = LinkEvent::Attached {
+            connection: 2,
+            epoch: ConsumerEpoch(1),
+            leased: [DeliveryNumber(1)].into(),
+            missed: Some(DeliveryNumber(1)),
+        };
+        let expects = [LinkEvent::Detached, LinkEvent::Detached, again, delivery(1)].map(|event| {
+            consumer.hear(0, event);
+            consumer.expects_deliveries()
+        });
+        assert_eq!(expects, [true, true, true, false]);
     }
 
     /// Else a consumer of one message at a time would never take another one.

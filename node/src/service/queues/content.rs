@@ -7,7 +7,7 @@
 //! Invariant: the data is handed on as it came; only the envelope is ever decoded.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use lockstep_model::{body::Body, queue::id::QueueName};
+use lockstep_model::{Timestamp, body::Body, queue::id::QueueName};
 use lockstep_proto::{
     queue::v1 as pb,
     raft::v1::{MessageEnvelope, MovedFrom},
@@ -77,13 +77,22 @@ fn split(mut bytes: Bytes) -> Result<(MessageEnvelope, Bytes), Unreadable> {
     Ok((envelope, bytes))
 }
 
-/// The body of a message that moves to another queue. A dead letter takes the name of its queue and its last error text
-/// along, so that both outlive that queue; they are empty for one that goes back.
+/// The body of a message that moves to another queue. A dead letter takes the name of its queue, its last error text
+/// and the time of its first receive along, so that they outlive that queue; they are empty for one that goes back.
 ///
 /// # Errors
 /// As [`unpack`].
-pub fn repack(bytes: Bytes, source: &str, error: &str) -> Result<(Body, Bytes), Unreadable> {
+pub fn repack(
+    bytes: Bytes,
+    source: &str,
+    error: &str,
+    first_received: Option<Timestamp>,
+) -> Result<(Body, Bytes), Unreadable> {
     let (mut envelope, data) = split(bytes)?;
+    let earliest = envelope
+        .first_received_ms
+        .or(first_received.map(|time| time.0));
+    envelope.first_received_ms = earliest.filter(|_| !source.is_empty());
     source.clone_into(&mut envelope.source);
     error.clone_into(&mut envelope.error);
     Ok(join(&envelope, &data))
@@ -93,6 +102,12 @@ pub fn repack(bytes: Bytes, source: &str, error: &str) -> Result<(Body, Bytes), 
 #[must_use]
 pub fn source(body: Bytes) -> Option<QueueName> {
     QueueName::new(&split(body).ok()?.0.source).ok()
+}
+
+/// When a client of Amazon SQS first received a dead letter in the queue that gave it up.
+#[must_use]
+pub fn first_received(body: Bytes) -> Option<Timestamp> {
+    split(body).ok()?.0.first_received_ms.map(Timestamp)
 }
 
 /// Where a dead letter came from, as clients are told it. The queue's id stands in if the body does not name it.

@@ -22,7 +22,11 @@ pub struct Credit {
     in_hand: u32,
     partitions: Vec<Lent>,
     /// Who is asked first for the next credit that is free.
-    turn: usize,
+    pub(super) turn: usize,
+    /// The same for credit that stands. A slow consumer frees one at a time, and every partition wants it.
+    standing_turn: usize,
+    /// All free credit goes to one partition: a FIFO group's batch cannot be topped up later.
+    pub(super) is_undivided: bool,
     /// The last loan was for a suspect.
     is_exclusive: bool,
 }
@@ -54,6 +58,8 @@ impl Credit {
             in_hand: 0,
             partitions: vec![Lent::default(); partitions],
             turn: 0,
+            standing_turn: 0,
+            is_undivided: false,
             is_exclusive: false,
         }
     }
@@ -138,11 +144,10 @@ impl Credit {
         heads.max().unwrap_or_default()
     }
 
-    /// The connection to a partition is lost, and with it the credit that it had.
-    pub fn lost(&mut self, partition: usize) {
-        if let Some(lent) = self.partitions.get_mut(partition) {
-            *lent = Lent::default();
-        }
+    /// The connection to a partition is lost, and with it the credit that it had. True if it had any.
+    pub fn lost(&mut self, partition: usize) -> bool {
+        let lent = self.partitions.get_mut(partition);
+        lent.is_some_and(|lent| std::mem::take(lent).credit > 0)
     }
 
     /// Lends what is free to those partitions that `attached` says are there.
@@ -164,8 +169,10 @@ impl Credit {
         let standing = if is_plain { self.standing() } else { 0 };
         let count = self.partitions.len();
         let mut loans = vec![0; count];
-        for (partition, lent) in self.partitions.iter().enumerate() {
-            if attached(partition) && lent.credit < standing {
+        let all = self.partitions.iter().enumerate().cycle();
+        for (partition, lent) in all.skip(self.standing_turn).take(count) {
+            if free > 0 && attached(partition) && lent.credit < standing {
+                self.standing_turn = partition + 1;
                 let more = (standing - lent.credit).min(free);
                 free -= more;
                 if let Some(loan) = loans.get_mut(partition) {
@@ -180,6 +187,9 @@ impl Credit {
                 && attached(*partition)
         };
         let mut waiting: Vec<_> = turns.filter(ready).collect();
+        if self.is_undivided {
+            waiting.truncate(1);
+        }
         while free > 0 && !waiting.is_empty() {
             let share = (free / u32::try_from(waiting.len()).unwrap_or(u32::MAX)).max(1);
             let partition = waiting.remove(0);
@@ -252,6 +262,18 @@ mod tests {
         credit.settled(12);
         credit.ready(1);
         assert_eq!(credit.lend(|_| true), [loan(1, 12)]);
+    }
+
+    #[test]
+    fn a_slow_consumer_that_prefetches_takes_from_all_partitions_in_turn() {
+        let mut credit = Credit::new(4, 16);
+        credit.brought(16);
+        for partition in (0..4).cycle().take(12) {
+            (0..4).for_each(|partition| credit.ready(partition));
+            credit.settled(1);
+            assert_eq!(credit.lend(|_| true), [loan(partition, 1)]);
+            credit.delivered(partition, 1);
+        }
     }
 
     /// It would come back at once, and be lent again, for as long as there is no message.

@@ -5,7 +5,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize},
+    },
     time::{Duration, Instant},
 };
 
@@ -42,6 +45,8 @@ pub struct Queue {
     pub(super) located_producers: AtomicU64,
     /// The same of consumers.
     pub(super) located_consumers: AtomicU64,
+    /// The partition at which this node's next consumer or receive begins. It outlasts them, and new look-ups.
+    pub(super) next_partition: Arc<AtomicUsize>,
 }
 
 impl Queue {
@@ -52,6 +57,8 @@ impl Queue {
             shards,
             located_producers: AtomicU64::new(0),
             located_consumers: AtomicU64::new(0),
+            // Nodes that restart often must not favour the first partitions.
+            next_partition: Arc::new(AtomicUsize::new(rand::random::<u16>().into())),
         }
     }
 
@@ -118,8 +125,12 @@ impl Definitions {
     /// Remembers a queue that was just read.
     pub fn remember(&self, router: &Router, record: QueueRecord) -> Arc<Queue> {
         let name = record.name.clone();
-        let queue = Arc::new(Queue::new(record, router.directory().settings.shards));
+        let mut queue = Queue::new(record, router.directory().settings.shards);
         let mut known = self.known.lock();
+        if let Some((_, before)) = known.get(&name) {
+            queue.next_partition = Arc::clone(&before.next_partition);
+        }
+        let queue = Arc::new(queue);
         if known.len() >= MAX_REMEMBERED {
             known.clear();
         }

@@ -4,16 +4,20 @@
 
 use std::sync::Arc;
 
-use lockstep_model::{queue::labels::DetachedDeadLetter, rule::What};
+use lockstep_model::{
+    queue::{command::SqsMode, labels::DetachedDeadLetter},
+    rule::What,
+};
 use lockstep_proto::queue::v1 as pb;
 
 use super::{
+    consumer::Delivered,
     definitions::{Definitions, Queue},
     readable,
     service::QueueServer,
 };
 use crate::{
-    auth::{Caller, Need, Service, Verb},
+    auth::{Call, Caller, Need, Service, Verb},
     error::fault::Fault,
     net::transport::MAX_PUBLISH_MESSAGE_BYTES,
     service::operation::operations,
@@ -72,6 +76,23 @@ operations! {
 }
 
 impl Queues {
+    /// As [`Self::receive`], for a client of Amazon SQS.
+    ///
+    /// # Errors
+    /// As [`Self::receive`].
+    pub async fn receive_for_sqs(
+        &self,
+        caller: &Caller,
+        request: pb::ReceiveRequest,
+        mode: SqsMode,
+    ) -> Result<Vec<Delivered>, Fault> {
+        let operation = Self::Receive;
+        let _open = caller.admit(&operation.declaration)?;
+        let mut call = Call::begin(caller, &operation.declaration, operation.scope, &request)?;
+        let result = Box::pin(self.0.receive_as(&call, request, Some(mode))).await;
+        call.finish(result)
+    }
+
     /// The queue of a name as this node remembers it, for a front end that needs its settings to prepare a call. That call
     /// is what counts against the caller's rate, so this does only if it fails.
     ///

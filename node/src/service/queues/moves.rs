@@ -304,15 +304,16 @@ fn is_returning(replica: &Replica, order: &MoveOrder) -> bool {
 
 /// The body that a message has in the other queue; `from` is the name of this one.
 fn repack(replica: &Replica, order: &MoveOrder, from: &str, bytes: Bytes) -> (Body, Bytes) {
-    let (from, error) = match (order.cause, &*replica.machine.read()) {
+    let (from, error, first_received) = match (order.cause, &*replica.machine.read()) {
         (MoveCause::Dead { .. }, Machine::Data(shard)) => (
             from,
             shard.last_error(order.source, order.sequence).cloned(),
+            shard.first_received(order.source, order.sequence),
         ),
-        (MoveCause::Redrive, _) | (_, Machine::Meta(_)) => ("", None),
+        (MoveCause::Redrive, _) | (_, Machine::Meta(_)) => ("", None, None),
     };
     let error = error.as_ref().map_or("", |text| text.as_str());
-    content::repack(bytes.clone(), from, error).unwrap_or_else(|_unreadable| {
+    content::repack(bytes.clone(), from, error, first_received).unwrap_or_else(|_unreadable| {
         let body = Body {
             length: order.body.length,
             checksum: crc32fast::hash(&bytes),

@@ -12,7 +12,7 @@ use lockstep_model::{
     Answer, Machine, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply, Reply,
     queue::{
         Delivery, Head, Origin,
-        command::{DeathReason, MAX_VERDICTS, MoveCause, Received, Settlement, Verdict},
+        command::{DeathReason, MAX_VERDICTS, MoveCause, Received, Settlement, SqsMode, Verdict},
         id::{
             ConsumerEpoch, ConsumerId, DeliveryNumber, MessagePriority, PartitionId,
             PartitionNumber, QueueId,
@@ -104,7 +104,16 @@ impl Session<'_> {
                 }
             }
         }
+        match (attach.is_sqs, attach.is_fifo) {
+            (true, true) => place.set_sqs(SqsMode::Fifo),
+            (true, false) => place.set_sqs(SqsMode::Standard),
+            (false, _) => {}
+        }
         // Before the consumer decides where its credit goes.
+        let is_idle = self.is_idle();
+        if !is_idle {
+            self.tell(epoch, &place, ConsumerEvent::Ready).await?;
+        }
         let head = head_of(self.replica, self.partition);
         if head != Head::Plain {
             consumers.announce(self.partition, head);
@@ -121,8 +130,10 @@ impl Session<'_> {
         for event in others {
             self.tell(epoch, &place, event).await?;
         }
-        // A new leader does not know where messages wait.
-        consumers.available(self.partition);
+        if !is_idle {
+            // A new leader does not know where messages wait.
+            consumers.available(self.partition);
+        }
         let mut requests = pin!(requests);
         loop {
             tokio::select! {
@@ -131,11 +142,44 @@ impl Session<'_> {
                     None => return Err(moved()),
                 },
                 request = requests.next() => match request {
-                    Some(request) => carry_out(&place, request)?,
+                    Some(request) => self.carry_out(&place, request).await?,
                     None => return Ok(()),
                 },
                 () = self.answers.closed() => return Ok(()),
             }
+        }
+    }
+
+    async fn carry_out(
+        &self,
+        place: &Registration<'_>,
+        request: pb::ConsumePartitionRequest,
+    ) -> Result<(), Status> {
+        match request.request {
+            Some(Request::Credit(credit)) => place.add_credit(credit),
+            Some(Request::Reserved(reserved)) => {
+                place.reserve(
+                    head_from_wire(reserved.head.unwrap_or_default()),
+                    reserved.credit,
+                );
+            }
+            Some(Request::Recall(pb::RecallCredit {})) => place.recall(),
+            Some(Request::Probe(number)) if self.is_idle() => {
+                self.answer(Response::Idle(number)).await?
+            }
+            Some(Request::Probe(_)) => {}
+            Some(Request::Attach(_)) | None => {
+                return Err(Status::invalid_argument("a consumer attaches once"));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_idle(&self) -> bool {
+        let now = self.replica.time.now();
+        match &*self.replica.machine.read() {
+            Machine::Data(shard) => shard.is_partition_idle(self.partition, now),
+            Machine::Meta(_) => true,
         }
     }
 
@@ -304,6 +348,8 @@ impl Session<'_> {
             lease_ms: delivery.deadline.since(now).0,
             origin: delivery.origin.map(|origin| moved_from(&origin)),
             is_first_suspect: delivery.is_first_suspect,
+            first_received_ms: delivery.first_received.map(|time| time.0),
+            previous: delivery.previous.map(|sequence| sequence.0),
         }
     }
 
@@ -349,23 +395,6 @@ fn sort(
         }
     }
     (missed.into_values().collect(), others)
-}
-
-fn carry_out(place: &Registration<'_>, request: pb::ConsumePartitionRequest) -> Result<(), Status> {
-    match request.request {
-        Some(Request::Credit(credit)) => place.add_credit(credit),
-        Some(Request::Reserved(reserved)) => {
-            place.reserve(
-                head_from_wire(reserved.head.unwrap_or_default()),
-                reserved.credit,
-            );
-        }
-        Some(Request::Recall(pb::RecallCredit {})) => place.recall(),
-        Some(Request::Attach(_)) | None => {
-            return Err(Status::invalid_argument("a consumer attaches once"));
-        }
-    }
-    Ok(())
 }
 
 /// What the next message of a partition is now.
@@ -439,6 +468,8 @@ mod tests {
             deadline: ShardTime(2),
             origin: None,
             is_first_suspect: false,
+            first_received: None,
+            previous: None,
         }
     }
 

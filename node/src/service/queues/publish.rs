@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::join_all;
 use lockstep_model::{
-    QueueCommand, QueueRefusal, QueueReply, Refusal, Reply,
+    ClusterVersion, QueueCommand, QueueRefusal, QueueReply, Refusal, Reply,
     queue::{
         Published,
         command::{MAX_MESSAGES, NewMessage, Numbering},
@@ -38,6 +38,7 @@ use self::{
 use super::{
     content, convert,
     definitions::{Definitions, Queue, is_gone, look_up},
+    sqs,
 };
 use crate::{
     cluster::router::Router,
@@ -300,7 +301,14 @@ impl Publisher {
         let partitions = queue.record.definition.partitions;
         let anywhere = self.anywhere(router, queue);
         let mut groups: BTreeMap<_, Vec<Incoming>> = BTreeMap::new();
-        for incoming in messages {
+        // Before version 4, a retry at an older node would have another id.
+        let scopes_ids = sqs::is_fifo(queue.record.name.as_str())
+            && sqs::deduplicates_by_group(&queue.record.definition)
+            && router.directory().version() >= ClusterVersion::V4;
+        for mut incoming in messages {
+            if scopes_ids {
+                sqs::scope_id(&mut incoming.message);
+            }
             let NewMessage {
                 key, id, number, ..
             } = &incoming.message;

@@ -5,8 +5,10 @@
 //! Invariants: what a consumer gets and no caller takes is given back at once, so that it goes to somebody who waits;
 //! a consumer that no call has used for a lease leaves its queue.
 
+mod gather;
+
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -14,28 +16,32 @@ use std::{
 use lockstep_model::{
     Millis,
     queue::{
+        command::SqsMode,
         definition::MAX_IN_FLIGHT,
         id::{ConsumerId, QueueId},
     },
 };
-use lockstep_proto::queue::v1 as pb;
 use parking_lot::Mutex;
-use prost::Message as _;
 use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
 };
 
+pub use self::gather::cut_at_gaps;
+use self::gather::gather;
 use super::{
-    consumer::{Consumer, News, ResumeState},
+    consumer::{Consumer, Delivered, News, ResumeState},
     definitions::Queue,
     receipt::Receipt,
     settle::{Said, settle},
 };
 use crate::{
     cluster::router::Router,
-    error::{fault::Fault, reason::Reason},
-    service::connected::{Client, Listed},
+    error::fault::Fault,
+    service::{
+        connected::{Client, Listed},
+        drain::{Drain, stopping},
+    },
 };
 
 /// Longest wait for a first message, as in Amazon SQS: below the idle limits of proxies.
@@ -52,12 +58,19 @@ const SWEEP: Duration = Duration::from_millis(500);
 const CROWDED: u32 = MAX_IN_FLIGHT - 1_000;
 /// Idle consumers of a node, of all queues.
 const MAX_IDLE: usize = 1_024;
-/// Once a message is there, others that are on their way are waited for so long.
-const LINGER: Duration = Duration::from_millis(5);
-/// How long a partition may take to give credit back.
-const RECALL: Duration = Duration::from_secs(2);
-/// A call that does not want to wait still has to ask the partitions.
-const LEAST_WAIT: Duration = Duration::from_millis(500);
+/// How long a consumer waits after a call for what is on its way to it: several elections.
+const LATE: Duration = Duration::from_secs(30);
+
+/// What a call asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceiveOptions {
+    /// At most so many messages.
+    pub most: u32,
+    /// How long it waits for the first.
+    pub wait: Duration,
+    /// Set for a client of Amazon SQS, from cluster version 4 on.
+    pub sqs: Option<SqsMode>,
+}
 
 /// Consumers that wait for their next call.
 #[derive(Default)]
@@ -65,16 +78,20 @@ pub struct Receivers {
     idle: Mutex<Idle>,
 }
 
+/// Calls with the same key can share a consumer.
+type PoolKey = (QueueId, Option<SqsMode>);
+
 #[derive(Default)]
 struct Idle {
     /// Each with the time at which it leaves.
-    by_queue: HashMap<QueueId, Vec<(Instant, Receiver)>>,
+    by_queue: HashMap<PoolKey, Vec<(Instant, Receiver)>>,
     is_swept: bool,
 }
 
 /// A consumer that serves one call after another.
 struct Receiver {
     consumer: Consumer,
+    sqs: Option<SqsMode>,
     opened: Instant,
     /// It has at most so many leases in any partition. Callers settle at any node, so only the partitions know better.
     leased: u32,
@@ -82,60 +99,65 @@ struct Receiver {
     listed: Option<Listed>,
 }
 
-type Received = Result<Vec<pb::Delivery>, Fault>;
+type Received = Result<Vec<Delivered>, Fault>;
 
 impl Receivers {
-    /// Waits for messages: at most `most`, and for the first at most so long.
+    /// Waits for messages.
     ///
     /// # Errors
-    /// If the queue is gone.
+    /// If the queue is gone, or the node stops.
     pub async fn receive(
         self: &Arc<Self>,
         router: &Arc<Router>,
         client: &Client,
         queue: Arc<Queue>,
-        most: u32,
-        wait: Millis,
+        options: ReceiveOptions,
+        drain: &Drain,
     ) -> Received {
+        let guard = drain.guard()?;
         let id = queue.record.queue;
-        let mut receiver = self.borrow(router, queue);
+        let mut receiver = self.borrow(router, queue, options.sqs);
         receiver.listed = Some(client.list(id, receiver.consumer.id, receiver.opened, None));
-        let (receivers, router) = (Arc::clone(self), Arc::clone(router));
+        let (receivers, router, drain) = (Arc::clone(self), Arc::clone(router), drain.clone());
         let (mut answer, answered) = oneshot::channel();
         // A task, so that a cancelled call does not take its consumer and its messages with it.
         tokio::spawn(async move {
+            let _guard = guard;
             let received = tokio::select! {
-                received = gather(&router, &mut receiver.consumer, most, wait) => received,
+                received = gather(&router, &mut receiver.consumer, options) => received,
                 () = answer.closed() => Ok(Vec::new()),
+                () = drain.begun() => Err(stopping()),
             };
-            if received.is_err() {
-                let _ = answer.send(received);
-                return;
-            }
             receiver.consumer.resize(0);
+            let is_usable = received.is_ok();
+            let receipts: Vec<_> = received.iter().flatten().map(|one| one.receipt).collect();
             if answer.send(received).is_ok() {
-                receiver.hand_over();
+                receiver.hand_over(&receipts);
             }
-            if receiver.rest(&router).await {
+            if receiver.rest(&router).await && is_usable {
                 let visibility = receiver.consumer.queue.record.definition.visibility;
                 let idle = IDLE.min(Duration::from_millis(visibility.0));
                 receivers.keep(&router, receiver, idle);
             }
         });
-        let stopping = |_| Fault::unavailable(Reason::ShuttingDown, "this node is stopping");
-        answered.await.map_err(stopping)?
+        answered.await.map_err(|_| stopping())?
     }
 
     /// The oldest consumer that is idle: where a single one is active, it is that one.
-    fn borrow(&self, router: &Arc<Router>, queue: Arc<Queue>) -> Receiver {
-        if let Some(all) = self.idle.lock().by_queue.get_mut(&queue.record.queue)
+    fn borrow(&self, router: &Arc<Router>, queue: Arc<Queue>, sqs: Option<SqsMode>) -> Receiver {
+        if let Some(all) = self
+            .idle
+            .lock()
+            .by_queue
+            .get_mut(&(queue.record.queue, sqs))
             && let Some((_, at)) = all.iter().map(|(_, one)| one.opened).zip(0..).min()
         {
             return all.swap_remove(at).1;
         }
         let id = ConsumerId(rand::random::<u64>().max(1));
         Receiver {
-            consumer: Consumer::open(router, queue, id, 0, ResumeState::default()),
+            consumer: Consumer::open(router, queue, id, 0, ResumeState::default(), sqs),
+            sqs,
             opened: Instant::now(),
             leased: 0,
             listed: None,
@@ -147,7 +169,7 @@ impl Receivers {
         let mut idle = self.idle.lock();
         if idle.by_queue.values().map(Vec::len).sum::<usize>() < MAX_IDLE {
             let queue = receiver.consumer.queue.record.queue;
-            let all = idle.by_queue.entry(queue).or_default();
+            let all = idle.by_queue.entry((queue, receiver.sqs)).or_default();
             all.push((Instant::now() + time, receiver));
         }
         if !std::mem::replace(&mut idle.is_swept, true) {
@@ -190,10 +212,9 @@ impl Receivers {
 }
 
 impl Receiver {
-    /// What it has in hand is the caller's.
-    fn hand_over(&mut self) {
+    /// These deliveries are the caller's.
+    fn hand_over(&mut self, had: &[Receipt]) {
         self.consumer.report_oldest();
-        let had: Vec<_> = self.consumer.in_hand().iter().copied().collect();
         self.consumer.settled(had.iter());
         let count = u32::try_from(had.len()).unwrap_or(u32::MAX);
         self.leased = self.leased.saturating_add(count);
@@ -205,10 +226,10 @@ impl Receiver {
         loop {
             let late = release(consumer);
             settle(router, &consumer.queue, &late).await;
-            if !consumer.has_credit() {
+            if !consumer.expects_deliveries() {
                 break;
             }
-            if let Ok(Some(News::Over(_))) | Err(_) = timeout(RECALL, consumer.step()).await {
+            if let Ok(Some(News::Over(_))) | Err(_) = timeout(LATE, consumer.step()).await {
                 return false;
             }
         }
@@ -229,65 +250,4 @@ fn release(consumer: &mut Consumer) -> Vec<Said> {
     let all: Vec<_> = consumer.in_hand().iter().copied().collect();
     consumer.settled(all.iter());
     all.into_iter().map(Said::give_back).collect()
-}
-
-/// Waits for messages: at most `most`, and for the first at most so long.
-async fn gather(
-    router: &Arc<Router>,
-    consumer: &mut Consumer,
-    most: u32,
-    wait: Millis,
-) -> Received {
-    // A new leader sends an idle consumer what was on its way from the old one. Those leases have run since.
-    consumer.catch_up()?;
-    let stale = release(consumer);
-    if !stale.is_empty() {
-        // A shard without a leader must not hold up the call.
-        let (router, queue) = (Arc::clone(router), Arc::clone(&consumer.queue));
-        tokio::spawn(async move { settle(&router, &queue, &stale).await });
-    }
-    consumer.resize(most);
-    let mut all: Vec<pb::Delivery> = Vec::new();
-    let mut bytes = 0;
-    let until = Instant::now() + Duration::from_millis(wait.0).max(LEAST_WAIT);
-    while all.len() < most as usize && bytes < ENOUGH {
-        let left = if all.is_empty() {
-            until.saturating_duration_since(Instant::now())
-        } else {
-            LINGER
-        };
-        let news = match timeout(left, consumer.next()).await {
-            Err(_) if all.is_empty() => under_way(consumer).await,
-            news => news.ok(),
-        };
-        match news {
-            Some(News::Deliveries(more)) => {
-                bytes += more.iter().map(pb::Delivery::encoded_len).sum::<usize>();
-                all.extend(more);
-            }
-            Some(News::Lost(lost)) => {
-                let lost: HashSet<_> = lost.iter().map(Receipt::encode).collect();
-                all.retain(|one| !lost.contains(&one.receipt));
-                bytes = all.iter().map(pb::Delivery::encoded_len).sum();
-            }
-            Some(News::Over(fault)) => return Err(fault),
-            None => break,
-        }
-    }
-    Ok(all)
-}
-
-/// Takes a consumer's credit back, and waits for what it was spent on. If a lease took longer to commit than callers
-/// wait, every message would otherwise arrive too late and be given back, again and again.
-async fn under_way(consumer: &mut Consumer) -> Option<News> {
-    consumer.resize(0);
-    let recalled = async {
-        while consumer.has_credit() {
-            if let Some(news) = consumer.step().await {
-                return Some(news);
-            }
-        }
-        None
-    };
-    timeout(RECALL, recalled).await.ok().flatten()
 }

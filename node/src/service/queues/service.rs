@@ -3,12 +3,14 @@
 //! Invariant: a request is checked as a whole before any part of it takes effect.
 
 mod publish_stream;
+mod receive;
 
 use std::sync::Arc;
 
 use futures::future::join_all;
 use lockstep_model::{
-    MetaCommand, MetaReply, Millis, QueueCommand, QueueReply, Reply, ShardId, ShardTime,
+    ClusterVersion, MetaCommand, MetaReply, Millis, QueueCommand, QueueReply, Reply, ShardId,
+    ShardTime,
     meta::{MAX_MANAGER_BYTES, QueueRecord},
     queue::{
         Definition,
@@ -29,15 +31,15 @@ use super::{
     census, convert, dead_letter_counts,
     dead_letter_sources::{self, RedriveAllowPolicy},
     dead_letters::{self, Action, Tally},
-    definitions::{self, Definitions, Queue, is_gone, view},
+    definitions::{self, Definitions, Queue, view},
     deletion, listing,
     locate::locate,
     peek::{Peek, merged},
     publish::Publisher,
     receipt::is_any_later,
-    receive::{MAX_WAIT, Receivers},
+    receive::Receivers,
     settle::settle,
-    stream, topics,
+    sqs, stream, topics,
 };
 use crate::{
     auth::Call,
@@ -211,10 +213,10 @@ pub(super) async fn described(router: &Router, record: &QueueRecord) -> Result<p
 async fn to_all(
     router: &Router,
     queue: &Queue,
-    command: impl Fn(PartitionId, Sequence) -> QueueCommand + Sync,
+    commands: impl Fn(PartitionId, Sequence) -> Vec<QueueCommand> + Sync,
 ) -> Result<u64, Fault> {
     let parts = queue.partitions().map(|number| {
-        let command = &command;
+        let commands = &commands;
         async move {
             let id = PartitionId {
                 queue: queue.record.queue,
@@ -228,16 +230,19 @@ async fn to_all(
                 return Ok(0);
             };
             let mut sum = 0;
-            loop {
-                let step = propagate::command(router, queue, number, command(id, below)).await?;
-                let QueueReply::Handled { count, more } = queue_reply(step)? else {
-                    return Ok(sum);
-                };
-                sum += u64::from(count);
-                if !more {
-                    return Ok(sum);
+            for command in commands(id, below) {
+                loop {
+                    let step = propagate::command(router, queue, number, command.clone()).await?;
+                    let QueueReply::Handled { count, more } = queue_reply(step)? else {
+                        break;
+                    };
+                    sum += u64::from(count);
+                    if !more {
+                        break;
+                    }
                 }
             }
+            Ok(sum)
         }
     });
     let mut sum = 0;
@@ -381,9 +386,10 @@ impl QueueServer {
 
     pub(super) async fn publish(
         &self,
-        _: &Call,
-        request: pb::PublishRequest,
+        call: &Call,
+        mut request: pb::PublishRequest,
     ) -> Result<pb::PublishResponse, Fault> {
+        sqs::correct_sender(call.caller(), &mut request.messages);
         let router = self.entry.router()?;
         let published = self.publisher.publish(&router, &self.queues, request);
         published.await
@@ -430,32 +436,9 @@ impl QueueServer {
         let router = self.entry.router()?;
         let (queues, stop) = (Arc::clone(&self.queues), self.stop.child_token());
         let client = self.entry.connected().client(call.caller());
+        let stop = (stop, self.entry.drain().clone());
         let answers = stream::serve(router, (access, client), queues, request, stop);
         Ok(answers)
-    }
-
-    pub(super) async fn receive(
-        &self,
-        call: &Call,
-        request: pb::ReceiveRequest,
-    ) -> Result<pb::ReceiveResponse, Fault> {
-        let most = convert::limit("max_messages", request.max_messages, 1)?;
-        if request.wait_ms > MAX_WAIT.0 {
-            let words = format!("must be at most {}", MAX_WAIT.0);
-            return Err(Fault::invalid("wait_ms", words));
-        }
-        let (router, queue) = self.find(&request.queue).await?;
-        let wait = Millis(request.wait_ms);
-        let client = self.entry.connected().client(call.caller());
-        let receive = |queue| self.receivers.receive(&router, &client, queue, most, wait);
-        let mut received = receive(Arc::clone(&queue)).await;
-        if received.as_ref().is_err_and(is_gone)
-            && let Some(next) = self.queues.successor(&router, &queue).await?
-        {
-            received = receive(next).await;
-        }
-        let deliveries = received?;
-        Ok(pb::ReceiveResponse { deliveries })
     }
 
     pub(super) async fn settle(
@@ -507,12 +490,16 @@ impl QueueServer {
         request: pb::PurgeRequest,
     ) -> Result<pb::PurgeResponse, Fault> {
         let (router, queue) = self.look_up(&request.queue).await?;
+        let forgets_ids =
+            sqs::is_fifo(&request.queue) && router.directory().version() >= ClusterVersion::V4;
         let purge = |partition, below| {
-            if request.in_flight {
+            let mut commands = vec![if request.in_flight {
                 QueueCommand::PurgeAll { partition, below }
             } else {
                 QueueCommand::Purge { partition, below }
-            }
+            }];
+            commands.extend(forgets_ids.then_some(QueueCommand::ForgetIds { partition, below }));
+            commands
         };
         let messages = to_all(&router, &queue, purge).await?;
         Ok(pb::PurgeResponse { messages })
@@ -527,7 +514,7 @@ impl QueueServer {
         let tally = if dead_letters::check_version(&router).is_ok() {
             dead_letters::all(&router, &queue, Action::Redrive).await?
         } else {
-            let redrive = |partition, below| QueueCommand::Redrive { partition, below };
+            let redrive = |partition, below| vec![QueueCommand::Redrive { partition, below }];
             Tally {
                 done: to_all(&router, &queue, redrive).await?,
                 ..Tally::default()

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::{
-    consumer::{Consumer, News, ResumeState},
+    consumer::{Consumer, Delivered, News, ResumeState},
     convert,
     definitions::{Definitions, Queue, is_gone},
     publish::failure,
@@ -29,7 +29,10 @@ use crate::{
     auth::{Access, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    service::connected::{Client, Listed},
+    service::{
+        connected::{Client, Listed},
+        drain::{Drain, stopping},
+    },
 };
 
 /// Answers that wait for the connection.
@@ -66,7 +69,7 @@ pub fn serve(
     (access, client): (Access, Client),
     queues: Arc<Definitions>,
     mut requests: Streaming<pb::ConsumeRequest>,
-    stop: CancellationToken,
+    (stop, drain): (CancellationToken, Drain),
 ) -> Answers {
     let (answers, outgoing) = mpsc::channel(ANSWERS_AHEAD);
     tokio::spawn(async move {
@@ -85,7 +88,7 @@ pub fn serve(
                 consumer,
                 settling: FuturesUnordered::new(),
             };
-            session.run(requests, stop).await
+            session.run(requests, stop, &drain).await
         };
         if let Err(fault) = served.await {
             let _ = answers.send(Err(fault.into())).await;
@@ -131,7 +134,7 @@ async fn open(
         0 => rand::random::<u64>().max(1),
         id => id,
     };
-    let consumer = Consumer::open(router, queue, ConsumerId(id), credit, resumed);
+    let consumer = Consumer::open(router, queue, ConsumerId(id), credit, resumed, None);
     Ok((consumer, open.consumer_id != 0))
 }
 
@@ -193,7 +196,10 @@ impl Session<'_> {
         mut self,
         mut requests: Streaming<pb::ConsumeRequest>,
         stop: CancellationToken,
+        drain: &Drain,
     ) -> Result<(), Fault> {
+        // A client that comes back is sent again what was on its way.
+        let _guard = (!self.can_return).then(|| drain.guard()).transpose()?;
         answer(self.answers, self.opened()).await;
         let mut open = true;
         let mut checks = interval(LONGEST_CHECK.min(self.lease / CHECKS_PER_LEASE));
@@ -211,14 +217,7 @@ impl Session<'_> {
                 },
                 Some(done) = self.settling.next() => self.settled(done).await,
                 news = self.consumer.next(), if open => match news {
-                    News::Deliveries(deliveries) => {
-                        // Rules may have changed. What he does not get is delivered to others when its lease is over.
-                        self.access.may(Verb::Use, [self.consumer.queue.record.name.as_str()])?;
-                        if let Some(last) = deliveries.last() {
-                            self.lease = Duration::from_millis(last.lease_ms);
-                        }
-                        answer(self.answers, Response::Deliveries(pb::Deliveries { deliveries })).await;
-                    }
+                    News::Deliveries(all) => self.deliver(all).await?,
                     News::Lost(lost) => {
                         let receipts = lost.iter().map(Receipt::encode).collect();
                         answer(self.answers, Response::Lost(pb::LeasesLost { receipts })).await;
@@ -227,9 +226,8 @@ impl Session<'_> {
                     News::Over(fault) => self.turn(fault).await?,
                 },
                 _ = checks.tick(), if !self.consumer.in_hand().is_empty() => self.consumer.check_oldest(),
-                () = stop.cancelled() => {
-                    return Err(Fault::unavailable(Reason::ShuttingDown, "this node is stopping: go on at another"));
-                }
+                () = drain.begun(), if open && !self.can_return => return self.finish().await,
+                () = stop.cancelled() => return Err(stopping()),
                 () = self.answers.closed() => return Ok(()),
             }
             if !open && self.settling.is_empty() {
@@ -240,6 +238,37 @@ impl Session<'_> {
                     self.consumer.leave(self.router).await;
                 }
                 return Ok(());
+            }
+        }
+    }
+
+    async fn deliver(&mut self, all: Vec<Delivered>) -> Result<(), Fault> {
+        // Rules may have changed. What he does not get is delivered to others when its lease is over.
+        self.access
+            .may(Verb::Use, [self.consumer.queue.record.name.as_str()])?;
+        if let Some(last) = all.last() {
+            self.lease = Duration::from_millis(last.delivery.lease_ms);
+        }
+        let deliveries = all.into_iter().map(|one| one.delivery).collect();
+        answer(
+            self.answers,
+            Response::Deliveries(pb::Deliveries { deliveries }),
+        )
+        .await;
+        Ok(())
+    }
+
+    /// The node stops: completes the settlements and deliveries that are under way, and ends the stream.
+    async fn finish(&mut self) -> Result<(), Fault> {
+        self.consumer.resize(0);
+        while let Some(done) = self.settling.next().await {
+            self.settled(done).await;
+        }
+        loop {
+            match self.consumer.next_expected().await {
+                Some(News::Deliveries(all)) => self.deliver(all).await?,
+                Some(News::Lost(_)) => {}
+                Some(News::Over(_)) | None => return Err(stopping()),
             }
         }
     }

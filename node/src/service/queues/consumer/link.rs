@@ -6,7 +6,10 @@ use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use lockstep_model::{
     NodeId, ShardId,
-    queue::id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionNumber},
+    queue::{
+        command::SqsMode,
+        id::{ConsumerEpoch, ConsumerId, DeliveryNumber, PartitionNumber},
+    },
 };
 use lockstep_proto::raft::v1::{
     self as wire, consume_partition_request::Request, consume_partition_response::Response,
@@ -45,6 +48,8 @@ pub(super) enum LinkEvent {
         epoch: ConsumerEpoch,
         /// The deliveries that the consumer has of it.
         leased: BTreeSet<DeliveryNumber>,
+        /// The last of them, if it has not come yet and is sent again.
+        missed: Option<DeliveryNumber>,
     },
     /// The connection is lost; the next one is looked for.
     Detached,
@@ -71,6 +76,7 @@ pub(super) struct Link {
     /// The last delivery that came.
     pub(super) last: DeliveryNumber,
     pub(super) standing: u32,
+    pub(super) sqs: Option<SqsMode>,
     pub(super) told: mpsc::Sender<(usize, LinkEvent)>,
 }
 
@@ -169,6 +175,8 @@ impl Link {
             epoch: self.epoch.0,
             last_delivery: self.last.0,
             standing_credit: self.standing,
+            is_sqs: self.sqs.is_some(),
+            is_fifo: self.sqs == Some(SqsMode::Fifo),
         };
         let (requests, outgoing) = mpsc::channel(REQUESTS_AHEAD);
         let outgoing = ReceiverStream::new(outgoing);
@@ -227,8 +235,9 @@ impl Link {
                     let event = match response {
                         Some(Response::Attached(attached)) => {
                             self.attached(&attached);
-                            let leased = attached.leased.into_iter().map(DeliveryNumber).collect();
-                            LinkEvent::Attached { connection, epoch: self.epoch, leased }
+                            let leased: BTreeSet<_> = attached.leased.into_iter().map(DeliveryNumber).collect();
+                            let missed = leased.last().copied().filter(|last| *last > self.last);
+                            LinkEvent::Attached { connection, epoch: self.epoch, leased, missed }
                         }
                         Some(response) => {
                             self.note(&response);

@@ -15,7 +15,10 @@ use crate::{
     auth::{Access, Verb},
     cluster::router::Router,
     error::{fault::Fault, reason::Reason},
-    service::queues::publish::{Pipeline, failure},
+    service::queues::{
+        publish::{Pipeline, failure},
+        sqs,
+    },
 };
 
 /// Serves a publish stream to its end: requests are carried out side by side, and answered as they are done.
@@ -38,7 +41,8 @@ pub(super) async fn publish_all(
                     continue;
                 };
                 let (server, router) = (&server, &router);
-                let publish = request.publish.unwrap_or_default();
+                let mut publish = request.publish.unwrap_or_default();
+                sqs::correct_sender(&access, &mut publish.messages);
                 let allowed = access.may(Verb::Use, [publish.queue.as_str()]).and_then(|()| access.charge(&publish));
                 let can_pipeline = router.directory().version() >= ClusterVersion::V3;
                 let allowed = check_follows(request.follows, &publish, can_pipeline).and(allowed);

@@ -172,9 +172,10 @@ impl TopicServer {
 
     pub(super) async fn publish(
         &self,
-        _: &Call,
-        request: pb::PublishToTopicRequest,
+        call: &Call,
+        mut request: pb::PublishToTopicRequest,
     ) -> Result<pb::PublishResponse, Fault> {
+        crate::service::queues::sqs::correct_sender(call.caller(), &mut request.messages);
         let router = self.entry.router()?;
         let published = self
             .publisher
