@@ -107,7 +107,9 @@ def test_a_batch_that_times_out_twice_moves_to_the_dead_letter_queue(sqs: Any, n
     url = sqs.create_queue(QueueName=name, Attributes={"RedrivePolicy": json.dumps(policy)})["QueueUrl"]
     entries = [{"Id": str(number), "MessageBody": "x"} for number in range(10)]
     ids = {sent["MessageId"] for sent in sqs.send_message_batch(QueueUrl=url, Entries=entries)["Successful"]}
-    seen = [*receive(sqs, url, 20, VisibilityTimeout=1), *receive(sqs, dead, 10)]
+    seen = receive(sqs, url, 20, VisibilityTimeout=1)
+    until("polls move them", lambda: "Messages" not in sqs.receive_message(QueueUrl=url) and counts(sqs, dead)[0] == 10)
+    seen += receive(sqs, dead, 10)
     found = sorted((message["MessageId"], message["Attributes"]["ApproximateReceiveCount"]) for message in seen)
     assert found == sorted((one, count) for one in ids for count in "123")
     assert seen[-1]["Attributes"]["DeadLetterQueueSourceArn"].endswith(f":{name}")
@@ -145,8 +147,8 @@ def test_long_polls_beyond_those_that_ask_get_their_messages(cluster: Deployment
     sqs.create_queue(QueueName=name, Attributes={"VisibilityTimeout": "600"})
     with ThreadPoolExecutor(polls) as pool:
         waiting = [pool.submit(sqs.receive_message, QueueUrl=name, WaitTimeSeconds=20) for _ in range(polls)]
-        # Takes half a second, in which the polls arrive.
-        assert "Messages" not in sqs.receive_message(QueueUrl=name)
+        # The polls arrive meanwhile.
+        assert "Messages" not in sqs.receive_message(QueueUrl=name, WaitTimeSeconds=1)
         for first in range(0, polls, 10):
             entries = [{"Id": str(number), "MessageBody": str(number)} for number in range(first, first + 10)]
             sqs.send_message_batch(QueueUrl=name, Entries=entries)

@@ -1,7 +1,8 @@
 //! Producers and consumers of a queue, and what is judged of them.
 //!
 //! The judgement is Jepsen's *total queue*: whatever was acknowledged to its producer has to be delivered by the time
-//! the queue is empty, and nothing else may be. Messages of one key come in their order, one at a time.
+//! the queue is empty, and nothing else may be. Messages of one key come in their order, one at a time or in one
+//! SQS receive.
 
 mod consumer;
 mod ledger;

@@ -33,7 +33,7 @@ pub struct Ledger {
 #[derive(Default)]
 struct State {
     messages: HashMap<MessageName, Seen>,
-    /// Of each key: the last message that was delivered for the first time, and which is out.
+    /// Of each key: the last message that was delivered for the first time, and which are out.
     keys: HashMap<String, Key>,
     receipts: HashSet<String>,
     violations: Vec<String>,
@@ -56,7 +56,7 @@ struct Seen {
 #[derive(Default)]
 struct Key {
     last: u64,
-    out: Option<(MessageName, Instant)>,
+    out: Vec<(MessageName, Instant)>,
 }
 
 /// What came of it.
@@ -129,6 +129,17 @@ impl Ledger {
 
     /// A message came to a consumer, which has it for so long.
     pub fn deliver(&self, message: Option<MessageName>, key: &str, lease: Duration) {
+        self.deliver_after(&[], message, key, lease);
+    }
+
+    /// The same, after these messages of one SQS receive. Only earlier ones among them may be out with it.
+    pub fn deliver_after(
+        &self,
+        batch: &[MessageName],
+        message: Option<MessageName>,
+        key: &str,
+        lease: Duration,
+    ) {
         let mut state = self.state.lock();
         state.deliveries += 1;
         let Some(name) = message else {
@@ -149,8 +160,15 @@ impl Ledger {
         }
         let now = Instant::now();
         let known = state.keys.entry(key.to_owned()).or_default();
-        let (last, out) = (known.last, known.out);
-        known.out = Some((name, now + lease.saturating_sub(MARGIN)));
+        known
+            .out
+            .retain(|(other, until)| *other != name && now < *until);
+        let mut out = known.out.iter().map(|(other, _)| *other);
+        let (last, out) = (
+            known.last,
+            out.find(|other| !batch.contains(other) || *other > name),
+        );
+        known.out.push((name, now + lease.saturating_sub(MARGIN)));
         if is_first {
             known.last = known.last.max(name.number);
         }
@@ -160,10 +178,7 @@ impl Ledger {
                 "key {key}: {name:?} came first after number {last}"
             ));
         }
-        if let Some((other, until)) = out
-            && other != name
-            && now < until
-        {
+        if let Some(other) = out {
             state.out_of_order += 1;
             state.violate(format!("key {key}: {name:?} came while {other:?} was out"));
         }
@@ -179,10 +194,8 @@ impl Ledger {
 
     /// A consumer is about to settle a message, or gives it up.
     pub fn settle(&self, message: MessageName, key: &str) {
-        if let Some(known) = self.state.lock().keys.get_mut(key)
-            && known.out.is_some_and(|(out, _)| out == message)
-        {
-            known.out = None;
+        if let Some(known) = self.state.lock().keys.get_mut(key) {
+            known.out.retain(|(out, _)| *out != message);
         }
     }
 
@@ -280,6 +293,17 @@ mod tests {
         assert_eq!(ledger.summary().violation_count, 0);
         ledger.receipt("a");
         assert_eq!(ledger.summary().violation_count, 1);
+    }
+
+    #[test]
+    fn a_batch_blocks_its_key_until_all_of_it_is_settled() {
+        let ledger = sent(3);
+        ledger.deliver(Some(name(1)), "k", LEASE);
+        ledger.deliver_after(&[name(1)], Some(name(2)), "k", LEASE);
+        ledger.settle(name(2), "k");
+        assert_eq!(ledger.state.lock().violation_count, 0);
+        ledger.deliver(Some(name(3)), "k", LEASE);
+        assert_eq!(ledger.state.lock().violation_count, 1, "1 is out");
     }
 
     #[test]

@@ -138,15 +138,20 @@ impl Client {
                 continue;
             };
             let crashes = self.rng.random_ratio(1, CRASHES) && !publishing.is_cancelled();
-            let (mut again, mut done) = (Vec::new(), Vec::new());
+            let (mut batch, mut again, mut done) = (Vec::new(), Vec::new(), Vec::new());
             for (id, message) in messages.into_iter().enumerate() {
                 let name = name_of(message.body.as_bytes());
                 let key = name
                     .filter(|_| queue == FIFO)
                     .map(group)
                     .unwrap_or_default();
-                self.ledger
-                    .deliver(name, &key, VISIBILITY.saturating_sub(asked.elapsed()));
+                self.ledger.deliver_after(
+                    &batch,
+                    name,
+                    &key,
+                    VISIBILITY.saturating_sub(asked.elapsed()),
+                );
+                batch.extend(name);
                 self.ledger.receipt(&message.receipt_handle);
                 let mut entry = Entry {
                     id: id.to_string(),
