@@ -48,7 +48,10 @@ use crate::{
     auth::{Caller, LARGE_ANSWER_BYTES, answer_dropped, charged},
     error::{fault::Fault, route_error::RouteError},
     net::transport::{Acceptor, origin::Remote},
-    service::{Services, queues::entry::Queues},
+    service::{
+        Services,
+        queues::{entry::Queues, sqs::is_fifo},
+    },
     telemetry::metrics,
 };
 
@@ -273,11 +276,6 @@ fn queue_name(url: &str) -> Result<&str, Error> {
         Some(name) if !name.is_empty() => Ok(name),
         Some(_) | None => Err(Error::missing("QueueUrl")),
     }
-}
-
-/// SQS allows this ending for FIFO queues only, and demands it of them.
-fn is_fifo(name: &str) -> bool {
-    name.ends_with(".fifo")
 }
 
 fn arn(region: &str, name: &str) -> String {

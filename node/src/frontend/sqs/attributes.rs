@@ -21,6 +21,7 @@ use super::{
     request::Pairs,
 };
 use crate::service::queues::dead_letter_sources::{RedriveAllowPolicy, name_in_arn};
+use crate::service::queues::sqs::SCOPE;
 
 /// The bounds of SQS.
 pub(super) const MAX_VISIBILITY_SECONDS: u32 = 43_200;
@@ -47,7 +48,6 @@ const WAIT: &str = "sqs.ReceiveMessageWaitTimeSeconds";
 const VISIBILITY: &str = "sqs.VisibilityTimeout";
 const REDRIVE: &str = "sqs.RedrivePolicy";
 const BY_CONTENT: &str = "sqs.ContentBasedDeduplication";
-const SCOPE: &str = "sqs.DeduplicationScope";
 const THROUGHPUT: &str = "sqs.FifoThroughputLimit";
 /// It has no effect without a key, but Terraform modules set it anyway, and wait to read it back.
 const KEY_REUSE: &str = "sqs.KmsDataKeyReusePeriodSeconds";
@@ -91,11 +91,6 @@ pub(super) fn hides_nothing(definition: &Definition) -> bool {
 
 pub(super) fn deduplicates_by_content(definition: &Definition) -> bool {
     definition.labels.get(BY_CONTENT) == Some("true")
-}
-
-pub(super) fn deduplicates_by_group(definition: &Definition) -> bool {
-    // Each partition remembers its own ids, also in a queue that was created natively.
-    definition.partitions > 1 || definition.labels.get(SCOPE) == Some("messageGroup")
 }
 
 /// The settings of the queue of a name, read and written in the terms of SQS.

@@ -15,11 +15,10 @@ use super::{
     error::{Error, Kind, quoted},
     request::{Attribute, Attributes},
 };
+pub(super) use crate::service::queues::sqs::SENDER;
 
 /// When it was sent, in milliseconds of Unix time.
 pub(super) const SENT: &str = "sqs:sent";
-/// Who sent it, where callers say who they are.
-pub(super) const SENDER: &str = "sqs:sender";
 /// Its group in a standard queue, where that orders nothing.
 pub(super) const GROUP: &str = "sqs:group";
 /// Its deduplication id, where that is not the whole of its id.

@@ -9,7 +9,6 @@ use lockstep_model::queue::Definition;
 use lockstep_proto::queue::v1::{self as pb, publish_result::Result as Stored};
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     Call, Reply,
@@ -21,7 +20,7 @@ use super::{
 };
 use crate::{
     process::clock,
-    service::queues::{convert::max_data_bytes, definitions::Queue},
+    service::queues::{convert::max_data_bytes, definitions::Queue, sqs},
 };
 
 /// Longest group or deduplication id, as in SQS.
@@ -273,9 +272,8 @@ impl Envelope<'_> {
         }
         message.key = group.unwrap_or_default();
         message.id = id.unwrap_or_else(|| hex::encode(digest(&SHA256, &message.data)));
-        if attributes::deduplicates_by_group(self.definition) {
-            // Both in full would be too long for an id.
-            let scoped = format!("{:016x} {}", xxh3_64(message.key.as_bytes()), message.id);
+        if sqs::deduplicates_by_group(self.definition) {
+            let scoped = sqs::group_prefix(&message.key) + &message.id;
             let id = std::mem::replace(&mut message.id, scoped);
             message
                 .headers
