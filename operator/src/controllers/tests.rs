@@ -90,10 +90,11 @@ fn every_sqs_attribute_has_a_field() {
     for sources in ["../node/src", "../libs/model/src"] {
         find_sqs_labels(Path::new(sources), &mut stored);
     }
-    // The port writes the times by itself, derives the policy from `spec.deadLetter`, and has no KMS.
+    // The port writes the first three by itself, derives the policy from `spec.deadLetter`, and has no KMS.
     for name in [
         "CreatedTimestamp",
         "LastModifiedTimestamp",
+        "DetachedDeadLetterQueue",
         "RedrivePolicy",
         "KmsDataKeyReusePeriodSeconds",
     ] {

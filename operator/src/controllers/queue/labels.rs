@@ -30,10 +30,10 @@ pub(super) fn merge(
     }
     for (name, value) in spec.sqs.iter().flat_map(|sqs| attributes(spec, sqs)) {
         let key = format!("{SQS_PREFIX}{name}");
-        match value {
-            Value::Null => labels.remove(&key),
-            Value::String(text) => labels.insert(key, text),
-            other => labels.insert(key, other.to_string()),
+        match value.as_str() {
+            Some(text) => labels.insert(key, text.to_owned()),
+            None if value.is_null() => labels.remove(&key),
+            None => labels.insert(key, value.to_string()),
         };
     }
     labels
