@@ -119,7 +119,11 @@ impl Authorizer {
         let what = lockstep_model::rule::What::Name(name.as_bytes());
         self.gate.as_ref().is_none_or(|gate| {
             let rules = gate.rules.borrow();
-            user.is_some_and(|user| rules.of(user).any(|rule| rule.allows(service, verb, &what)))
+            user.is_some_and(|user| {
+                rules
+                    .of(std::iter::once(user))
+                    .any(|rule| rule.allows(service, verb, &what))
+            })
         })
     }
 
