@@ -108,10 +108,10 @@ impl Authorizer {
         self.gate.is_some()
     }
 
-    /// Whether a user has a right now, for work that goes on after the call that began it.
+    /// Whether a caller with these [principals](Caller::principals) has a right now, for work that outlasts its call.
     pub(crate) fn allows(
         &self,
-        user: Option<&str>,
+        principals: &[String],
         service: Service,
         verb: Verb,
         name: &str,
@@ -119,11 +119,8 @@ impl Authorizer {
         let what = lockstep_model::rule::What::Name(name.as_bytes());
         self.gate.as_ref().is_none_or(|gate| {
             let rules = gate.rules.borrow();
-            user.is_some_and(|user| {
-                rules
-                    .of(std::iter::once(user))
-                    .any(|rule| rule.allows(service, verb, &what))
-            })
+            let mut own = rules.of(principals.iter().map(String::as_str));
+            own.any(|rule| rule.allows(service, verb, &what))
         })
     }
 

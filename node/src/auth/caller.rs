@@ -180,6 +180,14 @@ impl Caller {
         self.known().map(|known| &known.identity.name)
     }
 
+    /// Its name and those of its groups; none if the node does not ask.
+    #[must_use]
+    pub fn principals(&self) -> Vec<String> {
+        self.known().map_or_else(Vec::new, |known| {
+            known.identity.names().map(str::to_owned).collect()
+        })
+    }
+
     /// How the node knows the caller, and the caller's rules.
     #[must_use]
     pub fn describe(&self) -> (&'static str, Vec<Rule>) {

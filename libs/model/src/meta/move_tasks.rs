@@ -35,8 +35,8 @@ pub struct MoveTask {
     pub destination: Option<QueueName>,
     /// Most messages a second.
     pub rate: Option<u32>,
-    /// Whose rights it runs with; none without authentication.
-    pub user: Option<String>,
+    /// The user and the groups whose rights it runs with. Empty without authentication, and after the end.
+    pub principals: Vec<String>,
     /// Only for display.
     pub started: Timestamp,
     /// The last sequence of each partition at the start, so that no message goes round twice. Empty after the end.
@@ -131,6 +131,7 @@ impl MoveTasks {
                     task.status = status;
                     if !task.is_active() {
                         task.last_sequences = Vec::new();
+                        task.principals = Vec::new();
                     }
                 }
             }
@@ -163,7 +164,7 @@ fields!(MoveTask {
     source,
     destination,
     rate,
-    user,
+    principals,
     started,
     last_sequences: count_within("number of partitions", 0..=MAX_PARTITIONS as usize),
     to_move,
@@ -202,7 +203,7 @@ mod tests {
             source: QueueId(source),
             destination: QueueName::new("q").ok(),
             rate: Some(3),
-            user: Some("u".to_owned()),
+            principals: vec!["u".to_owned()],
             started: Timestamp(4),
             last_sequences: vec![Sequence(5)],
             to_move: 6,

@@ -168,7 +168,7 @@ fn a_handle_opens_only_unchanged_and_in_its_own_cluster() {
 
 #[test]
 fn the_session_token_goes_before_the_access_key() {
-    let (mut head, ()) = axum::http::Request::new(()).into_parts();
+    let (mut head, ()) = http::Request::new(()).into_parts();
     let signed = "AWS4-HMAC-SHA256 Credential=k/ey/20260101/eu-west-1/sqs/aws4_request, SignedHeaders=host, Signature=0";
     head.headers
         .insert("authorization", signed.parse().unwrap());

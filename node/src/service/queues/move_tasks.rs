@@ -97,7 +97,7 @@ impl Queues {
             source: queue.record.queue,
             destination,
             rate,
-            user: caller.name().map(ToString::to_string),
+            principals: caller.principals(),
             started: clock::now(),
             last_sequences: queue.partitions().map(last_sequence).collect(),
             to_move: views.iter().map(|view| view.counts.ready).sum(),

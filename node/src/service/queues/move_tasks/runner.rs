@@ -259,7 +259,7 @@ impl Run<'_> {
 
     fn authorize(&self, destination: &QueueRecord) -> Destination {
         let may_use = |queue: &QueueRecord| {
-            let user = self.task.user.as_deref();
+            let user = &self.task.principals;
             self.authorizer
                 .allows(user, Service::Queue, Verb::Use, queue.name.as_str())
         };
