@@ -234,8 +234,7 @@ impl Receiver {
             }
         }
         // A limit that the queue sets holds for callers too, and a replacement would not be the active consumer.
-        let definition = &consumer.queue.record.definition;
-        if definition.single_active || definition.max_in_flight < MAX_IN_FLIGHT {
+        if limits_consumers(&consumer.queue) {
             return true;
         }
         if self.leased > CROWDED {
@@ -243,6 +242,12 @@ impl Receiver {
         }
         self.leased <= CROWDED
     }
+}
+
+/// True if a consumer may get nothing although messages are ready.
+const fn limits_consumers(queue: &Queue) -> bool {
+    let definition = &queue.record.definition;
+    definition.single_active || definition.max_in_flight < MAX_IN_FLIGHT
 }
 
 /// Takes from a consumer all that it has in hand. Returns the settlements that give it back.

@@ -59,6 +59,12 @@ impl Consumer {
         self.call += 1;
     }
 
+    /// True during its first call, until every partition has answered.
+    #[must_use]
+    pub fn is_attaching(&self) -> bool {
+        self.call == 1 && self.places.iter().any(|place| place.epoch.is_none())
+    }
+
     /// Asks the partitions that have not been idle during this call whether they are now. Needs cluster version 4.
     pub fn probe(&self) {
         for (at, place) in self.places.iter().enumerate() {

@@ -9,7 +9,7 @@ use lockstep_model::ClusterVersion;
 use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{ENOUGH, ReceiveOptions, Received, release};
+use super::{ENOUGH, ReceiveOptions, Received, limits_consumers, release};
 use crate::{
     cluster::router::Router,
     service::queues::{
@@ -24,6 +24,8 @@ const LINGER: Duration = Duration::from_millis(5);
 const RECALL: Duration = Duration::from_secs(2);
 /// How long a call that does not want to wait gives the partitions to deliver, or to say that they have nothing.
 const PATIENCE: Duration = Duration::from_millis(500);
+/// The same once a partition has said that it has messages, or while attaching: those take log entries.
+const BUSY_PATIENCE: Duration = Duration::from_secs(3);
 /// How often it asks meanwhile: another consumer may have taken the messages.
 const PROBE_PERIOD: Duration = Duration::from_millis(10);
 
@@ -43,18 +45,12 @@ pub(super) async fn gather(
     consumer.begin_call();
     consumer.resize(options.most);
     let began = Instant::now();
-    let latest = began + options.wait.max(PATIENCE);
     let can_probe = router.directory().version() >= ClusterVersion::V4;
-    let earliest = if can_probe {
-        began + options.wait
-    } else {
-        latest
-    };
     let mut all: Vec<Delivered> = Vec::new();
     let mut bytes = 0;
     while all.len() < options.most as usize && bytes < ENOUGH {
         let news = if all.is_empty() {
-            first(consumer, earliest, latest).await
+            first(consumer, began, options.wait, can_probe).await
         } else {
             timeout(LINGER, consumer.next()).await.ok()
         };
@@ -96,13 +92,26 @@ pub fn cut_at_gaps(all: &mut Vec<Delivered>) {
     });
 }
 
-/// Waits for news until `earliest`, and then until all partitions are idle or it is `latest`.
-async fn first(consumer: &mut Consumer, earliest: Instant, latest: Instant) -> Option<News> {
-    if let Ok(news) = timeout_at(earliest, consumer.next()).await {
+/// Waits for news. A short poll then goes on until all partitions are idle, or its patience ends.
+async fn first(
+    consumer: &mut Consumer,
+    began: Instant,
+    wait: Duration,
+    can_probe: bool,
+) -> Option<News> {
+    let wait = if can_probe { wait } else { wait.max(PATIENCE) };
+    if let Ok(news) = timeout_at(began + wait, consumer.next()).await {
         return Some(news);
     }
-    let mut next_probe = earliest;
-    while !consumer.found_all_idle() && Instant::now() < latest {
+    let may_be_refused = limits_consumers(&consumer.queue);
+    let (mut next_probe, mut patience) = (began, PATIENCE);
+    while wait < PATIENCE && !consumer.found_all_idle() {
+        if consumer.is_attaching() || (consumer.has_credit() && !may_be_refused) {
+            patience = BUSY_PATIENCE;
+        }
+        if began.elapsed() >= patience {
+            break;
+        }
         if next_probe <= Instant::now() {
             consumer.probe();
             next_probe = Instant::now() + PROBE_PERIOD;
