@@ -2,7 +2,7 @@
 //!
 //! Invariant: a message is returned only once it is hidden for as long as its caller asked.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use lockstep_model::{
@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{
     ACCOUNT, Call, Reply, arn,
     attributes::{self, MAX_VISIBILITY_SECONDS, MAX_WAIT_SECONDS},
-    error::bounded,
+    error::{Kind, bounded},
     handle, is_fifo, message, queue_name, reply,
     request::{Attribute, Attributes, Receive},
     settle::hide_for,
@@ -69,6 +69,19 @@ struct Message {
 impl Call<'_> {
     pub(super) async fn receive(&self, request: Receive) -> Reply {
         let name = queue_name(&request.queue_url)?;
+        let queue = self.queues.remembered(self.caller, name).await?;
+        match Box::pin(self.receive_from(&queue, &request)).await {
+            // A new queue of its name has its own wait time and visibility timeout.
+            Err(error) if error.kind == Kind::QueueDoesNotExist => {
+                let current = self.queues.refreshed(self.caller, &queue).await?;
+                Box::pin(self.receive_from(&current, &request)).await
+            }
+            received => received,
+        }
+    }
+
+    async fn receive_from(&self, queue: &Arc<Queue>, request: &Receive) -> Reply {
+        let name = queue.record.name.as_str();
         let number = |parameter, value: Option<i64>, min, max| {
             value
                 .map(|value| bounded(parameter, value, min, max))
@@ -92,7 +105,6 @@ impl Call<'_> {
             0,
             MAX_VISIBILITY_SECONDS,
         )?;
-        let queue = self.queues.remembered(self.caller, name).await?;
         let definition = &queue.record.definition;
         let wait = wait.unwrap_or_else(|| attributes::wait_seconds(definition));
         let hidden = hidden.or_else(|| attributes::hides_nothing(definition).then_some(0));
@@ -101,7 +113,7 @@ impl Call<'_> {
         let receiving = async {
             let _guard = entry.drain().guard()?;
             let wait = Duration::from_secs(wait.into());
-            let deliveries = self.poll(&queue, most.unwrap_or(1), wait).await?;
+            let deliveries = self.poll(queue, most.unwrap_or(1), wait).await?;
             match hidden {
                 Some(seconds) => self.hide(name, deliveries, seconds).await,
                 None => Ok(deliveries),
@@ -117,7 +129,7 @@ impl Call<'_> {
         };
         let messages = deliveries
             .into_iter()
-            .map(|delivered| self.convert(&queue, &request, version, delivered));
+            .map(|delivered| self.convert(queue, request, version, delivered));
         reply(&Received {
             messages: messages.collect(),
         })
@@ -125,7 +137,7 @@ impl Call<'_> {
 
     async fn poll(
         &self,
-        queue: &Queue,
+        queue: &Arc<Queue>,
         most: u32,
         wait: Duration,
     ) -> Result<Vec<Delivered>, Fault> {
@@ -152,6 +164,7 @@ impl Call<'_> {
         };
         let deliveries = self
             .queues
+            .pinned(queue)
             .receive_for_sqs(self.caller, request, mode)
             .await?;
         if let Some(turn) = turn {
