@@ -68,6 +68,19 @@ def test_users_roles_and_tokens(guarded: dict[str, Any]) -> None:
                 admin.put_role("readers", rules)
 
 
+def test_subscriptions_that_outlive_a_right_are_named(
+    guarded: dict[str, Any], caplog: pytest.LogCaptureFixture
+) -> None:
+    with connect(**guarded) as ops:
+        ops.queue("payments").create()
+        ops.topic("team-out").create()
+        ops.topic("team-out").subscribe("payments")
+        ops.admin().put_user("team", rules=["queue use team-*", "queue use payments"])
+        ops.admin().put_user("team", rules=["queue use team-*"])
+        assert caplog.text.count("team-out -> payments") == 1
+        assert ops.queue("payments").topics() == ["team-out"]
+
+
 def test_the_right_to_use_a_queue_declares_it_and_changes_nothing(guarded: dict[str, Any]) -> None:
     with connect(**guarded) as ops:
         ops.admin().put_user("app", rules=["queue use app/*"])

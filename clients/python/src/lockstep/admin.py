@@ -4,6 +4,7 @@ Invariant: this adds nothing to what the nodes say. Every change may be repeated
 """
 
 import hashlib
+import logging
 import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -224,12 +225,12 @@ class Admin:
 
     async def put_user(self, name: str, *, roles: Iterable[str] = (), rules: Iterable[str] = ()) -> None:
         """Create a user, or replace its roles and rules. Its tokens stay."""
-        await self._call(AUTH.PutUser, name=name, roles=_listed("roles", roles), rules=_rules(rules))
+        _warn(await self._call(AUTH.PutUser, name=name, roles=_listed("roles", roles), rules=_rules(rules)))
 
     async def delete_user(self, name: str, *, force: bool = False) -> None:
         """Delete a user and its tokens; with `force`, even if something else manages it."""
         manager = next((user.manager for user in await self.users() if user.name == name), "") if force else ""
-        await self._call(AUTH.DeleteUser, name=name, manager=manager)
+        _warn(await self._call(AUTH.DeleteUser, name=name, manager=manager))
 
     async def roles(self) -> dict[str, list[str]]:
         """The rules of each role."""
@@ -237,7 +238,7 @@ class Admin:
 
     async def put_role(self, name: str, rules: Iterable[str]) -> None:
         """Create a role, or replace its rules."""
-        await self._call(AUTH.PutRole, name=name, rules=_rules(rules))
+        _warn(await self._call(AUTH.PutRole, name=name, rules=_rules(rules)))
 
     async def delete_role(self, name: str) -> None:
         """Delete a role that no user has."""
@@ -270,6 +271,12 @@ def _listed(what: str, texts: Iterable[str]) -> list[str]:
     if isinstance(texts, str):
         raise WrongTypeError(f"{what} must be a list, not a str")
     return [text(f"each of {what}", one) for one in texts]
+
+
+def _warn(response: Any) -> None:
+    """Pass on what the cluster says of subscriptions that outlive a right."""
+    if response.warning:
+        logging.getLogger("lockstep").warning("%s", response.warning)
 
 
 def _rules(rules: Iterable[str]) -> list[dict[str, str]]:

@@ -175,6 +175,7 @@ class Queue(Face[aio.Queue]):
     create = blocking(aio.Queue.create)
     declare = blocking(aio.Queue.declare)
     describe = blocking(aio.Queue.describe)
+    topics = blocking(aio.Queue.topics)
     update = blocking(aio.Queue.update)
     pause = blocking(aio.Queue.pause)
     resume = blocking(aio.Queue.resume)

@@ -111,6 +111,11 @@ class Queue:
         """Its settings, and what it holds."""
         return QueueInfo.from_wire(await self._describe())
 
+    async def topics(self) -> list[str]:
+        """The names of the topics that feed it. Nodes of release 0.2.0 and older name none."""
+        request = queue.GetQueueRequest(name=self.name, with_topics=True)
+        return list((await self._nodes.call(QUEUES.GetQueue, request)).topics)
+
     async def update(self, *, if_revision: int | None = None, **changes: Unpack[QueueSettings]) -> QueueDefinition:
         """Change some settings, all but `partitions`; with `if_revision`, only if nobody else has since."""
 
