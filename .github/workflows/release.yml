@@ -15,7 +15,7 @@ jobs:
     strategy:
       matrix:
         include:
-          - { runner: ubuntu-24.04, parts: images wheel charts }
+          - { runner: ubuntu-24.04, parts: images wheel go charts }
           - { runner: ubuntu-24.04-arm, parts: images }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
