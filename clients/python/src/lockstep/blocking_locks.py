@@ -4,7 +4,6 @@ Invariant: nothing is decided here. Any thread may use any of these objects.
 """
 
 import asyncio
-import inspect
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
 from contextlib import nullcontext
@@ -13,11 +12,10 @@ from types import TracebackType
 from typing import Self, TypeVar
 
 from lockstep import aio
-from lockstep.arguments import WrongTypeError
 from lockstep.background import Face, begin, blocking, each, wait_for
 from lockstep.closable import Closable
 from lockstep.events import Event, Position
-from lockstep.handlers import check_handler
+from lockstep.handlers import WrongHandlerError, check_finished, check_handler
 from lockstep.locks.job import log_failure
 from lockstep.signals import on_shutdown
 
@@ -253,13 +251,9 @@ class Job(Face[aio.Job]):
         with on_shutdown(lambda: signalled.append(True)) if stop is None else nullcontext():
             while (run := take(self.inner._next_unless(stopped, run))) is not None:
                 try:
-                    _perform(handler, Run(run))
-                except Exception:
-                    log_failure(run)
-
-
-def _perform(handler: Callable[[Run], object], run: Run) -> None:
-    with run:
-        if inspect.iscoroutine(result := handler(run)):
-            result.close()
-            raise WrongTypeError("the blocking client cannot await a handler: use lockstep.aio")
+                    with Run(run) as held:
+                        check_finished(handler(held))
+                except WrongHandlerError:
+                    raise
+                except Exception as error:
+                    log_failure(run, error)

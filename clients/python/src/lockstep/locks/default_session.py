@@ -116,7 +116,8 @@ class DefaultSession:
         try:
             self._session = await self._open_session()
         except Exception as error:
-            if is_outage(error) and not self._has_warned:
+            # The connection logs outages, but not a node that is well and refuses.
+            if isinstance(error, RefusedError) and error.reason == "LIMIT_EXCEEDED" and not self._has_warned:
                 self._has_warned = True
                 _log.warning("cannot open a session: %s", error)
             return error

@@ -15,7 +15,7 @@ from lockstep.arguments import integer, millis
 from lockstep.connection import backoff, clock
 from lockstep.connection.wire import LOCKS
 from lockstep.errors import InvalidArgumentError, LockstepError, RefusedError, SessionLostError, UnknownOutcomeError
-from lockstep.handlers import check_handler
+from lockstep.handlers import WrongHandlerError, awaitable, check_handler
 from lockstep.locks.default_session import DefaultSession, is_outage
 from lockstep.locks.grant import Grant, span_millis
 from lockstep.locks.hold import Hold
@@ -121,9 +121,11 @@ class Job:
             while (run := await self._next_unless(stopping.wait, run)) is not None:
                 try:
                     async with run:
-                        await handler(run)
-                except Exception:
-                    log_failure(run)
+                        await awaitable(handler(run))
+                except WrongHandlerError:
+                    raise
+                except Exception as error:
+                    log_failure(run, error)
 
     async def _next_unless(self, stopped: Callable[[], Awaitable[object]], last: Run | None) -> Run | None:
         """The run after `last`; None once `stopped` has returned."""
@@ -158,7 +160,7 @@ class Job:
                 is_stale = isinstance(error, RefusedError) and error.reason == "STALE_TOKEN"
                 if not (is_stale or is_outage(error) or isinstance(error, SessionLostError)):
                     raise
-                if not failures and not self._session.closed.is_set():
+                if is_stale and not failures:  # outages and lost sessions are logged where they are found
                     _log.warning("job %r cannot begin a run, and keeps trying: %s", self.name, error)
             failures += 1
             await asyncio.sleep(backoff.pause(failures))
@@ -181,6 +183,7 @@ class Job:
         return run
 
 
-def log_failure(run: Run) -> None:
-    """Log the exception that is being handled."""
-    _log.exception("job %r failed for the period from %s", run.name, run.start)
+def log_failure(run: Run, error: Exception) -> None:
+    """Log why a run has failed; with a traceback, unless that says nothing about the handler."""
+    trace = None if isinstance(error, SessionLostError) else error
+    _log.error("job %r failed for the period from %s: %s", run.name, run.start, error, exc_info=trace)

@@ -8,9 +8,9 @@ import asyncio
 import contextlib
 import math
 import secrets
+import sys
 import threading
 import weakref
-from typing import Any
 
 from lockstep.errors import DeadlockError, LockTimeoutError
 from lockstep.locks.grant import Grant
@@ -84,7 +84,7 @@ class Owners:
 
     def __init__(self) -> None:
         """Each is forgotten with its thread or task."""
-        self._tasks: weakref.WeakKeyDictionary[asyncio.Task[Any], Owner] = weakref.WeakKeyDictionary()
+        self._tasks: weakref.WeakKeyDictionary[object, Owner] = weakref.WeakKeyDictionary()
         self._thread = threading.local()
 
     def current(self) -> Owner:
@@ -92,6 +92,9 @@ class Owners:
         with contextlib.suppress(RuntimeError):  # no event loop runs
             if (task := asyncio.current_task()) is not None:
                 return self._tasks.get(task) or self._tasks.setdefault(task, Owner("task"))
+        # `threading.local` tells greenlets apart only if gevent has patched it before the client was made.
+        if (module := sys.modules.get("greenlet")) and (greenlet := module.getcurrent()).parent is not None:
+            return self._tasks.get(greenlet) or self._tasks.setdefault(greenlet, Owner("greenlet"))
         if not hasattr(self._thread, "owner"):
             self._thread.owner = Owner("thread")
         owner: Owner = self._thread.owner
