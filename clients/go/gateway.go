@@ -245,8 +245,11 @@ func (g *gateway) attempt(ctx context.Context, to *node, c call) error {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}
 	response, err := g.http.Do(request)
-	if err != nil {
-		return withRemedy(err)
+	if err != nil && !g.wasAccepted.Load() {
+		// A gRPC port just closes the connection.
+		return fmt.Errorf("%w: is that a node's HTTP port (%s), not its gRPC port, and is TLS set as there?", err, defaultPort)
+	} else if err != nil {
+		return err
 	}
 	defer response.Body.Close()
 	return decode(response, c.answer)

@@ -1,8 +1,6 @@
 package lockstep
 
 import (
-	"fmt"
-	"strings"
 	"sync"
 	"time"
 )
@@ -49,15 +47,4 @@ func (o *outageLog) succeeded() {
 	if isOver {
 		o.logf("lockstep: the cluster answers again")
 	}
-}
-
-// withRemedy says what to do about the errors of a wrong address. net/http has no types for them.
-func withRemedy(err error) error {
-	switch text := err.Error(); {
-	case strings.Contains(text, "HTTP response to HTTPS client"):
-		return fmt.Errorf("%w: this port has no TLS", err)
-	case strings.Contains(text, "malformed HTTP"), strings.Contains(text, "does not look like a TLS handshake"):
-		return fmt.Errorf("%w: name the node's HTTP port (%s), not its gRPC port, with TLS if it has that", err, defaultPort)
-	}
-	return err
 }
