@@ -1,34 +1,20 @@
-"""A cron singleton: start several; one runs the job every PERIOD seconds, and another takes over when that one goes."""
+"""A cron singleton: start several, and each period is run by one of them. It needs the right `lock use cron/report`.
 
-import contextlib
+The cluster records the last completed period, so those that a crash or an outage has cost are run afterwards.
+"""
+
 import os
-import signal
-import socket
-import sys
-import time
 
 import lockstep
 
 PERIOD = float(os.environ.get("PERIOD", "60"))
 
 
-def job(tick: int, token: int) -> None:
-    """Send the token with each write, so that the database can refuse a leader that was replaced."""
-    print("tick", tick, "token", token, flush=True)
+def report(run: lockstep.Run) -> None:
+    """A run that is cut short is repeated: key your writes by `run.start`, and fence them with `run.token`."""
+    print("period", run.start.isoformat(), "token", run.token, flush=True)
 
 
-def lead(leadership: lockstep.Leadership) -> None:
-    """Run the job at each multiple of PERIOD, for as long as this process leads."""
-    tick = 0
-    while True:
-        tick = max(tick, int(time.time() // PERIOD)) + 1
-        if leadership.wait_lost(tick * PERIOD - time.time()):
-            return
-        job(tick, leadership.token)
-
-
-signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # resigns, so that the next one need not wait for the TTL
-with lockstep.connect() as client, client.candidate("cron/report") as candidate:
-    while True:
-        with contextlib.suppress(lockstep.SessionLostError), candidate.lead(socket.gethostname()) as leadership:
-            lead(leadership)
+with lockstep.connect() as client:
+    # A run that hangs for ten minutes goes to another process. SIGTERM lets the current one finish.
+    client.job("cron/report", every=PERIOD, catch_up=1_000, max_hold=600).run(report)

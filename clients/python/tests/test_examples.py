@@ -6,11 +6,13 @@ import re
 import signal
 import subprocess
 import urllib.request
+from datetime import datetime
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from cluster import NODES, Cluster, program, until
+from cluster import NODES, program, until
 from deployment import Deployment
 from programs import EXAMPLES, Program, killed, options_of
 
@@ -74,39 +76,38 @@ def test_worker_pools(deployment: Deployment, name: str, tmp_path: Path) -> None
             assert len(set(pool.said(r"(\d+) done \d+"))) == (1 if kind == "plain" else 2)
 
 
-def test_cron_singleton(cluster: Cluster, tmp_path: Path) -> None:
-    with (
-        Program(
-            {"LOCKSTEP_ENDPOINTS": ",".join(cluster.endpoints)}, tmp_path / "first", "cron_singleton.py", PERIOD="0.2"
-        ) as first,
-        Program(
-            {"LOCKSTEP_ENDPOINTS": ",".join(cluster.endpoints)}, tmp_path / "second", "cron_singleton.py", PERIOD="0.2"
-        ) as second,
-        lockstep.connect(*cluster.endpoints, request_timeout=30) as client,
-    ):
+def test_cron_singleton(deployment: Deployment, tmp_path: Path) -> None:
+    environment = deployment.user("cron", "lock use cron/report").environment
+    replicas: list[Program] = []
 
-        def ticks(*programs: Program) -> list[tuple[int, int]]:
-            return sorted(
-                (int(tick), int(token)) for it in programs for tick, token in it.said(r"tick (\d+) token (\d+)")
-            )
+    def start() -> Program:
+        replicas.append(Program(environment, tmp_path / str(len(replicas)), "cron_singleton.py", PERIOD="0.2"))
+        return replicas[-1]
 
-        def await_ticks(*programs: Program) -> None:
-            before = len(ticks(*programs))
-            until("the job runs", lambda: len(ticks(*programs)) >= before + 3)
+    def periods(*programs: Program) -> list[datetime]:
+        runs = sorted((int(token), at) for it in programs for at, token in it.said(r"period (\S+) token (\d+)"))
+        return [datetime.fromisoformat(at) for _, at in runs]
 
-        until("one stands by", lambda: client.get_lock("cron/report").waiters)
+    def await_runs(*programs: Program) -> None:
+        before = len(periods(*programs))
+        until("the job runs", lambda: len(periods(*programs)) >= before + 3)
+
+    with start() as first, contextlib.ExitStack() as stack:
+        await_runs(first)
+        second = stack.enter_context(start())
         for node in range(NODES):
-            with killed(cluster, node):
-                token = client.leader("cron/report").token  # answered once the shard has a leader again
-                await_ticks(first, second)
-        leader, other = (first, second) if token in dict(ticks(first)).values() else (second, first)
-        leader.stop()
-        await_ticks(other)
-        other.stop()
-        numbers, tokens = zip(*ticks(first, second), strict=True)
-        assert len(set(numbers)) == len(numbers)
-        assert list(tokens) == sorted(tokens)
-        assert tokens[-1] > token
+            with killed(deployment, node):
+                await_runs(first, second)
+        first.stop()
+        await_runs(second)
+        second.stop()
+    # The periods in which no replica ran are made up for.
+    with start() as third:
+        await_runs(third)
+        third.stop()
+    steps = [(late - early).total_seconds() for early, late in pairwise(periods(*replicas))]
+    assert set(steps) <= {0, 0.2}
+    assert steps.count(0) <= sum(len(it.said("failed for the period .*")) for it in replicas)
 
 
 @pytest.mark.parametrize("signals", [1, 2])
