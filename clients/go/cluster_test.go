@@ -24,6 +24,11 @@ const (
 type cluster struct {
 	// HTTP has the address of each node's gateway.
 	HTTP []string
+	// Endpoints has each node's gRPC address.
+	Endpoints []string
+	// Only deployment.py has one address for all gateways, and the environment of each user.
+	Balancer string `json:"http_address"`
+	Users    map[string]map[string]string
 
 	commands io.Writer
 	answers  *bufio.Scanner
@@ -43,7 +48,10 @@ func program(name string) string {
 
 // startCluster starts nodes with the launcher of the Python client's tests. A setting is written SHARDS=2.
 func startCluster(t *testing.T, size int, settings ...string) *cluster {
-	arguments := append([]string{"../python/tests/cluster.py", t.TempDir(), fmt.Sprint(size)}, settings...)
+	return launch(t, append([]string{"../python/tests/cluster.py", t.TempDir(), fmt.Sprint(size)}, settings...)...)
+}
+
+func launch(t *testing.T, arguments ...string) *cluster {
 	launcher := exec.Command("python3", arguments...)
 	var stderr strings.Builder
 	launcher.Stderr = &stderr

@@ -43,6 +43,24 @@ func TestEndpointsAreChecked(t *testing.T) {
 	}
 }
 
+func TestHTTPEndpointsFollowFromThoseOfGRPC(t *testing.T) {
+	t.Setenv("LOCKSTEP_HTTP_ENDPOINTS", "")
+	t.Setenv("LOCKSTEP_CA", "")
+	for grpc, want := range map[string]string{
+		"":                     "http://127.0.0.1:7402",
+		"demo.apps.svc:7400":   "http://demo.apps.svc:7402",
+		"a, [::1]:7400,b:7410": "http://a:7402 http://[::1]:7402",
+		"127.0.0.1:17400":      "",
+	} {
+		t.Setenv("LOCKSTEP_ENDPOINTS", grpc)
+		client, err := NewClient(must(ConfigFromEnv()))
+		if err == nil && strings.Join(client.gateway.urls, " ") != want ||
+			err != nil && (want != "" || !strings.Contains(err.Error(), "LOCKSTEP_HTTP_ENDPOINTS")) {
+			t.Errorf("%q does not give %q: %v", grpc, want, err)
+		}
+	}
+}
+
 func TestTLSTokensAndCertificates(t *testing.T) {
 	ctx, pki, otherPKI := testContext(t), t.TempDir(), t.TempDir()
 	ctl := func(args ...string) string {
@@ -87,7 +105,11 @@ func TestTLSTokensAndCertificates(t *testing.T) {
 }
 
 func TestTheProgramsOfTheManualRun(t *testing.T) {
-	node, dir := startCluster(t, 1), t.TempDir()
+	rights := "shop=lock use orders/*,lock use controller,lock use cron/report"
+	nodes, dir := launch(t, "../python/tests/deployment.py", t.TempDir(), rights), t.TempDir()
+	for name, value := range nodes.Users["shop"] {
+		t.Setenv(name, value)
+	}
 	manual := string(must(os.ReadFile("../../docs/use/go.md")))
 	examples := regexp.MustCompile("(?s)```go run\n(.*?)```").FindAllStringSubmatch(manual, -1)
 	if len(examples) == 0 {
@@ -95,7 +117,7 @@ func TestTheProgramsOfTheManualRun(t *testing.T) {
 	}
 	for _, example := range examples {
 		command := exec.CommandContext(testContext(t), "go", "run", write(dir+"/main.go", example[1]))
-		command.Env = append(os.Environ(), "LOCKSTEP_HTTP_ENDPOINTS="+node.HTTP[0])
+		command.Env = append(os.Environ(), "LOCKSTEP_HTTP_ENDPOINTS="+nodes.Balancer)
 		if output, err := command.CombinedOutput(); err != nil || !strings.Contains(string(output), "token") {
 			t.Errorf("%v: %s", err, output)
 		}

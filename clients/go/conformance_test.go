@@ -27,6 +27,9 @@ type step struct {
 	Priority           int32
 	TTL                int64  `json:"ttl_ms"`
 	Wait               *int64 `json:"wait_ms"`
+	MaxHold            int64  `json:"max_hold_ms"`
+	Every              int64  `json:"every_ms"`
+	CatchUp            *int   `json:"catch_up"`
 }
 
 type task struct {
@@ -50,7 +53,7 @@ const watchCase = "a watch reports holders, then changes"
 
 func TestConformance(t *testing.T) {
 	cluster := startCluster(t, 3)
-	for _, file := range []string{"locks", "faults"} {
+	for _, file := range []string{"locks", "client_locks", "faults"} {
 		var cases map[string]json.RawMessage
 		if err := json.Unmarshal(must(os.ReadFile("../conformance/"+file+".json")), &cases); err != nil {
 			t.Fatal(err)
@@ -178,6 +181,9 @@ func (r *run) outcome(ctx context.Context, s step) any {
 		return map[string]string{"error": reasonOf(err)}
 	case err != nil:
 		return map[string]string{"error": err.Error()}
+	case s.Do == "due":
+		r.made.Store(s.As, result)
+		return result.(*Run) != nil
 	case s.As != "":
 		r.made.Store(s.As, result)
 		return nil
@@ -199,6 +205,12 @@ func (r *run) perform(ctx context.Context, s step) (any, error) {
 	name, options := r.scope+s.Name, []Option{Owner(s.Owner)}
 	if s.Wait != nil {
 		options = append(options, Timeout(time.Duration(*s.Wait)*time.Millisecond))
+	}
+	if s.MaxHold != 0 {
+		options = append(options, MaxHold(time.Duration(s.MaxHold)*time.Millisecond))
+	}
+	if s.CatchUp != nil {
+		options = append(options, CatchUp(*s.CatchUp))
 	}
 	switch s.Do {
 	case "session":
@@ -247,7 +259,59 @@ func (r *run) perform(ctx context.Context, s step) (any, error) {
 		}
 		return string(leader.Value), err
 	}
+	return r.performWithoutSession(ctx, s, on, options)
+}
+
+func (r *run) performWithoutSession(ctx context.Context, s step, on any, options []Option) (any, error) {
+	name, every := r.scope+s.Name, time.Duration(s.Every)*time.Millisecond
+	switch s.Do {
+	case "client_lock":
+		return r.client.Lock(ctx, name, options...)
+	case "end_session_of":
+		// Behind the session's back, as an administrator would.
+		request := fixed(map[string]any{"sessionId": fmt.Sprint(uint64(on.(*Lock).session.ID())), "atOnce": true})
+		return nil, r.client.gateway.request(ctx, call{method: sessionService + "CloseSession", request: request})
+	case "opposite_order":
+		return r.oppositeOrder(ctx, r.scope+s.Names[0], r.scope+s.Names[1])
+	case "resize":
+		return nil, r.client.ResizeSemaphore(ctx, name, s.Size)
+	case "due":
+		return r.client.Job(name, every, options...).Due(ctx)
+	case "next_run":
+		return r.client.Job(name, every, options...).Next(ctx)
+	case "complete":
+		return nil, on.(*Run).Complete(ctx)
+	case "periods_apart":
+		early, _ := r.made.Load(s.Names[0])
+		late, _ := r.made.Load(s.Names[1])
+		return float64(late.(*Run).Start.Sub(early.(*Run).Start)) / float64(every), nil
+	}
 	return nil, fmt.Errorf("no such operation: %s", s.Do)
+}
+
+func (r *run) oppositeOrder(ctx context.Context, a, b string) (victims int, err error) {
+	var bothHold sync.WaitGroup
+	bothHold.Add(2)
+	nest := func(first, second string) <-chan error {
+		return inBackground(func() error {
+			defer must(r.client.Lock(ctx, first)).Release(ctx)
+			bothHold.Done()
+			bothHold.Wait()
+			inner, err := r.client.Lock(ctx, second)
+			if err != nil {
+				return err
+			}
+			return inner.Release(ctx)
+		})
+	}
+	for _, ended := range []<-chan error{nest(a, b), nest(b, a)} {
+		if failure := <-ended; errors.Is(failure, ErrDeadlock) {
+			victims++
+		} else if failure != nil {
+			err = failure
+		}
+	}
+	return victims, err
 }
 
 func (r *run) lockMany(ctx context.Context, session *Session, names []string, options []Option) error {

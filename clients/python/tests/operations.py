@@ -1,12 +1,14 @@
 """The operations of the conformance suite, as calls of the client. What one makes is kept under its `label`."""
 
 import asyncio
+import contextlib
+from datetime import timedelta
 from itertools import pairwise
 from typing import Any
 
 from topic_operations import TopicOperations
 
-from lockstep import aio
+from lockstep import DeadlockError, aio
 from lockstep.events import Change
 
 
@@ -34,6 +36,42 @@ class Operations(TopicOperations):
 
     async def semaphore(self, session: aio.Session, label: str = "", **options: Any) -> None:
         self.made[label] = await session.semaphore(**options)
+
+    async def client_lock(self, name: str, label: str = "", **options: Any) -> None:
+        self.made[label] = await self.client.lock(name, owner="", **options)
+
+    async def end_session_of(self, hold: aio.Hold) -> None:
+        (holder,) = (await self.client.get_lock(hold.name)).holders
+        await self.client.close_session(holder.session, at_once=True)
+
+    async def opposite_order(self, names: list[str]) -> int:
+        both_hold = asyncio.Barrier(2)
+
+        async def is_victim(first: str, second: str) -> bool:
+            with contextlib.suppress(DeadlockError):
+                async with self.client.lock(f"{self.scope}/{first}"):
+                    await both_hold.wait()
+                    async with self.client.lock(f"{self.scope}/{second}"):
+                        return False
+            return True
+
+        return sum(await asyncio.gather(is_victim(*names), is_victim(*reversed(names))))
+
+    async def resize(self, name: str, size: int) -> None:
+        await self.client.resize_semaphore(name, size)
+
+    async def due(self, label: str, every_ms: int, **options: Any) -> bool:
+        self.made[label] = await self.client.job(every=every_ms / 1000, **options).due()
+        return self.made[label] is not None
+
+    async def next_run(self, label: str, every_ms: int, **options: Any) -> None:
+        self.made[label] = await self.client.job(every=every_ms / 1000, **options).next()
+
+    async def complete(self, run: aio.Run) -> None:
+        await run.complete()
+
+    async def periods_apart(self, names: list[str], every_ms: int) -> float:
+        return (self.made[names[1]].start - self.made[names[0]].start) / timedelta(milliseconds=every_ms)
 
     async def barrier(self, session: aio.Session, name: str, size: int) -> None:
         await session.barrier(name, size)

@@ -83,6 +83,8 @@ class Run:
             arguments["name"] = f"{self.operations.scope}/{step['name']}"
         if "wait_ms" in step:
             arguments["timeout"] = arguments.pop("wait_ms") / 1000
+        if "max_hold_ms" in step:
+            arguments["max_hold"] = arguments.pop("max_hold_ms") / 1000
         try:
             for _ in range(step.get("times", 1)):
                 result = await getattr(self.operations, step["do"])(*subject, **arguments)

@@ -1,0 +1,79 @@
+"""Jobs that run once for each period."""
+
+import asyncio
+import signal
+import threading
+from datetime import datetime, timedelta
+
+import pytest
+from cluster import Cluster
+
+import lockstep
+from lockstep import aio
+
+TENTH = timedelta(seconds=0.1)
+YEAR = 366 * 86_400
+
+
+def test_a_failed_run_is_logged_and_repeated(cluster: Cluster, name: str, caplog: pytest.LogCaptureFixture) -> None:
+    starts: list[datetime] = []
+    stop = threading.Event()
+
+    def handle(run: lockstep.Run) -> None:
+        starts.append(run.start)
+        if len(starts) == 1:
+            raise OSError("the database is away")
+        if len(starts) == 3:
+            stop.set()
+
+    with lockstep.connect(*cluster.endpoints) as client:
+        job = client.job(name, every=0.1, offset=0.03, catch_up=10_000)
+        job.run(handle, stop=stop)
+        with job.next() as run:
+            starts.append(run.start)
+    assert [(start - starts[0]) / TENTH for start in starts] == [0, 0, 1, 2]
+    assert starts[0].microsecond % 100_000 == 30_000
+    assert "the database is away" in caplog.text
+
+
+def test_a_signal_lets_the_run_finish(cluster: Cluster, name: str) -> None:
+    with lockstep.connect(*cluster.endpoints) as client:
+        job = client.job(name, every=YEAR)
+        job.run(lambda _: signal.raise_signal(signal.SIGTERM))
+        assert job.due() is None
+
+
+async def test_a_handler_that_hangs_is_cancelled_and_completes_nothing(client: aio.Client, name: str) -> None:
+    starts: list[datetime] = []
+    stop = asyncio.Event()
+
+    async def hang(run: aio.Run) -> None:
+        starts.append(run.start)
+        stop.set()
+        await asyncio.Event().wait()
+
+    await client.job(name, every=YEAR, max_hold=1).run(hang, stop=stop)
+    async with await client.job(name, every=YEAR).due() as run:
+        assert starts == [run.start]
+    assert run.is_completed
+
+
+async def test_skipped_periods_are_reported(client: aio.Client, name: str, caplog: pytest.LogCaptureFixture) -> None:
+    job = client.job(name, every=0.1, catch_up=0)
+    async with job.next() as first:
+        pass
+    while not (late := await job.next()).skipped:
+        await late.release()
+    await late.complete()
+    assert late.start - first.start == (late.skipped + 1) * TENTH
+    assert f"skips {late.skipped} periods" in caplog.text
+
+
+async def test_a_wrong_job_is_refused(client: aio.Client, name: str) -> None:
+    for wrong in ({"every": 0}, {"every": "1h"}, {"offset": 60}, {"catch_up": -1}, {"max_hold": 0}):
+        with pytest.raises(lockstep.InvalidArgumentError, match=next(iter(wrong))):
+            client.job(name, **{"every": 60} | wrong)
+    with pytest.raises(lockstep.RefusedError, match="INVALID_ARGUMENT"):
+        await client.job("", every=60).next()
+    with pytest.raises(TypeError, match="handler"):
+        await client.job(name, every=60).run(lambda _: None)
