@@ -150,12 +150,15 @@ python-client: python-environment
 test-python: build python-client typescript-example ## Test the Python client (ARGS="-k queues")
 	@$(SUITES) python $(ARGS)
 
-.PHONY: go-tools test-go typescript-example
+.PHONY: go-tools test-go e2e-jobs typescript-example
 go-tools:
 	@.ci/setup.sh go
 
 test-go: build go-tools python-environment ## Test the Go client (ARGS="-run Conformance")
 	@$(SUITES) go $(ARGS)
+
+e2e-jobs: build go-tools python-client ## Run 200 periods of a job while nodes and replicas are killed, about 4 minutes (ARGS="--periods 50")
+	@LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' '$(PYTHON)/bin/python' e2e/jobs/drill.py $(ARGS)
 
 # The Python client's tests run it.
 typescript-example:
@@ -361,8 +364,8 @@ lint-python: python-client ## Run ruff on all Python, and mypy on the client's s
 	cd clients/python && '$(PYTHON)/bin/mypy'
 
 lint-go: go-tools ## Run gofmt and go vet
-	unformatted=$$(gofmt -l clients/go e2e/interfaces) && { [ -z "$$unformatted" ] || { echo "run gofmt -w: $$unformatted"; exit 1; }; }
-	cd clients/go && go vet ./... && GOOS=windows go vet ./...
+	unformatted=$$(gofmt -l clients/go e2e/interfaces e2e/jobs) && { [ -z "$$unformatted" ] || { echo "run gofmt -w: $$unformatted"; exit 1; }; }
+	cd clients/go && go vet ./... && GOOS=windows go vet ./... && go vet ../../e2e/jobs/replica.go
 	go vet e2e/interfaces/describe/go/main.go
 
 lint-js: node-modules ## Run eslint on new JavaScript files
@@ -376,7 +379,7 @@ lint-shell: ## Run shellcheck on new shell scripts
 test-install: rocksdb ## Check `cargo install --git` of the CLI and the node, and `cargo package` of the SDK
 	@.ci/try-install
 
-dist: setup $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel charts": these)
+dist: setup $(if $(filter prebuilt,$(BINARIES)),build operator) ## Make a release's files in dist/ (ARGS="programs images wheel go charts": these)
 	@.ci/dist '$(BIN)' $(ARGS)
 
 deny: ## Check dependencies' licences, duplicates and sources (ARGS=advisories: known vulnerabilities, from RustSec)
