@@ -137,7 +137,7 @@ def test_a_native_producer_cannot_name_another_sender(cluster: Deployment, sqs: 
     sdk.connect(cluster).send_message(QueueUrl=name, MessageBody="a")
     sdk.native(cluster, "Publish", queue=name, messages=[{"data": "YQ==", "headers": {"sqs:sender": "forged"}}])
     for kind in ("queue", "topic"):
-        cluster.ctl(kind, "publish", name, "a", "--header", "sqs:sender=forged")
+        cluster.ctl(kind, "publish", name, "--file", __file__, "--header", "sqs:sender=forged")
     assert [message["Attributes"]["SenderId"] for message in receive(sqs, name, 4)] == ["admin"] * 4
 
 
@@ -216,5 +216,5 @@ def test_a_graceful_stop_leaves_in_flight_only_what_workers_got(tmp_path: Path) 
                 done.set()
         for worker in working:
             worker.result()
-        assert [handle for handle in got if handle.startswith("-")] == []
         until("nothing else is in flight", lambda: counts(other, "q") == [total - len(got), len(got), 0])
+        assert [handle for handle in got if handle.startswith("-")] == []
