@@ -166,15 +166,7 @@ impl Cluster {
             | Command::Lock(LockCommand::Release { request, .. })
             | Command::Lock(LockCommand::Upgrade { request, .. })
             | Command::Lock(LockCommand::Downgrade { request, .. }) => {
-                let RequestId {
-                    session, serial, ..
-                } = *request;
-                if let Reply::Refused(Refusal::Session(SessionRefusal::NotAttached { .. })) = reply
-                {
-                    self.touch(scenario, session, to);
-                } else {
-                    self.answer(scenario, session, serial, reply);
-                }
+                self.attach_or_answer(scenario, to, request, reply);
             }
             Command::Session(SessionCommand::Open { session, .. }) => {
                 if matches!(reply, Reply::Session(SessionReply::Opened { .. })) {
@@ -231,6 +223,20 @@ impl Cluster {
             | Command::Clock(_)
             | Command::Restore(_)
             | Command::Meta(_) => {}
+        }
+    }
+
+    fn attach_or_answer(
+        &mut self,
+        scenario: &Scenario,
+        to: ShardId,
+        request: &RequestId,
+        reply: &Reply,
+    ) {
+        if let Reply::Refused(Refusal::Session(SessionRefusal::NotAttached { .. })) = reply {
+            self.touch(scenario, request.session, to);
+        } else {
+            self.answer(scenario, request.session, request.serial, reply);
         }
     }
 

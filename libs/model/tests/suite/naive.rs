@@ -142,6 +142,17 @@ pub(crate) fn opened(session: SessionId) -> Timestamp {
     wall(ShardTime(if session.0 < 3 { 0 } else { session.0 }))
 }
 
+/// A holder of more permits than its shrunken semaphore has is reported as holding all.
+fn reported(mode: Mode) -> Mode {
+    match mode {
+        Mode::Permits { count, of } => Mode::Permits {
+            count,
+            of: of.max(count),
+        },
+        other => other,
+    }
+}
+
 fn fits(mode: Mode, holds: &[Hold]) -> bool {
     match mode {
         Mode::Shared => holds.iter().all(|hold| hold.mode == Mode::Shared),
@@ -764,7 +775,7 @@ impl Naive {
             return Some(stale(name, token));
         };
         if hold.mode != Mode::Shared {
-            let (name, mode) = (name.to_string(), hold.mode);
+            let (name, mode) = (name.to_string(), reported(hold.mode));
             return Some(Reply::Refused(Refusal::Lock(LockRefusal::WrongMode {
                 name,
                 mode,
@@ -816,7 +827,7 @@ impl Naive {
             return stale(name, token);
         };
         if hold.mode != Mode::Exclusive {
-            let (name, mode) = (name.to_string(), hold.mode);
+            let (name, mode) = (name.to_string(), reported(hold.mode));
             return Reply::Refused(Refusal::Lock(LockRefusal::WrongMode { name, mode }));
         }
         if let Some(refusal) = held_again(name, hold) {
@@ -1022,13 +1033,7 @@ impl Hold {
             value,
             limit: _,
         } = self.clone();
-        let mode = match mode {
-            Mode::Permits { count, of } => Mode::Permits {
-                count,
-                of: of.max(count),
-            },
-            other => other,
-        };
+        let mode = reported(mode);
         HolderView {
             session,
             owner,

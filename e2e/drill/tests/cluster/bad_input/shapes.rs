@@ -1,8 +1,9 @@
 //! What is made of locks, asked for in the wrong way.
 
 use lockstep_proto::lock::v1::{
-    AcquireOperation, AcquireRequest, LockMode, LockSpec, Position, ProclaimOperation,
-    ProclaimRequest, WatchRequest, lock_service_client::LockServiceClient, watch_request::Target,
+    AcquireOperation, AcquireRequest, BeginRunRequest, LimitHoldRequest, LockMode, LockSpec,
+    Position, ProclaimOperation, ProclaimRequest, ResizeSemaphoreRequest, WatchRequest,
+    lock_service_client::LockServiceClient, watch_request::Target,
 };
 use tonic::transport::Channel;
 
@@ -15,7 +16,59 @@ pub(crate) async fn check(
 ) {
     modes(client, session_id, findings).await;
     proclaims(client, session_id, findings).await;
+    bounds(client, session_id, findings).await;
     watches(client, findings).await;
+}
+
+/// A command beyond these bounds could not be read back from the log.
+async fn bounds(client: &mut LockServiceClient<Channel>, session_id: u64, findings: &mut Findings) {
+    const YEAR: u64 = 366 * 86_400_000;
+    for (max_hold_ms, expected) in [
+        (99, INVALID),
+        (100, STALE),
+        (YEAR, STALE),
+        (YEAR + 1, INVALID),
+    ] {
+        let request = LimitHoldRequest {
+            session_id,
+            name: "a".to_owned(),
+            token: 77,
+            max_hold_ms,
+            ..LimitHoldRequest::default()
+        };
+        findings.check(
+            &format!("LimitHold of {max_hold_ms} ms"),
+            client.limit_hold(request).await,
+            expected,
+        );
+    }
+    for (period_ms, offset_ms, expected) in [
+        (0, 0, INVALID),
+        (100, 99, STALE),
+        (100, 100, INVALID),
+        (YEAR + 1, 0, INVALID),
+    ] {
+        let request = BeginRunRequest {
+            session_id,
+            name: "a".to_owned(),
+            token: 77,
+            period_ms,
+            offset_ms,
+            ..BeginRunRequest::default()
+        };
+        findings.check(
+            &format!("BeginRun at {offset_ms} of {period_ms} ms"),
+            client.begin_run(request).await,
+            expected,
+        );
+    }
+    for size in [0, 65_537] {
+        let name = "s".to_owned();
+        let answer = client
+            .resize_semaphore(ResizeSemaphoreRequest { name, size })
+            .await;
+        findings.check(&format!("ResizeSemaphore to {size}"), answer, INVALID);
+    }
 }
 
 fn sized(mode: LockMode, permits: u32, size: u32) -> LockSpec {
