@@ -324,7 +324,7 @@ impl Supervisor {
             let step = self.lifecycle.due(now);
             if step == Step::Terminate {
                 self.output.hint(format_args!(
-                    "{} was not confirmed and will be lost: ending the command",
+                    "{} will be lost: ending the command",
                     self.what
                 ));
             }
