@@ -79,7 +79,7 @@ fn find_sqs_labels(path: &Path, found: &mut BTreeSet<String>) {
         return;
     }
     let source = fs::read_to_string(path).unwrap_or_default();
-    let rests = source.split(": &str = \"sqs.").skip(1);
+    let rests = source.split("str = \"sqs.").skip(1);
     let names = rests.filter_map(|rest| rest.split('"').next().filter(|name| !name.is_empty()));
     found.extend(names.map(|name| format!("sqs.{name}")));
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use lockstep_model::queue::labels::Labels;
+use lockstep_model::queue::labels::{DetachedDeadLetter, Labels};
 use serde_json::{Value, json};
 
 use super::definition::{Check, is_name};
@@ -24,6 +24,8 @@ pub(super) fn merge(
     spec: &SyncQueueSpec,
     mut labels: BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
+    // Only the spec names the dead-letter queue, also of a queue that it adopts.
+    labels.remove(DetachedDeadLetter::LABEL);
     if let Some(given) = &spec.labels {
         labels.retain(|key, _| key.starts_with(SQS_PREFIX));
         labels.extend(given.clone());
