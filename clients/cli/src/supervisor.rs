@@ -324,7 +324,7 @@ impl Supervisor {
             let step = self.lifecycle.due(now);
             if step == Step::Terminate {
                 self.output.hint(format_args!(
-                    "{} will be lost: ending the command",
+                    "{} was not confirmed and will be lost, or has reached its time limit: ending the command",
                     self.what
                 ));
             }
