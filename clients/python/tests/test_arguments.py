@@ -41,7 +41,7 @@ def test_wrong_arguments_are_named_and_nothing_is_done(client: Any, name: str) -
             (lambda: cache.put("k", None), "must be bytes or str, not NoneType"),
             (lambda: cache.put("k", 7), "must be bytes or str, not int"),
             (lambda: cache.put("k", "v", ttl=-1), "ttl must be 0 or more"),
-            (lambda: cache.put("k", "v", ttl=timedelta(hours=1)), "seconds, not timedelta"),
+            (lambda: cache.put("k", "v", ttl=timedelta(hours=-1)), "ttl must be 0 or more"),
             (lambda: cache.put("k", "v", if_version=3), "if_version must be"),
             (lambda: cache.put("k", "v", if_absent=True, if_present=True), "one condition"),
             (lambda: cache.increment("k", None), "by must be an int"),
