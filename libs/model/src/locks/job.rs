@@ -24,16 +24,26 @@ impl Locks {
         let mut job = self.held_job(hold)?.unwrap_or(JobProgress {
             first: current,
             begun: current,
+            length: schedule.period,
             completed: None,
+            completed_end: current,
         });
         let next = match job.completed {
-            Some(completed) => schedule.start_of(completed).0.saturating_add(period),
+            Some(completed) => {
+                // If the schedule has changed, the nearest start neither repeats that period nor leaves one out.
+                let nearest =
+                    schedule.start_of(Timestamp(job.completed_end.0.saturating_add(period / 2)));
+                nearest
+                    .0
+                    .max(schedule.start_of(completed).0.saturating_add(period))
+            }
             None => schedule.start_of(job.first).0,
         };
         let window = period.saturating_mul(schedule.catch_up.into());
         let start = Timestamp(next.max(current.0.saturating_sub(window)));
         if start <= now {
             job.begun = job.begun.max(start);
+            job.length = schedule.period;
             self.put_record(&hold.name, LockRecord::Job(job))?;
         }
         Ok(Reply::Lock(LockReply::NextRun {
@@ -53,7 +63,10 @@ impl Locks {
             let name = hold.name.to_string();
             return Err(LockRefusal::RunNotBegun { name }.into());
         };
-        job.completed = job.completed.max(Some(start));
+        if Some(start) > job.completed {
+            job.completed = Some(start);
+            job.completed_end = Timestamp(start.0.saturating_add(job.length.0));
+        }
         self.put_record(&hold.name, LockRecord::Job(job))?;
         Ok(Reply::Done)
     }

@@ -231,9 +231,7 @@ pub enum LockRefusal {
         size: u32,
     },
     /// A job was to be resized, or a semaphore to be run.
-    #[error(
-        "{name:?} has a record of its use as {present}: choose another name, or delete the record with `lockstepctl lock forget`"
-    )]
+    #[error("{name:?} cannot be both a job and a resized semaphore: choose another name")]
     OtherRecord {
         /// The name.
         name: String,

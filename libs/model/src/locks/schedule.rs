@@ -30,15 +30,21 @@ pub struct JobProgress {
     pub first: Timestamp,
     /// The latest one that a holder was told to run.
     pub begun: Timestamp,
+    /// The length of the period that was begun last.
+    pub length: Millis,
     /// The latest one that was completed.
     pub completed: Option<Timestamp>,
+    /// When that one ends.
+    pub completed_end: Timestamp,
 }
 
 fields!(Schedule { period, offset, catch_up } check check_schedule);
 fields!(JobProgress {
     first,
     begun,
-    completed
+    length,
+    completed,
+    completed_end
 });
 
 fn check_schedule(schedule: &Schedule) -> Result<(), DecodeError> {

@@ -90,6 +90,21 @@ fn periods_are_due_in_order_and_never_again() {
         ..SCHEDULE
     };
     assert_eq!(begin(world, &hold, slower), next(21_250, 950, 0));
+    // The completed period lasts from 18,250 to 19,250.
+    set_time(world, 19_000);
+    for (period, offset, start) in [
+        (1_000, 300, 19_300),
+        (1_000, 200, 19_200),
+        (100, 50, 19_250),
+    ] {
+        let changed = Schedule {
+            period: Millis(period),
+            offset: Millis(offset),
+            ..SCHEDULE
+        };
+        assert_eq!(begin(world, &hold, changed), next(start, start - 19_000, 0));
+    }
+    set_time(world, 20_300);
 
     world.shard = world.shard.successor(FencingToken(100));
     world.apply(open(B));

@@ -65,7 +65,7 @@ operations! {
         Use, |it, need| need.name(&it.name);
 
     unary ListLockRecords list_lock_records(pb::ListLockRecordsRequest) -> pb::ListLockRecordsResponse:
-        Read, |it, need| need.prefix(&it.prefix);
+        Read, |it, need| need.listing(&it.prefix, true);
     unary Validate validate(pb::ValidateRequest) -> pb::ValidateResponse:
         Read, |it, need| need.name(&it.name);
     unary GetLock get_lock(pb::GetLockRequest) -> pb::GetLockResponse:

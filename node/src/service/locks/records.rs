@@ -2,7 +2,7 @@
 //!
 //! Invariant: each checks every bound that decoding its command checks, and is safe to repeat without a serial.
 
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, sync::Arc};
 
 use lockstep_model::{
     Answer, ClusterVersion, LockAnswer, LockCommand, LockName, LockQuery, LockReply, Millis, Query,
@@ -24,8 +24,12 @@ use super::{
 };
 use crate::{
     auth::Call,
-    cluster::{fan_out::everywhere, router::unexpected},
+    cluster::{
+        fan_out::everywhere,
+        router::{Router, unexpected},
+    },
     error::fault::Fault,
+    service::readable,
 };
 
 impl LockServer {
@@ -128,28 +132,21 @@ impl LockServer {
 
     pub(super) async fn list_lock_records(
         &self,
-        _: &Call,
+        call: &Call,
         request: pb::ListLockRecordsRequest,
     ) -> Result<pb::ListLockRecordsResponse, Fault> {
         let limit = convert::page_size(request.page_size)?;
-        let after = page_start(&request.prefix, &request.page_token)?;
+        page_start(&request.prefix, &request.page_token)?;
         let router = self.router()?;
         if router.directory().version() < ClusterVersion::V4 {
             // There are none, and an older node could not read the query.
             return Ok(pb::ListLockRecordsResponse::default());
         }
-        let query = Query::Lock(LockQuery::Records {
-            prefix: request.prefix,
-            after,
-            limit,
-        });
-        let mut pages = Vec::new();
-        for (_, answer) in everywhere(&router, &query).await? {
-            if let Answer::Lock(LockAnswer::Records(page)) = answer {
-                pages.push(page);
-            }
-        }
-        let page = Page::merge(pages, limit, |(name, _)| name.clone());
+        let (prefix, after) = (request.prefix.as_str(), request.page_token.as_str());
+        let fetch = |after: String, limit| {
+            fetch_records(&router, prefix, LockName::new(&after).ok(), limit)
+        };
+        let page = readable::page(call.access(), (prefix, after, limit), name_of, fetch).await?;
         let last = page.rows.last().filter(|_| page.more);
         Ok(pb::ListLockRecordsResponse {
             next_page_token: last.map(|(name, _)| name.to_string()).unwrap_or_default(),
@@ -166,6 +163,30 @@ impl LockServer {
         }
         Ok(reply)
     }
+}
+
+async fn fetch_records(
+    router: &Arc<Router>,
+    prefix: &str,
+    after: Option<LockName>,
+    limit: u32,
+) -> Result<Page<(LockName, LockRecord)>, Fault> {
+    let query = Query::Lock(LockQuery::Records {
+        prefix: prefix.to_owned(),
+        after,
+        limit,
+    });
+    let mut pages = Vec::new();
+    for (_, answer) in everywhere(router, &query).await? {
+        if let Answer::Lock(LockAnswer::Records(page)) = answer {
+            pages.push(page);
+        }
+    }
+    Ok(Page::merge(pages, limit, |(name, _)| name.clone()))
+}
+
+fn name_of((name, _): &(LockName, LockRecord)) -> &str {
+    name.as_str()
 }
 
 fn hold_ref(session: u64, name: &str, token: u64) -> Result<HoldRef, Fault> {
