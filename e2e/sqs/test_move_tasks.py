@@ -110,7 +110,9 @@ def test_bad_tasks_are_refused(sqs: Any, name: str, dead: str) -> None:
             start(sqs, *arguments)
 
 
-def test_a_task_needs_the_rights_to_both_ends_while_it_runs(cluster: Deployment, sqs: Any, name: str, dead: str) -> None:
+def test_a_task_needs_the_rights_to_both_ends_while_it_runs(
+    cluster: Deployment, sqs: Any, name: str, dead: str
+) -> None:
     own = create(sqs, f"{dead}-own")
     worker = sdk.connect(cluster, cluster.user(name, f"queue use {dead}*"))
     reader = sdk.connect(cluster, cluster.user(f"{name}-reader", "queue read *", f"queue use {own}"))
