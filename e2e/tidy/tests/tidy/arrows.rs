@@ -32,6 +32,7 @@ const MODEL: Crate = Crate {
             "locks/mode",
             "locks/schedule",
             "meta/accounts",
+            "meta/move_tasks",
             "meta/record",
         ],
         &["locks/record", "locks/deadlock", "meta/reply"],

@@ -11,7 +11,8 @@ use std::{
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{
-    Answer, MetaQuery, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply, ShardId,
+    Answer, MetaAnswer, MetaQuery, Query, QueueAnswer, QueueCommand, QueueQuery, QueueReply,
+    ShardId,
     meta::{
         QueueRecord,
         move_tasks::{MoveOutcome, MoveStatus, MoveTask, MoveTaskChange},
@@ -29,13 +30,10 @@ use crate::{
     auth::{Authorizer, Service, Verb},
     cluster::router::{RouteError, Router},
     error::{fault::Fault, reason::Reason},
-    service::{
-        accounts::following,
-        queues::{
-            content,
-            definitions::{self, Queue},
-            propagate::{self, queue_reply},
-        },
+    service::queues::{
+        content,
+        definitions::{self, Queue},
+        propagate::{self, queue_reply},
     },
 };
 
@@ -93,7 +91,13 @@ async fn run_one(router: &Router, authorizer: &Authorizer, task: &MoveTask) -> R
         return Ok(());
     };
     // A node that has just started may not know the task's user yet.
-    authorizer.adopt(following::read(router, authorizer.revision().unwrap_or_default()).await?);
+    let known = authorizer.revision().unwrap_or_default();
+    let query = Query::Meta(MetaQuery::Accounts { known });
+    if let Answer::Meta(MetaAnswer::Accounts(Some(accounts))) =
+        router.query(ShardId::META, query).await?
+    {
+        authorizer.adopt(accounts);
+    }
     let source = &Queue::new(record, router.directory().settings.shards);
     let run = Run {
         router,
