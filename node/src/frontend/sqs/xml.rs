@@ -77,7 +77,7 @@ impl Writer {
                     // Parsers would turn it into a line feed, and the body would fail its MD5.
                     '\r' => writer.out.push_str("&#xD;"),
                     _ if message::is_forbidden(character) => {
-                        writer.out.push(char::REPLACEMENT_CHARACTER)
+                        writer.out.push(char::REPLACEMENT_CHARACTER);
                     }
                     _ => writer.out.push(character),
                 }
