@@ -68,6 +68,15 @@ def test_fifo_dead_letters_arrive_when_sent_back_with_their_ids(sqs: Any, name: 
         assert counts(sqs, queue)[0] == 5
 
 
+def test_a_batch_becomes_dead_letters_in_its_order(sqs: Any, name: str) -> None:
+    queue = create(sqs, f"{name}.fifo", 1)
+    send_group(sqs, queue, 5)
+    for message in reversed(poll(sqs, queue)):
+        hide(sqs, queue, message, 0)
+    until("all have moved", lambda: counts(sqs, f"dead-{queue}")[0] == 5)
+    assert numbers(poll(sqs, f"dead-{queue}")) == list(range(5))
+
+
 def test_native_messages_are_deduplicated_by_group_but_not_by_content(cluster: Deployment, sqs: Any, name: str) -> None:
     options = {"DeduplicationScope": "messageGroup", "ContentBasedDeduplication": "true", "DelaySeconds": "900"}
     queue = create(sqs, f"{name}.fifo", **options)

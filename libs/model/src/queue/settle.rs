@@ -72,7 +72,7 @@ impl Queues {
         let Some(lifted) = self.lift_failed(at, tries) else {
             return;
         };
-        let is_deferred = delay.0 == 0 && self.dies_at_next_receive(at, &lifted.row);
+        let is_deferred = delay.0 == 0 && self.first_received(at).is_some();
         if lifted.row.attempts >= definition.max_deliveries && !is_deferred {
             self.die(definition, lifted, DeathReason::MaxDeliveries);
             return;
@@ -82,7 +82,11 @@ impl Queues {
         } else {
             Standing::Retrying(self.entry.at.plus(delay))
         };
+        let batch_key = lifted.row.key.clone().filter(|_| is_deferred);
         self.stand(lifted, standing);
+        if let Some(key) = batch_key {
+            self.give_up_batch(definition, at.0, &key);
+        }
     }
 
     /// Takes a message out whose try has failed; none if it is ready again, for want of a row.

@@ -9,8 +9,8 @@
 use super::{
     Definition, Queues,
     command::DeathReason,
-    id::{ConsumerId, PartitionId, Sequence},
-    row::{MessageAt, Row, Standing},
+    id::{ConsumerId, OrderingKey, PartitionId, Sequence},
+    row::{MessageAt, Standing},
 };
 use crate::{
     codec::{DecodeError, Reader, Sink, sections},
@@ -39,15 +39,28 @@ impl Queues {
         }
     }
 
-    /// True if a message stays ready after its last try. One with a key cannot be settled late, and would hold up others.
-    pub(super) fn dies_at_next_receive(&self, at: MessageAt, row: &Row) -> bool {
-        row.key.is_none() && self.first_received.contains_key(&at)
+    /// Once a key's batch is over, gives up those of it that have had their last try, in their order. They cannot be
+    /// settled late, so they need not wait for a receive.
+    pub(super) fn give_up_batch(
+        &mut self,
+        definition: &Definition,
+        id: PartitionId,
+        key: &OrderingKey,
+    ) {
+        if self.index.is_busy(id, key) {
+            return;
+        }
+        while let Some(first) = self.index.next_of_key((id, Sequence(0)), key) {
+            if !self.give_up_if_exhausted(definition, (id, first)) {
+                break;
+            }
+        }
     }
 
     /// Gives up a ready message that has had its last try, and says whether it did.
     pub(super) fn give_up_if_exhausted(&mut self, definition: &Definition, at: MessageAt) -> bool {
         let is_exhausted = self.rows.get(&at).is_some_and(|row| {
-            row.attempts >= definition.max_deliveries && self.dies_at_next_receive(at, row)
+            row.attempts >= definition.max_deliveries && self.first_received.contains_key(&at)
         });
         if is_exhausted && let Some(lifted) = self.lift(at) {
             self.failures.suspects.remove(&at);
