@@ -165,7 +165,7 @@ impl Session<'_> {
             }
             Some(Request::Recall(pb::RecallCredit {})) => place.recall(),
             Some(Request::Probe(number)) if self.is_idle() => {
-                self.answer(Response::Idle(number)).await?
+                self.answer(Response::Idle(number)).await?;
             }
             Some(Request::Probe(_)) => {}
             Some(Request::Attach(_)) | None => {
