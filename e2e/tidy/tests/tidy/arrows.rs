@@ -90,6 +90,7 @@ const NODE: Crate = Crate {
         &[
             "service/cache/coherence",
             "service/connected",
+            "service/drain",
             "service/operation",
             "service/propagate",
             "service/readable",
@@ -136,16 +137,10 @@ const CLIENT: Crate = Crate {
         // A client has the stream of its cache.
         &["cache_pipe"],
         &["client"],
-        // The services. The cache loads under a lock of a session.
+        // The services.
         &["session"],
-        &[
-            "accounts",
-            "cache",
-            "queues",
-            "locks/watch",
-            "locks/task_owner",
-        ],
-        &["locks/active_hold", "contents"],
+        &["accounts", "queues", "locks/watch", "locks/task_owner"],
+        &["locks/active_hold"],
         &["locks/acquire"],
         &["locks/default_session"],
         &[
@@ -155,6 +150,9 @@ const CLIENT: Crate = Crate {
             "locks/semaphore",
         ],
         &["locks"],
+        // The cache loads under a lock.
+        &["cache"],
+        &["contents"],
         // For tests; uses nothing of the client.
         &["fake"],
     ],

@@ -17,7 +17,7 @@ const SCRIPT: &[u8] = b"
     return type(done) == 'table' and done or 1";
 
 /// False if the hash does not exist, or its field is not as `expected`. None stands for no such field.
-pub(in crate::frontend) async fn replace(
+pub(crate) async fn replace(
     database: &Database,
     key: Vec<u8>,
     name: &[u8],

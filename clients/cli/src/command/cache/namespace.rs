@@ -55,12 +55,8 @@ pub(super) async fn act(
                     .declare_with_eviction(&name, &settings, eviction)
                     .await?;
                 let found = namespaces.describe(&name).await?;
-                changed(
-                    &found.info.namespace,
-                    (found.eviction, found.one_shard),
-                    "exists",
-                    output,
-                )?;
+                let extras = (found.eviction, found.one_shard);
+                changed(&found.info.namespace, extras, "exists", output)?;
             } else {
                 let created = namespaces.create_with_eviction(&name, &settings, eviction);
                 changed(&created.await?, (eviction, one_shard), "created", output)?;
