@@ -175,6 +175,13 @@ impl LogKeeper {
         }
     }
 
+    /// The bytes of the entries after one index, up to and including another.
+    #[must_use]
+    pub fn bytes_between(&self, after: Option<u64>, last: Option<u64>) -> u64 {
+        let later = self.log.bytes_above(last);
+        self.log.bytes_above(after).saturating_sub(later)
+    }
+
     /// Looks at the log, and asks Raft for what is to be done. `replicas` share what the node's logs may have.
     pub fn look(&self, raft: &Group, machine: &RwLock<Machine>, space: &Space, replicas: usize) {
         let limits = Limits {

@@ -3,11 +3,12 @@
 //! Every voter stores what the leader accepts, so the leader goes by the room of a majority. One voter that is short
 //! stops nothing, and a leader with plenty cannot fill up the followers that it needs for a quorum.
 //!
-//! Invariant: a follower refuses entries only while the other voters are a majority without it.
+//! Invariant: a follower refuses entries for lack of memory only while the other voters are a majority without it.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use lockstep_model::ShardId;
+use openraft::async_runtime::WatchReceiver as _;
 
 use super::Replica;
 use crate::{
@@ -18,6 +19,9 @@ use crate::{
 
 /// Installing a snapshot takes up to so many times its size in memory.
 const SNAPSHOT_EXPANSION: u64 = 4;
+/// openraft reads all committed entries into memory before it applies them. Only a follower that catches up comes near this.
+const MAX_UNAPPLIED_BYTES: u64 = 32 << 20;
+const BEHIND: &str = "the follower has to apply its committed entries first";
 const EXHAUSTED: &str =
     "the follower's memory is used up: give that node more memory, or raise its memory_mib";
 
@@ -135,6 +139,20 @@ impl Replica {
     /// Why this follower takes no entries, if so. It falls behind instead of being killed for its memory.
     #[must_use]
     pub fn refuses_entries(&self) -> Option<&'static str> {
+        let [applied, committed] = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            [metrics.last_applied, metrics.local_committed].map(|id| id.map(|id| id.index))
+        };
+        if applied < committed
+            && self.keeper.bytes_between(applied, committed) > MAX_UNAPPLIED_BYTES
+        {
+            return Some(BEHIND);
+        }
+        self.lacks_memory()
+    }
+
+    fn lacks_memory(&self) -> Option<&'static str> {
         // The meta shard is small, and the node needs its tables to forward requests.
         let refuses = self.memory.is_exhausted()
             && self.shard != ShardId::META
@@ -146,7 +164,7 @@ impl Replica {
     #[must_use]
     pub fn refuses_snapshot(&self, bytes: u64) -> Option<&'static str> {
         let free = self.memory.limit().saturating_sub(self.memory.used());
-        self.refuses_entries()
+        self.lacks_memory()
             .filter(|_| bytes > free / SNAPSHOT_EXPANSION)
     }
 }

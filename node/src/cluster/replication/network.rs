@@ -176,8 +176,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let answers = append_stream::open(peer, to, input, floor, confirmations)
                 .map_ok(|result| result.map_err(Into::into));
             Ok(if self.sends_heartbeats {
-                // Raft sends the next heartbeat only when this one has ended, and the answer waits for the follower's
-                // disk. Without a timeout, one slow sync would let the follower's election timer run out.
+                // Raft sends the next heartbeat only when this one has ended, and a follower of release 0.2.0 answers
+                // only after its sync. Without a timeout, one slow sync would let its election timer run out.
                 answers.take_until(sleep(option.hard_ttl())).boxed()
             } else {
                 answers.boxed()
