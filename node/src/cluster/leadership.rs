@@ -105,7 +105,8 @@ impl<'a> Successors<'a> {
     }
 }
 
-/// Hands over those of these replicas that lead: to `to`, or else to the best voters, however healthy.
+/// Hands over those of these replicas that lead: to `to`, or else to the best voters, however healthy. They stay if `to`
+/// does not answer, because that handover would end in an election.
 pub async fn transfer(
     router: &Router,
     mut replicas: Vec<Arc<Replica>>,
@@ -117,9 +118,12 @@ pub async fn transfer(
         state == ServerState::Leader && !directory.is_superseded(replica.shard, replica.term())
     });
     let mut successors = Successors::new(router);
+    let verdict = router.health.verdict();
+    let is_wanted =
+        |node: NodeId| to.is_none_or(|to| to == node && verdict.reachable.contains(&to));
     let mut moves = Vec::with_capacity(replicas.len());
     for replica in replicas {
-        let successor = successors.choose(&replica, |it| to.is_none_or(|to| to == it.node));
+        let successor = successors.choose(&replica, |it| is_wanted(it.node));
         moves.push((replica, successor));
     }
     hand_over(directory, &moves).await
