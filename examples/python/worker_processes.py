@@ -32,5 +32,6 @@ if __name__ == "__main__":
     terminate, kill = multiprocessing.Process.terminate, multiprocessing.Process.kill
     on_signal(lambda: list(map(terminate, workers)), lambda: list(map(kill, workers)))
     for worker in workers:
-        worker.join()
+        while worker.is_alive():
+            worker.join(0.2)  # a signal that another thread receives does not end the wait
     raise SystemExit(any(worker.exitcode for worker in workers))
