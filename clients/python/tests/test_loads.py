@@ -1,6 +1,7 @@
 """`get_or_load` runs one loader for all processes."""
 
 import asyncio
+import contextvars
 import socket
 import subprocess
 import sys
@@ -173,7 +174,7 @@ async def test_a_delete_voids_a_load(cluster: Cluster, client: aio.Client, name:
     async def old() -> str:
         async with aio.connect(cluster.endpoints[0], only_endpoints=True) as other:
             assert not await other.cache(name).delete("key")
-        later.append(asyncio.create_task(cache.get_or_load("key", new)))
+        later.append(asyncio.create_task(cache.get_or_load("key", new), context=contextvars.Context()))
         await arrived(client, name, 2)
         return "old"
 
@@ -227,3 +228,13 @@ async def test_a_long_load_renews_its_mark_unless_that_is_void(
     monkeypatch.setattr(load_lease.LoadLease, "mark", counted)
     assert await cache.get_or_load("key", load) == b"value"
     assert (await cache.get("key") is None) == is_deleted
+
+
+async def test_a_loader_may_ask_for_its_own_key(cluster: Cluster, client: aio.Client, name: str) -> None:
+    await client.cache(name).create()
+    read = client.cache(name).get_or_load
+    assert await read("a", lambda: read("a", lambda: asyncio.sleep(0, "row"), timeout=30)) == b"row"
+    with lockstep.connect(*cluster.endpoints) as blocking:
+        cache = blocking.cache(name)
+        assert cache.get_or_load("b", lambda: cache.get_or_load("b", lambda: "row", timeout=30)) == b"row"
+        assert [row.key for row in cache.scan()] == [b"a", b"b"]

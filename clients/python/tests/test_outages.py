@@ -44,7 +44,7 @@ async def test_a_late_token_is_awaited_and_a_revoked_one_is_not(
             await ops.admin().revoke_token("late", first.id)
             candidate = client.candidate(f"{name}/lead")
             calls = asyncio.gather(producer.publish("during"), cache.increment("n"), candidate.lead("me"), lock.renew())
-            await eventually(lambda: "UNAUTHENTICATED" in caplog.text or calls.done())
+            await eventually(lambda: (caplog.text and "UNAUTHENTICATED" in client._nodes.outage.cause) or calls.done())
             user.token_file.write_text(second.secret)
             assert (await calls)[1] == 1
             assert ((await jobs.get()).data, (await anext(keys)).key) == (b"during", b"n")

@@ -338,7 +338,11 @@ class Cache(Face[aio.Cache]):
         try:
             if (entry := wait_for(miss.wait(unreadable))) is not None:
                 return entry.value
-            return wait_for(miss.store(load())) if miss.must_load else None
+            if not miss.must_load:
+                return None
+            with miss.loading():
+                loaded = load()
+            return wait_for(miss.store(loaded))
         except Exception as error:
             failure = error
             raise

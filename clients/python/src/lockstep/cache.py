@@ -225,7 +225,11 @@ class Cache:
         try:
             if (entry := await miss.wait(unreadable)) is not None:
                 return entry.value
-            return await miss.store(await load()) if miss.must_load else None
+            if not miss.must_load:
+                return None
+            with miss.loading():
+                loaded = await load()
+            return await miss.store(loaded)
         except Exception as error:
             failure = error
             raise

@@ -12,7 +12,8 @@ import contextlib
 import hashlib
 import logging
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -43,6 +44,9 @@ _HASH_DIGITS = 32
 _WARNING_INTERVAL = 60.0
 # Loading without the cache would hide these for good.
 _MISTAKES = frozenset({"INVALID_ARGUMENT", "NAMESPACE_NOT_FOUND", "PERMISSION_DENIED"})
+
+# The loads whose loaders this thread or task is inside of.
+_enclosing: ContextVar[tuple["Load", ...]] = ContextVar("lockstep_loads", default=())
 
 
 def lock_name(namespace: str, key: bytes) -> str:
@@ -108,6 +112,7 @@ class Load:
         """Set while it is this caller's turn."""
         self._came_before = 0
         self._lease: LoadLease | None = None
+        self._is_nested = any(outer._name == self._name and outer._flight for outer in _enclosing.get())
         self.must_load = False
         """False after a `wait` without a value if another caller's loader has found nothing."""
 
@@ -115,6 +120,9 @@ class Load:
         """Wait for another caller's value or error, or for the turn to load. `unreadable` is why the read failed."""
         if unreadable is not None:
             self._bypass(unreadable)
+        if self._is_nested:
+            self.must_load = True
+            return None
         flight = self._loads.flights.setdefault(self._name, _Flight())
         number, flight.arrivals = flight.arrivals, flight.arrivals + 1
         try:
@@ -137,6 +145,15 @@ class Load:
             self._bypass(error)
         self.must_load, self._came_before = True, flight.arrivals
         return None
+
+    @contextlib.contextmanager
+    def loading(self) -> Iterator[None]:
+        """Enclose the loader. If it asks for its own key, the inner loader runs at once instead of waiting for it."""
+        token = _enclosing.set((*_enclosing.get(), self))
+        try:
+            yield
+        finally:
+            _enclosing.reset(token)
 
     async def store(self, loaded: bytes | str | None) -> bytes | None:
         """Store what was loaded, if that is possible, and return the key's value."""

@@ -240,7 +240,7 @@ class Nodes:
         if refused.reason == "UNAUTHENTICATED" and self._channels.has_token_file and self.outage.token_refused():
             refused = refusal_of_call(error, TokenLapseError)
         if refused.is_transient:
-            self.outage.failed(f"{address}: {refused}")
+            self.outage.failed(f"{address}: {refused}", is_refusal=bool(refused.reason))
         return refused
 
     async def _race(self) -> None:

@@ -26,8 +26,8 @@ class Outage:
     def __init__(self) -> None:
         """Begin before the first contact, whose failure `connect` raises."""
         self.cause = ""
-        """Of the last failure; empty if there is none."""
-        self._was_served = self._is_logged = False
+        """Of the last refusal, or else the last failure; empty if there is none."""
+        self._was_served = self._is_logged = self._has_refusal = False
         self._began = self._last = -math.inf
         self._lapse_ends = math.inf
 
@@ -37,15 +37,17 @@ class Outage:
             _log.info("the cluster serves this client again, after %.0f s", clock.now() - self._began)
         self.cause, self._was_served, self._is_logged, self._lapse_ends = "", True, False, math.inf
 
-    def failed(self, cause: str) -> None:
-        """An attempt has failed, and will be repeated."""
+    def failed(self, cause: str, *, is_refusal: bool = False) -> None:
+        """An attempt has failed, and will be repeated. A node's refusal says more than a later broken stream."""
         now = clock.now()
         if not self._is_logged and (not self.cause or now - self._last > _GAP):
-            self._began = now
-        self.cause, self._last = cause, now
+            self._began, self._has_refusal = now, False
+        if is_refusal or not self._has_refusal:
+            self.cause, self._has_refusal = cause, is_refusal
+        self._last = now
         if self._was_served and not self._is_logged and now - self._began >= _WARN_AFTER:
             self._is_logged = True
-            _log.warning("no node has served this client for %.0f s, still trying: %s", now - self._began, cause)
+            _log.warning("no node has served this client for %.0f s, still trying: %s", now - self._began, self.cause)
 
     def token_refused(self) -> bool:
         """Note that the token was refused. True while it is worth trying again."""
