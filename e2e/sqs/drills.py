@@ -111,12 +111,12 @@ def restarts(cluster: Deployment, user: User, asked: argparse.Namespace) -> list
 def least_share(cluster: Deployment, queue: str, clients: list[Any], asked: argparse.Namespace) -> float:
     """Run one slow worker that uses these clients in turn. Return the least part of its share that a partition got."""
 
-    def describe() -> list[int] | None:
+    def waiting() -> list[int]:
         described = json.loads(cluster.ctl("queue", "describe", queue, "--output", "json"))
-        ready = [partition["ready"] for partition in described["partitions"]]
-        return ready if len(ready) == described["settings"]["partitions"] else None
+        # A partition is listed only once it has been used.
+        ready = {one["partition"]: one["ready"] for one in described["partitions"]}
+        return [ready.get(number, 0) for number in range(described["settings"]["partitions"])]
 
-    waiting = partial(until, "all partitions answer", describe)
     clients[0].create_queue(QueueName=queue, Attributes={"VisibilityTimeout": "600"})
     while min(before := waiting()) < asked.jobs:
         for _ in range(asked.jobs):
