@@ -71,6 +71,12 @@ spec:
                 default: {}
                 description: What becomes of messages that nobody can handle.
                 properties:
+                  countTimeouts:
+                    description: |-
+                      Every visibility timeout counts as a try, and its message is not delivered alone afterwards, as in SQS. `false`
+                      in a new queue. Without this field, the queue keeps what it has.
+                    nullable: true
+                    type: boolean
                   maxDeliveries:
                     description: "How often a message is tried: 1 to 1,000. Default: the cluster's `spec.queue.maxDeliveries`, or 16."
                     format: uint32
@@ -86,6 +92,12 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  unlimitedDeliveries:
+                    description: |-
+                      A message is tried without limit, as in an SQS queue without a redrive policy. Instead of `maxDeliveries`.
+                      Default `false`.
+                    nullable: true
+                    type: boolean
                 type: object
               deletionPolicy:
                 default: Retain
@@ -98,6 +110,12 @@ spec:
                 - Delete
                 - DeleteIfEmpty
                 type: string
+              labels:
+                additionalProperties:
+                  type: string
+                description: "The queue's labels, which SQS calls tags: at most 80 and 10 KiB. Without this field, the queue keeps what it has."
+                nullable: true
+                type: object
               limits:
                 default:
                   overflow: Reject
@@ -155,7 +173,8 @@ spec:
               partitions:
                 description: |-
                   Partitions: each is in a shard of its own, as long as there are enough. 1 to 1,024. Default: the cluster's
-                  `spec.queue.partitions`, or 4. Fixed for ever.
+                  `spec.queue.partitions`, or 4; but 1 if the name ends in `.fifo`, unless `sqs.deduplicationScope` is
+                  `messageGroup`. An existing queue keeps its own. Fixed for ever.
                 format: uint32
                 maximum: 1024.0
                 minimum: 1.0
@@ -178,10 +197,66 @@ spec:
                 description: Refused unless the cluster has `spec.encryption`. Default `false`.
                 nullable: true
                 type: boolean
+              retention:
+                description: |-
+                  A message is dropped this long after it came, such as `96h`: up to `8760h`. `0s`: never, as in a new queue.
+                  Without this field, the queue keeps what it has.
+                nullable: true
+                pattern: ^([0-9]{1,6}(s|m|h))+$
+                type: string
+              sqs:
+                description: >-
+                  The attributes that only SQS clients obey. Without this field, the queue keeps
+                  what it has; `{}` resets them.
+                nullable: true
+                properties:
+                  allowedSourceQueues:
+                    description: |-
+                      The `RedriveAllowPolicy`: names of up to 10 queues that may make this one their dead-letter queue. An empty list
+                      allows none. Default: all may.
+                    items:
+                      type: string
+                    maxItems: 10
+                    nullable: true
+                    type: array
+                  contentBasedDeduplication:
+                    description: "For `.fifo` queues: a message without a deduplication id gets the hash of its body. Default `false`."
+                    nullable: true
+                    type: boolean
+                  deduplicationScope:
+                    description: "For `.fifo` queues: where a deduplication id counts. `queue` needs one partition, and is the default there."
+                    enum:
+                    - queue
+                    - messageGroup
+                    type: string
+                  delaySeconds:
+                    description: "For how long a new message is hidden: 0 (default) to 900."
+                    format: uint32
+                    maximum: 900.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  fifoThroughputLimit:
+                    description: |-
+                      For `.fifo` queues: only reported, because Lockstep has no such limit. Default `perQueue`; `perMessageGroupId`
+                      needs the scope `messageGroup`.
+                    enum:
+                    - perQueue
+                    - perMessageGroupId
+                    type: string
+                  receiveMessageWaitTimeSeconds:
+                    description: "How long a receive waits for a message, unless it says so itself: 0 (default) to 20."
+                    format: uint32
+                    maximum: 20.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                type: object
               visibilityTimeout:
                 description: |-
                   How long a consumer may have a message before another one gets it, such as `30s`: 1 second to 12 hours.
-                  Consumers may extend it. Default: the cluster's `spec.queue.visibilityTimeout`, or `30s`.
+                  Consumers may extend it. Default: the cluster's `spec.queue.visibilityTimeout`, or `30s`. With `sqs` it may be `0s`,
+                  which is 1 second for native consumers.
                 nullable: true
                 pattern: ^([0-9]{1,6}(s|m|h))+$
                 type: string

@@ -1839,7 +1839,8 @@ spec:
                   hosts:
                     description: |-
                       More names and addresses at which clients reach the nodes, such as a load balancer's, without ports.
-                      At most 32. The services' names within Kubernetes are always valid.
+                      At most 32. The services' names within Kubernetes are always valid. Without authentication, also with the mode
+                      `Disabled`, these are the nodes' `allowed_hosts`, and a change restarts them.
                     items:
                       type: string
                     maxItems: 32
