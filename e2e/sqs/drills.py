@@ -108,7 +108,9 @@ def restarts(cluster: Deployment, user: User, asked: argparse.Namespace) -> list
     return [figure(name, count, "count", "= 0", is_met=count == 0) for name, count in counts.items()]
 
 
-def least_share(cluster: Deployment, queue: str, clients: list[Any], asked: argparse.Namespace) -> float:
+def least_share(
+    cluster: Deployment, queue: str, senders: list[Any], clients: list[Any], asked: argparse.Namespace
+) -> float:
     """Run one slow worker that uses these clients in turn. Return the least part of its share that a partition got."""
 
     def waiting() -> list[int]:
@@ -117,10 +119,15 @@ def least_share(cluster: Deployment, queue: str, clients: list[Any], asked: argp
         ready = {one["partition"]: one["ready"] for one in described["partitions"]}
         return [ready.get(number, 0) for number in range(described["settings"]["partitions"])]
 
+    def fill() -> bool:
+        # Sends through one node may not reach every partition.
+        for sender in senders * asked.jobs:
+            sender.send_message(QueueUrl=queue, MessageBody="job")
+        return min(waiting()) >= asked.jobs
+
     clients[0].create_queue(QueueName=queue, Attributes={"VisibilityTimeout": "600"})
-    while min(before := waiting()) < asked.jobs:
-        for _ in range(asked.jobs):
-            clients[0].send_message(QueueUrl=queue, MessageBody="job")
+    until("every partition has a backlog", fill, STALL)
+    before = waiting()
     for sqs in itertools.islice(itertools.cycle(clients), asked.jobs):
         [message] = sqs.receive_message(QueueUrl=queue, WaitTimeSeconds=20)["Messages"]
         time.sleep(asked.job_seconds)
@@ -133,9 +140,10 @@ def least_share(cluster: Deployment, queue: str, clients: list[Any], asked: argp
 def fairness(cluster: Deployment, user: User, asked: argparse.Namespace) -> list[bool]:
     """Run slow workers side by side, each on its own queue and with its own way to the nodes."""
     connect = partial(sdk.connect, cluster, user, config=RETRIES)
-    ways = {"balancer": [connect()], "one_node": [connect(0)], "all_nodes": list(map(connect, range(NODES)))}
+    senders = [connect(node) for node in range(NODES)]
+    ways = {"balancer": [connect()], "one_node": [connect(0)], "all_nodes": senders}
     with ThreadPoolExecutor(len(ways)) as pool:
-        shares = list(pool.map(lambda way: least_share(cluster, f"jobs_{way}", ways[way], asked), ways))
+        shares = list(pool.map(lambda way: least_share(cluster, f"jobs_{way}", senders, ways[way], asked), ways))
     return [
         figure(f"fairness_least_share_{way}", round(100 * share), "%", ">= 50", is_met=2 * share >= 1)
         for way, share in zip(ways, shares, strict=True)
