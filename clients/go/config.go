@@ -39,7 +39,7 @@ type Config struct {
 
 // ConfigFromEnv reads LOCKSTEP_HTTP_ENDPOINTS (separated by commas), and lockstepctl's LOCKSTEP_CA, LOCKSTEP_CERT,
 // LOCKSTEP_KEY and LOCKSTEP_TOKEN_FILE. Without the first it takes port 7402 of the hosts that LOCKSTEP_ENDPOINTS names
-// with port 7400, and without both, 127.0.0.1:7402.
+// with port 7400, and if there are none, 127.0.0.1:7402.
 func ConfigFromEnv() (Config, error) {
 	env := func(name string) string { return strings.TrimSpace(os.Getenv("LOCKSTEP_" + name)) }
 	config := Config{TokenFile: env("TOKEN_FILE")}
@@ -70,14 +70,14 @@ func splitList(list string) []string {
 // httpEndpoints derives HTTP endpoints from gRPC ones. Those with an unusual port are left out: port 7402 of their host
 // could belong to another cluster.
 func httpEndpoints(grpc []string) (endpoints []string) {
-	if len(grpc) == 0 {
-		return []string{"127.0.0.1"}
-	}
 	for _, endpoint := range grpc {
 		host := strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(endpoint, "http://"), "/"), ":"+defaultGRPCPort)
 		if !strings.Contains(host, ":") || strings.HasSuffix(host, "]") {
 			endpoints = append(endpoints, host)
 		}
+	}
+	if len(endpoints) == 0 {
+		return []string{"127.0.0.1"}
 	}
 	return endpoints
 }

@@ -50,12 +50,11 @@ func TestHTTPEndpointsFollowFromThoseOfGRPC(t *testing.T) {
 		"":                     "http://127.0.0.1:7402",
 		"demo.apps.svc:7400":   "http://demo.apps.svc:7402",
 		"a, [::1]:7400,b:7410": "http://a:7402 http://[::1]:7402",
-		"127.0.0.1:17400":      "",
+		"elsewhere:17400":      "http://127.0.0.1:7402",
 	} {
 		t.Setenv("LOCKSTEP_ENDPOINTS", grpc)
 		client, err := NewClient(must(ConfigFromEnv()))
-		if err == nil && strings.Join(client.gateway.urls, " ") != want ||
-			err != nil && (want != "" || !strings.Contains(err.Error(), "LOCKSTEP_HTTP_ENDPOINTS")) {
+		if err != nil || strings.Join(client.gateway.urls, " ") != want {
 			t.Errorf("%q does not give %q: %v", grpc, want, err)
 		}
 	}
