@@ -24,8 +24,11 @@ fn constant_fields(name: &str, messages: &[impl Message]) -> Vec<String> {
         .map(|one| DynamicMessage::decode(descriptor.clone(), &*one.encode_to_vec()).unwrap())
         .collect();
     let constant = descriptor.fields().filter(|field| {
-        let first = messages[0].get_field(field);
-        messages.iter().all(|one| one.get_field(field) == first)
+        // An absent message reads as an empty one.
+        let first = (messages[0].has_field(field), messages[0].get_field(field));
+        messages
+            .iter()
+            .all(|one| (one.has_field(field), one.get_field(field)) == first)
     });
     constant.map(|field| field.name().to_owned()).collect()
 }
