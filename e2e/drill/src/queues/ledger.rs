@@ -315,6 +315,7 @@ mod tests {
         assert_eq!(ledger.state.lock().violation_count, 0);
         ledger.deliver(Some(name(4)), "k", LEASE);
         assert_eq!(ledger.state.lock().violation_count, 1, "3 is out");
+        ledger.settle(name(3), "k");
         ledger.settle(name(4), "k");
         ledger.deliver(Some(name(2)), "k", LEASE);
         assert_eq!(ledger.state.lock().violation_count, 2, "2 comes late");
