@@ -12,8 +12,9 @@ use lockstep_client::{Client, ClientConfig, NamespaceSettings, QueueSettings, Se
 async fn main() -> Result<(), Box<dyn Error>> {
     let endpoints = env::var("LOCKSTEP_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:7400".into());
     let mut config = ClientConfig::new(endpoints.split(','));
-    config.authority = env::var_os("LOCKSTEP_CA").map(Into::into);
-    config.token_file = env::var_os("LOCKSTEP_TOKEN_FILE").map(Into::into);
+    let path = |name: &str| env::var_os(name).filter(|path| !path.is_empty());
+    config.authority = path("LOCKSTEP_CA").map(Into::into);
+    config.token_file = path("LOCKSTEP_TOKEN_FILE").map(Into::into);
     let client = Client::connect(config).await?;
     locks(&client).await?;
     queue(&client).await?;
