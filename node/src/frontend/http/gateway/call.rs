@@ -187,7 +187,10 @@ mod tests {
         let asked = parse(&list, br#"{"prefix":"orders/","pageSize":50}"#).unwrap();
         let text = written(&asked).unwrap();
         let text = String::from_utf8(text).unwrap();
-        assert_eq!(text, r#"{"prefix":"orders/","pageSize":50,"pageToken":""}"#);
+        assert_eq!(
+            text,
+            r#"{"prefix":"orders/","pageSize":50,"pageToken":"","readableOnly":false}"#
+        );
         assert!(parse(&list, b"").is_ok());
         for wrong in ["{", "[]", r#"{"prefx":""}"#, "{} {}"] {
             assert!(parse(&list, wrong.as_bytes()).is_err(), "{wrong}");
