@@ -82,7 +82,7 @@ impl SqsProbe {
             let create = async |number: u32| {
                 queues.create(&name(number), &settings).await?;
                 // A partition is listed from its first use on.
-                Self::new(address, name(number)).round().await?;
+                Self::new(address, name(number)).warm_up().await?;
                 let partitions = queues.get(&name(number)).await?.partitions;
                 Ok(partitions.first().context("no partition")?.shard.0)
             };
@@ -103,9 +103,24 @@ impl SqsProbe {
 
     /// Sends a message, receives one and deletes that.
     pub(super) async fn round(&mut self) -> anyhow::Result<()> {
+        self.send().await?;
+        ensure!(self.take(1).await? > 0, "no message came");
+        Ok(())
+    }
+
+    /// A round before the drill. On a busy machine, a queue's first poll can end before its consumer has attached.
+    async fn warm_up(&mut self) -> anyhow::Result<()> {
+        self.send().await?;
+        let began = std::time::Instant::now();
+        while self.take(1).await? == 0 {
+            ensure!(began.elapsed() < TIMEOUT, "no message came");
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self) -> anyhow::Result<()> {
         let request = json!({"QueueUrl": self.queue, "MessageBody": "probe"});
         timeout(TIMEOUT, self.sqs.call::<Value>("SendMessage", &request)).await??;
-        ensure!(self.take(1).await? > 0, "no message came");
         Ok(())
     }
 
