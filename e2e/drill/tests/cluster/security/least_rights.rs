@@ -16,7 +16,7 @@ const LISTS: &str = r#"
         for name in a b b2 c1; do lockstepctl $kind create $name; done
         test "$(lockstepctl --token-file app $kind ls | awk 'NR > 1 {print $1}' | xargs)" = 'b c1'
     done
-    fails 'queue read a' lockstepctl --token-file app queue ls a"#;
+    fails 'queue read a' lockstepctl --token-file app queue ls --prefix a"#;
 
 const DEAD_LETTERS: &str = r#"
     counts() { test "$(lockstepctl -o json queue describe $1 | jq -c '[.dead_letters, .in_dead_letter_queue]')" = "$2"; }
