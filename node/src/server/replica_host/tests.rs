@@ -141,7 +141,7 @@ async fn what_is_left_of_a_replica_is_deleted_as_soon_as_it_can_be_and_its_promi
 async fn with_member(storage: &Storage, shard: ShardId) {
     let log_id = LogId {
         leader_id: LeaderId {
-            term: 1,
+            term: 0,
             node_id: 1,
         },
         index: 0,
