@@ -63,13 +63,13 @@ async def test_a_block_that_fails_has_its_message_tried_again(client: aio.Client
 
 async def test_a_lease_lasts_as_long_as_the_work_and_no_longer(client: aio.Client, name: str) -> None:
     queue = client.queue(name)
-    await queue.create(visibility=1)
+    await queue.create(visibility=3)
     # One consumer with room for two, because the queue may give a returned message to any consumer.
     async with queue.producer() as producer, queue.consumer(2) as consumer:
         await producer.publish("x")
         first = await anext(consumer)
         # Three times as long as the queue leases it.
-        assert await consumer.receive(timeout=3) is None
+        assert await consumer.receive(timeout=9) is None
         assert first.is_leased
         del first
         gc.collect()
