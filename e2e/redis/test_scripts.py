@@ -20,6 +20,10 @@ def change_leader(cluster: Cluster) -> None:
         return names.get(status["shards"][-1]["leader"])
 
     before = until("the shard has a leader", leader)
+    # A transfer lasts. If all nodes avoided leadership, the shard could come straight back.
+    for node in json.loads(cluster.ctl("status", "-o", "json"))["nodes"]:
+        if node["name"] != before:
+            cluster.ctl("node", "activate", node["name"])
     cluster.ctl("leader", "transfer", before)
     until("the leader has changed", lambda: leader() not in {before, None})
 
