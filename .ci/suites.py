@@ -34,8 +34,8 @@ GRACE = 20
 LANES = (
     # Some tests of the Redis port need a whole core for a second, so they come when the other lanes are done.
     ("workspace", "redis"),
-    ("console", "python", "sqs"),
-    ("go", "loadtest", "monitoring", "interfaces", "ci"),
+    ("console", "python"),
+    ("go", "loadtest", "monitoring", "interfaces", "ci", "sqs"),
     ("check", "operator", "doctests"),
 )
 
