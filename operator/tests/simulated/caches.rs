@@ -144,6 +144,20 @@ impl CacheService for Door {
         Err(Status::unimplemented(UNUSED))
     }
 
+    async fn get_elements(
+        &self,
+        _: Request<pb::GetElementsRequest>,
+    ) -> Result<Response<pb::GetElementsResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
+    async fn import_keys(
+        &self,
+        _: Request<pb::ImportKeysRequest>,
+    ) -> Result<Response<pb::ImportKeysResponse>, Status> {
+        Err(Status::unimplemented(UNUSED))
+    }
+
     async fn touch(
         &self,
         _: Request<pb::TouchRequest>,

@@ -150,7 +150,7 @@ impl FakeNamespace {
                 value,
                 version: held.shown(),
                 ttl_ms: held.ttl_ms,
-                is_hash: false,
+                ..KeyValue::default()
             });
         };
         (entries, more)

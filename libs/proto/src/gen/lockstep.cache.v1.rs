@@ -270,6 +270,91 @@ pub struct GetResponse {
     #[prost(message, optional, tag = "2")]
     pub version: ::core::option::Option<Version>,
 }
+/// Element is one element of a collection.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Element {
+    /// Only in a hash: the field's name.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub field: ::prost::bytes::Bytes,
+    /// The field's value, the member, or the list's item.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    /// Only in a sorted set. Never NaN.
+    #[prost(double, tag = "3")]
+    pub score: f64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetElementsRequest {
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// How many elements to skip. Pages fit together as long as their `version` is the same.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// 1 to 1,000; 0 means 100. A page ends at 1 MiB too.
+    #[prost(uint32, tag = "4")]
+    pub page_size: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetElementsResponse {
+    /// Unspecified if the key has no value.
+    #[prost(enumeration = "ValueKind", tag = "1")]
+    pub kind: i32,
+    /// How many elements the whole collection has.
+    #[prost(uint64, tag = "2")]
+    pub length: u64,
+    /// Of a list from its head, of a sorted set by ascending score.
+    #[prost(message, repeated, tag = "3")]
+    pub elements: ::prost::alloc::vec::Vec<Element>,
+    #[prost(message, optional, tag = "4")]
+    pub version: ::core::option::Option<Version>,
+    /// For how long the key lives on, in milliseconds; 0: for ever.
+    #[prost(uint64, tag = "5")]
+    pub ttl_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportKeysRequest {
+    /// More than one key needs a namespace with `one_shard`.
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// 1 to 1,000, with at most 10,000 elements in all.
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<ImportedKey>,
+}
+/// ImportedKey is the new content of a key. Build a larger collection under a temporary key with a TTL, and rename it
+/// with its last piece.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportedKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(enumeration = "ValueKind", tag = "2")]
+    pub kind: i32,
+    /// Only of a string.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub value: ::prost::bytes::Bytes,
+    /// Only of a collection.
+    #[prost(message, repeated, tag = "4")]
+    pub elements: ::prost::alloc::vec::Vec<Element>,
+    /// In milliseconds, up to ten years; 0: for ever.
+    #[prost(uint64, tag = "5")]
+    pub ttl_ms: u64,
+    /// Adds the elements to the collection instead of replacing it, if it has this version.
+    #[prost(message, optional, tag = "6")]
+    pub append_to: ::core::option::Option<Version>,
+    /// If not empty, the key then takes the place of this one.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub rename_to: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportKeysResponse {
+    /// False: a key did not have the version `append_to`, and nothing changed.
+    #[prost(bool, tag = "1")]
+    pub committed: bool,
+    /// If committed: the new version of each key, in order.
+    #[prost(message, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<Version>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutRequest {
     #[prost(string, tag = "1")]
@@ -661,7 +746,13 @@ pub struct KeyValue {
     /// The value's size in bytes, also where it is left out.
     #[prost(uint64, tag = "5")]
     pub value_bytes: u64,
-    /// The value is a hash, which only Redis clients can read: `value` is left out.
+    /// Unspecified from nodes of release 0.2.0, whose only collections are hashes.
+    #[prost(enumeration = "ValueKind", tag = "6")]
+    pub kind: i32,
+    /// How many elements a collection has. 0 for a string, and for a hash that release 0.2.0 has written.
+    #[prost(uint64, tag = "7")]
+    pub length: u64,
+    /// The key holds a hash or another collection, so `value` is left out: see GetElements.
     #[prost(bool, tag = "90")]
     pub is_hash: bool,
 }
@@ -844,6 +935,45 @@ impl WritePolicy {
             "WRITE_POLICY_BACK" => Some(Self::Back),
             "WRITE_POLICY_BACK_LOCAL" => Some(Self::BackLocal),
             "WRITE_POLICY_THROUGH" => Some(Self::Through),
+            _ => None,
+        }
+    }
+}
+/// ValueKind says what a key holds. All kinds but the string are collections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ValueKind {
+    Unspecified = 0,
+    String = 1,
+    Hash = 2,
+    Set = 3,
+    SortedSet = 4,
+    List = 5,
+}
+impl ValueKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "VALUE_KIND_UNSPECIFIED",
+            Self::String => "VALUE_KIND_STRING",
+            Self::Hash => "VALUE_KIND_HASH",
+            Self::Set => "VALUE_KIND_SET",
+            Self::SortedSet => "VALUE_KIND_SORTED_SET",
+            Self::List => "VALUE_KIND_LIST",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "VALUE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "VALUE_KIND_STRING" => Some(Self::String),
+            "VALUE_KIND_HASH" => Some(Self::Hash),
+            "VALUE_KIND_SET" => Some(Self::Set),
+            "VALUE_KIND_SORTED_SET" => Some(Self::SortedSet),
+            "VALUE_KIND_LIST" => Some(Self::List),
             _ => None,
         }
     }
@@ -1144,7 +1274,7 @@ pub mod cache_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Reads a key.
+        /// Reads a key. A collection is refused with WRONG_TYPE.
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
@@ -1164,6 +1294,34 @@ pub mod cache_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "Get"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads a page of a collection: a hash, set, sorted set or list, as Redis clients write them. A string is refused
+        /// with WRONG_TYPE.
+        pub async fn get_elements(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetElementsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetElementsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.cache.v1.CacheService/GetElements",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.cache.v1.CacheService", "GetElements"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Writes a key, if the condition holds.
@@ -1335,6 +1493,31 @@ pub mod cache_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "Transact"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces keys of any kind, all or none. It may be repeated. Needs cluster version 4.
+        pub async fn import_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.cache.v1.CacheService/ImportKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lockstep.cache.v1.CacheService", "ImportKeys"));
             self.inner.unary(req, path, codec).await
         }
         /// Feeds a near cache: the node lends copies of keys that it has, and recalls them before they change. Apply the
@@ -1528,11 +1711,20 @@ pub mod cache_service_server {
             tonic::Response<super::ListNamespacesResponse>,
             tonic::Status,
         >;
-        /// Reads a key.
+        /// Reads a key. A collection is refused with WRONG_TYPE.
         async fn get(
             &self,
             request: tonic::Request<super::GetRequest>,
         ) -> std::result::Result<tonic::Response<super::GetResponse>, tonic::Status>;
+        /// Reads a page of a collection: a hash, set, sorted set or list, as Redis clients write them. A string is refused
+        /// with WRONG_TYPE.
+        async fn get_elements(
+            &self,
+            request: tonic::Request<super::GetElementsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetElementsResponse>,
+            tonic::Status,
+        >;
         /// Writes a key, if the condition holds.
         async fn put(
             &self,
@@ -1582,6 +1774,14 @@ pub mod cache_service_server {
             request: tonic::Request<super::TransactRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        >;
+        /// Replaces keys of any kind, all or none. It may be repeated. Needs cluster version 4.
+        async fn import_keys(
+            &self,
+            request: tonic::Request<super::ImportKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportKeysResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Borrow method.
@@ -2020,6 +2220,51 @@ pub mod cache_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/lockstep.cache.v1.CacheService/GetElements" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetElementsSvc<T: CacheService>(pub Arc<T>);
+                    impl<
+                        T: CacheService,
+                    > tonic::server::UnaryService<super::GetElementsRequest>
+                    for GetElementsSvc<T> {
+                        type Response = super::GetElementsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetElementsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CacheService>::get_elements(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetElementsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/lockstep.cache.v1.CacheService/Put" => {
                     #[allow(non_camel_case_types)]
                     struct PutSvc<T: CacheService>(pub Arc<T>);
@@ -2320,6 +2565,51 @@ pub mod cache_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransactSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.cache.v1.CacheService/ImportKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct ImportKeysSvc<T: CacheService>(pub Arc<T>);
+                    impl<
+                        T: CacheService,
+                    > tonic::server::UnaryService<super::ImportKeysRequest>
+                    for ImportKeysSvc<T> {
+                        type Response = super::ImportKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ImportKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CacheService>::import_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ImportKeysSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1369,6 +1369,10 @@ pub enum CacheLanguage {
     Read = 3,
     /// No code: it deletes its keys.
     Delete = 4,
+    /// The code is a `lockstep.cache.v1.GetElementsRequest`.
+    Elements = 10,
+    /// The code is a `lockstep.cache.v1.ImportKeysRequest`.
+    Import = 11,
 }
 impl CacheLanguage {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1382,6 +1386,8 @@ impl CacheLanguage {
             Self::Transact => "CACHE_LANGUAGE_TRANSACT",
             Self::Read => "CACHE_LANGUAGE_READ",
             Self::Delete => "CACHE_LANGUAGE_DELETE",
+            Self::Elements => "CACHE_LANGUAGE_ELEMENTS",
+            Self::Import => "CACHE_LANGUAGE_IMPORT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1392,6 +1398,8 @@ impl CacheLanguage {
             "CACHE_LANGUAGE_TRANSACT" => Some(Self::Transact),
             "CACHE_LANGUAGE_READ" => Some(Self::Read),
             "CACHE_LANGUAGE_DELETE" => Some(Self::Delete),
+            "CACHE_LANGUAGE_ELEMENTS" => Some(Self::Elements),
+            "CACHE_LANGUAGE_IMPORT" => Some(Self::Import),
             _ => None,
         }
     }
