@@ -37,6 +37,7 @@
 //! next lease. Nothing that was granted before is used any more; copies stay, and their homes confirm them
 //! by version; writes that were not answered are done again, once ([`content::Answers`]).
 
+pub mod collection;
 pub mod content;
 pub mod flush;
 pub mod home;

@@ -90,6 +90,8 @@ impl Shard {
 
     /// Applies the committed batch that the log has at `index`: one outcome per command, in order.
     pub fn apply(&mut self, index: LogIndex, batch: Batch) -> Applied {
+        // In case nobody has taken that of the batch before.
+        self.cache.take_garbage();
         self.kernel.begin(batch.at, batch.wall);
         self.queues.begin(queue::Entry {
             index,

@@ -224,6 +224,12 @@ impl Core {
             applied
         });
         let applied = applied.unwrap_or_default();
+        let garbage = machine.take_garbage();
+        if !garbage.is_empty()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn_blocking(move || drop(garbage));
+        }
         self.digests
             .applied(self.shard, &mut machine, index, is_marker);
         {

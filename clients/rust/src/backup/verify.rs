@@ -163,6 +163,13 @@ impl Found {
                 }
                 self.keys += bodies.len() as u64;
             }
+            Piece::Collections { ref parts, .. } => {
+                let mut namespaces = parts.iter().map(|part| part.key.namespace());
+                if !namespaces.all(|namespace| self.namespaces.contains(&namespace)) {
+                    return Err(bad("its collections belong to no namespace of the backup"));
+                }
+                self.keys += piece.count();
+            }
             Piece::Topics(topics) => self.topics += topics.len() as u64,
             Piece::Accounts(accounts) => {
                 self.accounts = Some((accounts.users.len() as u64, accounts.roles.len() as u64));

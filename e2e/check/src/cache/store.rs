@@ -128,7 +128,7 @@ impl Store {
     pub fn found(&self, key: &CacheKey) -> Found {
         Found {
             value: self.content(key).value.map(Value::Loaded),
-            ..self.memory.peek(key).into()
+            ..self.memory.found(key)
         }
     }
 

@@ -12,6 +12,7 @@ use crate::{
         tagged,
     },
     types::{
+        cluster_version::ClusterVersion,
         id::{Millis, NodeId},
         number::number,
     },
@@ -19,8 +20,19 @@ use crate::{
 
 /// Longest key in bytes: it is kept in memory wherever its line is, and at its home.
 pub const MAX_KEY_BYTES: usize = 1_024;
+/// Longest key of the Redis port, from cluster version 4 on: a packed line has 13 bits for the length.
+pub const MAX_LONG_KEY_BYTES: usize = 8_000;
 /// Largest value in bytes that a namespace may allow: an entry of the log holds some of them.
 pub const MAX_VALUE_BYTES: usize = 16 << 20;
+
+/// The longest key that all nodes of a cluster can decode.
+#[must_use]
+pub fn max_key_bytes(version: ClusterVersion) -> usize {
+    match version >= ClusterVersion::V4 {
+        true => MAX_LONG_KEY_BYTES,
+        false => MAX_KEY_BYTES,
+    }
+}
 
 number! {
     /// A namespace of keys, for as long as it exists. Given by the meta shard; never 0, never given
@@ -170,8 +182,10 @@ impl std::str::FromStr for Version {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSize {
     /// The length of a key is out of its bounds.
-    #[error("a key of {len} bytes: give it 1 to {MAX_KEY_BYTES}")]
+    #[error("a key of {len} bytes: give it 1 to {max}")]
     Key {
+        /// The bound.
+        max: usize,
         /// Its length in bytes.
         len: usize,
     },
@@ -183,11 +197,11 @@ pub enum BadSize {
     },
 }
 
-/// A key of a namespace: 1 to [`MAX_KEY_BYTES`] bytes. Cheap to clone.
+/// A key of a namespace: 1 to [`MAX_LONG_KEY_BYTES`] bytes. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CacheKey {
     namespace: NamespaceId,
-    name: Arc<[u8]>,
+    pub(super) name: Arc<[u8]>,
 }
 
 impl CacheKey {
@@ -196,12 +210,21 @@ impl CacheKey {
     /// # Errors
     /// If the name is empty or over [`MAX_KEY_BYTES`].
     pub fn new(namespace: NamespaceId, name: &[u8]) -> Result<Self, BadSize> {
+        Self::within(namespace, name, MAX_KEY_BYTES)
+    }
+
+    /// As [`Self::new`], up to [`MAX_LONG_KEY_BYTES`]. Check [`max_key_bytes`] before a client's key leaves the node.
+    ///
+    /// # Errors
+    /// If the name is empty or longer.
+    pub fn long(namespace: NamespaceId, name: &[u8]) -> Result<Self, BadSize> {
+        Self::within(namespace, name, MAX_LONG_KEY_BYTES)
+    }
+
+    fn within(namespace: NamespaceId, name: &[u8], max: usize) -> Result<Self, BadSize> {
         match name.len() {
-            1..=MAX_KEY_BYTES => Ok(Self {
-                namespace,
-                name: name.into(),
-            }),
-            len => Err(BadSize::Key { len }),
+            len if len == 0 || len > max => Err(BadSize::Key { max, len }),
+            _ => Ok(Self::from_prefix(namespace, name)),
         }
     }
 
@@ -242,7 +265,7 @@ impl Decode for CacheKey {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let namespace = Decode::decode_from(input)?;
         let len = input.count()?;
-        check_bounds("key's length", len as u64, 1, MAX_KEY_BYTES as u64)?;
+        check_bounds("key's length", len as u64, 1, MAX_LONG_KEY_BYTES as u64)?;
         let name = input.take(len)?.into();
         Ok(Self { namespace, name })
     }
@@ -256,17 +279,40 @@ pub enum Kind {
     Bytes,
     /// The fields of a Redis hash. Only a transaction writes one, so none exists before cluster version 3.
     Hash,
+    /// Distinct members. This kind and the following exist from cluster version 4 on.
+    Set,
+    /// Distinct members, ordered by their scores.
+    SortedSet,
+    /// Items in the order that their writers gave them.
+    List,
+}
+
+impl Kind {
+    /// The inverse of `kind as u64`, which is part of a value's encoding.
+    pub(super) const fn from_number(number: u64) -> Option<Self> {
+        Some(match number {
+            0 => Self::Bytes,
+            1 => Self::Hash,
+            2 => Self::Set,
+            3 => Self::SortedSet,
+            4 => Self::List,
+            _ => return None,
+        })
+    }
 }
 
 tagged!(Kind, "kind of a value", {
     1 => Bytes,
     2 => Hash,
+    3 => Set,
+    4 => SortedSet,
+    5 => List,
 });
 
-/// Added to the encoded length of a hash.
-const HASH_MARK: u64 = 1 << 32;
+/// A value's kind is encoded above so many bits of its length.
+const LENGTH_BITS: u32 = 32;
 
-/// A value: up to [`MAX_VALUE_BYTES`], and their kind. Cheap to clone.
+/// A value: up to [`MAX_VALUE_BYTES`], and their kind. An empty one stands for a collection. Cheap to clone.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CacheValue(pub(super) Arc<[u8]>, pub(super) Kind);
 
@@ -305,7 +351,7 @@ impl CacheValue {
     pub fn number(&self) -> Option<i64> {
         match self.1 {
             Kind::Bytes => str::from_utf8(&self.0).ok()?.parse().ok(),
-            Kind::Hash => None,
+            Kind::Hash | Kind::Set | Kind::SortedSet | Kind::List => None,
         }
     }
 
@@ -324,10 +370,7 @@ impl AsRef<[u8]> for CacheValue {
 
 impl Encode for CacheValue {
     fn encode_into(&self, out: &mut dyn Sink) {
-        let mark = match self.1 {
-            Kind::Bytes => 0,
-            Kind::Hash => HASH_MARK,
-        };
+        let mark = (self.1 as u64) << LENGTH_BITS;
         put_varint(out, self.0.len() as u64 + mark);
         out.extend_from_slice(&self.0);
     }
@@ -336,10 +379,8 @@ impl Encode for CacheValue {
 impl Decode for CacheValue {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let marked = input.varint()?;
-        let (len, kind) = match marked.checked_sub(HASH_MARK) {
-            Some(len) => (len, Kind::Hash),
-            None => (marked, Kind::Bytes),
-        };
+        let kind = Kind::from_number(marked >> LENGTH_BITS).unwrap_or_default();
+        let len = marked - ((kind as u64) << LENGTH_BITS);
         check_bounds("value's length", len, 0, MAX_VALUE_BYTES as u64)?;
         let len = usize::try_from(len).map_err(|_| DecodeError::BadInteger)?;
         Ok(Self(input.take(len)?.into(), kind))

@@ -5,11 +5,12 @@
 //! value; no value is deleted because of another one's age; and what the Redis behind a namespace may lack is here
 //! ([`saving`]).
 //!
-//! Values never enter the machine: it knows where each is ([`crate::types::body::BodyRef`]). Who holds which line is no part of
+//! Only collections are held here. Other values never enter the machine: it knows where each is ([`crate::types::body::BodyRef`]). Who holds which line is no part of
 //! this state: see [`super::home`].
 
 pub mod backup;
 pub mod command;
+pub mod commit;
 mod define;
 pub mod definition;
 mod expire;
@@ -32,7 +33,10 @@ pub use reply::{CacheRefusal, CacheReply};
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::id::{AgentId, CacheKey, Change, NamespaceId, Term, Version};
+use super::{
+    collection::Collection,
+    id::{AgentId, CacheKey, Change, NamespaceId, Term, Version},
+};
 use crate::{
     collections::{cow_map::CowMap, sequence_set::SequenceSet},
     types::id::{LogIndex, Millis, ShardTime},
@@ -64,6 +68,8 @@ pub struct Memory {
     last_change: Change,
     index: Index,
     history: History,
+    /// See [`Self::take_garbage`].
+    garbage: Vec<Collection>,
 }
 
 /// A definition that came.
@@ -166,7 +172,8 @@ impl Memory {
             CacheCommand::Load { key, load } => self.load(place, key, &load),
             CacheCommand::Saved { namespace, to } => return Ok(self.saved(namespace, to)),
             CacheCommand::Release { key, version } => self.release(&key, version),
-            CacheCommand::Transact(transaction) => self.transact(place, transaction)?,
+            CacheCommand::Transact(transaction) => self.transact(place, transaction, Vec::new())?,
+            CacheCommand::Commit(commit) => self.commit(place, *commit)?,
         }
         Ok(CacheReply::Done)
     }

@@ -1,26 +1,46 @@
 //! The keys that programs read and write, and the transaction that comes of it.
 //!
-//! Invariants: a program touches only the keys that it has declared; it sees the writes of all programs before it; and
+//! Invariants: a run counts only if all its keys are reserved; it sees the writes of all programs before it; and
 //! nothing leaves the view but one [`Transaction`], which expects of every key what the view began with.
 
+mod collections;
+mod journal;
+mod keyspace;
 mod round;
+mod undo;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
+pub use keyspace::Keyspace;
 pub use round::{Finished, Found, Value};
+pub use undo::Savepoint;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use self::journal::{Journal, Lineage};
 use super::{
+    collection::{Collection, legacy::MAX_HASH_BYTES},
     id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
     memory::{Definition, command::MAX_TTL},
     operation::Ttl,
 };
 use crate::{
     codec::{Decode, DecodeError, Encode, Reader, fields},
-    types::id::{Millis, ShardTime},
+    types::{
+        cluster_version::ClusterVersion,
+        id::{Millis, ShardTime},
+    },
 };
 
-/// Most bytes of values that one program writes: they go into one log entry.
+/// Most bytes of values and edits that one program writes: they go into one log entry.
 pub const MAX_WRITTEN_BYTES: usize = 16 << 20;
+/// Most bytes of collections that one program copies: every replica allocates them in one step.
+pub const MAX_COPIED_BYTES: u64 = 256 << 20;
+/// Longest TTL that a program gives from cluster version 4 on: 10,000 years, because Redis programs write the year 9999
+/// for "never".
+pub const MAX_LONG_TTL: Millis = Millis(MAX_TTL.0 * 1_000);
 
 /// What a key holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,7 +93,7 @@ pub enum WriteError {
         max: usize,
     },
     /// The TTL is beyond its bound.
-    #[error("a TTL may be at most {max} ms, ten years: use a shorter one, or none")]
+    #[error("a TTL may be at most {max} ms: use a shorter one, or none")]
     TtlTooLong {
         /// The bound.
         max: Millis,
@@ -81,6 +101,20 @@ pub enum WriteError {
     /// The program would write more than [`MAX_WRITTEN_BYTES`].
     #[error("a transaction may write at most {MAX_WRITTEN_BYTES} bytes: split it")]
     TooMuch,
+    /// The program would copy more than [`MAX_COPIED_BYTES`].
+    #[error(
+        "a transaction may copy at most {MAX_COPIED_BYTES} bytes: copy the elements in batches"
+    )]
+    CopyTooLarge,
+    /// The key holds another kind of value.
+    #[error("the key holds another kind of value: use that kind's commands, or delete it")]
+    WrongKind,
+    /// Below cluster version 4, a hash is one small value.
+    #[error("a hash may have {MAX_HASH_BYTES} bytes below cluster version 4: finalize the upgrade")]
+    HashTooLarge,
+    /// Below cluster version 4, there are no other collections.
+    #[error("sets, sorted sets and lists need cluster version 4: finalize the upgrade")]
+    NeedsVersion4,
 }
 
 impl From<Undeclared> for WriteError {
@@ -97,16 +131,41 @@ pub struct View {
     max_value_bytes: usize,
     now: ShardTime,
     unix_ms: u64,
-    /// By key.
+    cluster_version: ClusterVersion,
     slots: Vec<Slot>,
+    /// The slot of each name.
+    places: BTreeMap<Arc<[u8]>, usize>,
+    /// So many slots are of reserved keys. The present run has added the others provisionally.
+    reserved: usize,
+    keyspace: Option<Box<dyn Keyspace>>,
+    journal: Journal,
     /// What the present program's writes get. Its sequence numbers the programs.
     version: Version,
-    /// What the keys held that the present program has written.
-    undo: Vec<(usize, Found, Change)>,
-    /// Bytes of the values that it has put and that still stand.
-    written: usize,
+    /// Counts the savepoints.
+    epoch: u64,
+    /// Where the present program began.
+    start: Savepoint,
+    /// What the slots held that it has written.
+    undo: Vec<(usize, State)>,
+    cost: Cost,
     /// True if it has asked for a value that is not loaded.
-    lacks_values: AtomicBool,
+    lacks_values: bool,
+    undeclared: BTreeSet<CacheKey>,
+    undeclared_bytes: usize,
+    seed: u64,
+    /// How many random numbers it has drawn.
+    drawn: u64,
+}
+
+/// What a program's writes take.
+#[derive(Clone, Copy, Debug, Default)]
+struct Cost {
+    /// Bytes of values and edits.
+    written: usize,
+    /// Bytes of copied collections.
+    copied: u64,
+    /// False if they only remove, rename, or change TTLs.
+    stores: bool,
 }
 
 #[derive(Debug)]
@@ -114,10 +173,26 @@ struct Slot {
     key: CacheKey,
     /// The version of the value that the view began with.
     expected: Option<Version>,
-    found: Found,
-    change: Change,
+    /// The size of that value.
+    first_bytes: u64,
     /// The last program that has declared it.
     declared_by: u64,
+    state: State,
+}
+
+/// The part of a slot that writes change.
+#[derive(Clone, Debug)]
+struct State {
+    found: Found,
+    change: Change,
+    /// Of its last write.
+    epoch: u64,
+    /// Bytes of its value, if that was put in that epoch.
+    put_bytes: usize,
+    /// Set if it holds a collection.
+    lineage: Option<Lineage>,
+    /// The fields of a hash of release 0.2.0, once a program has asked for them.
+    decoded: Option<Collection>,
 }
 
 /// How a key differs from what the view began with.
@@ -161,7 +236,7 @@ impl View {
         let namespace = NamespaceId(1);
         let entries = entries.into_iter();
         let entries = entries
-            .filter_map(|(name, entry)| Some((CacheKey::new(namespace, &name).ok()?, entry)));
+            .filter_map(|(name, entry)| Some((CacheKey::long(namespace, &name).ok()?, entry)));
         Self::of(namespace, entries.collect(), unix_ms)
     }
 
@@ -177,34 +252,56 @@ impl View {
         self.unix_ms
     }
 
-    /// What a key holds. If its value is not loaded, an empty one stands in, and the program has to run again: see
+    /// The version whose formats it writes.
+    #[must_use]
+    pub const fn cluster_version(&self) -> ClusterVersion {
+        self.cluster_version
+    }
+
+    /// The next random number. Each run with the same seed draws the same ones.
+    pub fn random(&mut self) -> u64 {
+        self.drawn += 1;
+        xxh3_64_with_seed(&self.drawn.to_le_bytes(), self.seed)
+    }
+
+    /// What a key holds; of a collection, only the kind. If its value is not loaded, an empty one stands in, and the program has to run again: see
     /// [`Self::lacks_values`].
     ///
     /// # Errors
     /// If the key is not declared.
-    pub fn get(&self, key: &[u8]) -> Result<Entry, Undeclared> {
-        let (_, slot) = self.declared(key)?;
-        let value = slot.found.value.as_ref().map(|value| match value {
-            Value::Loaded(value) => value.clone(),
-            Value::Stored(..) => {
-                self.lacks_values.store(true, Ordering::Relaxed);
-                CacheValue::default()
+    pub fn get(&mut self, key: &[u8]) -> Result<Entry, Undeclared> {
+        let at = self.declared(key)?;
+        let found = self.slot(at)?.state.found.clone();
+        let value = found.value.map(|value| match value {
+            Value::Loaded(value) => value,
+            Value::Stored(_, kind) => {
+                self.note_unloaded(at);
+                CacheValue::default().with_kind(kind)
             }
+            Value::Collection(collection) => CacheValue::default().with_kind(collection.kind()),
         });
         Ok(Entry {
             value,
-            version: slot.found.version,
-            ttl: slot.found.expires.map(|at| at.since(self.now)),
+            version: found.version,
+            ttl: found.expires.map(|at| at.since(self.now)),
         })
+    }
+
+    /// The time that a key's value has left, without reading the value.
+    ///
+    /// # Errors
+    /// If the key is not declared.
+    pub fn ttl(&mut self, key: &[u8]) -> Result<Option<Millis>, Undeclared> {
+        let expires = self.found(key)?.expires;
+        Ok(expires.map(|at| at.since(self.now)))
     }
 
     /// The kind of a key's value, if it has one. Unlike [`Self::get`], it never reads the value from the disk.
     ///
     /// # Errors
     /// If the key is not declared.
-    pub fn kind(&self, key: &[u8]) -> Result<Option<Kind>, Undeclared> {
-        let (_, slot) = self.declared(key)?;
-        Ok(slot.found.value.as_ref().map(Value::kind))
+    pub fn kind(&mut self, key: &[u8]) -> Result<Option<Kind>, Undeclared> {
+        Ok(self.found(key)?.value.as_ref().map(Value::kind))
     }
 
     /// Gives a key a value.
@@ -218,22 +315,10 @@ impl View {
         bytes: &[u8],
         ttl: Ttl,
     ) -> Result<(), WriteError> {
-        let (at, slot) = self.declared(key)?;
-        let (len, max) = (bytes.len(), self.max_value_bytes);
-        let too_large = WriteError::ValueTooLarge { len, max };
-        if len > max {
-            return Err(too_large);
-        }
-        let written = self.written - self.put_by_this_program(slot) + len;
-        if written > MAX_WRITTEN_BYTES {
-            return Err(WriteError::TooMuch);
-        }
-        let expires = self.expiry(&slot.found, ttl)?;
-        let value = CacheValue::new(bytes)
-            .map_err(|_| too_large)?
-            .with_kind(kind);
-        self.write(at, Some(Value::Loaded(value)), expires, Change::Value);
-        Ok(())
+        let at = self.declared(key)?;
+        self.check_length(bytes.len())?;
+        let expires = self.expiry(at, ttl)?;
+        self.store(at, CacheValue(bytes.into(), kind), expires)
     }
 
     /// Changes how long a value lives. Nothing happens without a value.
@@ -241,10 +326,10 @@ impl View {
     /// # Errors
     /// If the key is not declared, or the TTL is too long.
     pub fn set_ttl(&mut self, key: &[u8], ttl: Ttl) -> Result<(), WriteError> {
-        let (at, slot) = self.declared(key)?;
-        let expires = self.expiry(&slot.found, ttl)?;
-        if let Some(value) = slot.found.value.clone() {
-            self.write(at, Some(value), expires, Change::Ttl);
+        let at = self.declared(key)?;
+        let expires = self.expiry(at, ttl)?;
+        if let Some(value) = self.slot(at)?.state.found.value.clone() {
+            self.write(at, Some(value), expires, Change::Ttl)?;
         }
         Ok(())
     }
@@ -254,10 +339,11 @@ impl View {
     /// # Errors
     /// If the key is not declared.
     pub fn delete(&mut self, key: &[u8]) -> Result<bool, WriteError> {
-        let (at, slot) = self.declared(key)?;
-        let has_value = slot.found.value.is_some();
-        if has_value || slot.found.is_loading {
-            self.write(at, None, None, Change::Value);
+        let at = self.declared(key)?;
+        let found = &self.slot(at)?.state.found;
+        let has_value = found.value.is_some();
+        if has_value || found.is_loading {
+            self.write(at, None, None, Change::Value)?;
         }
         Ok(has_value)
     }
@@ -266,43 +352,41 @@ impl View {
     ///
     /// # Errors
     /// If the key is not declared.
-    pub fn version(&self, key: &[u8]) -> Result<Version, Undeclared> {
-        Ok(self.declared(key)?.1.found.version)
+    pub fn version(&mut self, key: &[u8]) -> Result<Version, Undeclared> {
+        Ok(self.found(key)?.version)
     }
 
-    /// Undoes all writes of the present program.
-    pub fn discard(&mut self) {
-        for (at, found, change) in self.undo.drain(..) {
-            if let Some(slot) = self.slots.get_mut(at) {
-                (slot.found, slot.change) = (found, change);
-            }
+    fn is_legacy(&self) -> bool {
+        self.cluster_version < ClusterVersion::V4
+    }
+
+    fn slot(&mut self, at: usize) -> Result<&mut Slot, Undeclared> {
+        self.slots.get_mut(at).ok_or(Undeclared)
+    }
+
+    fn found(&mut self, key: &[u8]) -> Result<&Found, Undeclared> {
+        let at = self.declared(key)?;
+        Ok(&self.slot(at)?.state.found)
+    }
+
+    const fn check_length(&self, len: usize) -> Result<(), WriteError> {
+        let max = self.max_value_bytes;
+        if len > max {
+            return Err(WriteError::ValueTooLarge { len, max });
         }
-        self.written = 0;
+        Ok(())
     }
 
-    fn place(&self, key: &[u8]) -> Option<usize> {
-        let found = self.slots.binary_search_by(|slot| slot.key.name().cmp(key));
-        found.ok()
-    }
-
-    fn declared(&self, key: &[u8]) -> Result<(usize, &Slot), Undeclared> {
-        let at = self.place(key).ok_or(Undeclared)?;
-        let slot = self.slots.get(at);
-        let slot = slot.filter(|slot| slot.declared_by == self.version.sequence);
-        slot.map(|slot| (at, slot)).ok_or(Undeclared)
-    }
-
-    /// What a key counts towards [`Self::written`].
-    fn put_by_this_program(&self, slot: &Slot) -> usize {
-        let is_own = slot.found.version == self.version && slot.change == Change::Value;
-        let value = slot.found.value.as_ref().filter(|_| is_own);
-        value.map_or(0, Value::length)
-    }
-
-    fn expiry(&self, found: &Found, ttl: Ttl) -> Result<Option<ShardTime>, WriteError> {
+    fn expiry(&self, at: usize, ttl: Ttl) -> Result<Option<ShardTime>, WriteError> {
+        let found = &self.slots.get(at).ok_or(Undeclared)?.state.found;
+        let max = if self.is_legacy() {
+            MAX_TTL
+        } else {
+            MAX_LONG_TTL
+        };
         let span = match ttl {
-            Ttl::After(span) | Ttl::IfNew(span) if span > MAX_TTL => {
-                return Err(WriteError::TtlTooLong { max: MAX_TTL });
+            Ttl::After(span) | Ttl::IfNew(span) if span > max => {
+                return Err(WriteError::TtlTooLong { max });
             }
             Ttl::Unchanged | Ttl::IfNew(_) if found.value.is_some() => return Ok(found.expires),
             Ttl::Unchanged | Ttl::Usual => self.default_ttl,
@@ -313,32 +397,22 @@ impl View {
         Ok(span.map(|span| self.now.plus(span)))
     }
 
-    fn write(
+    fn store(
         &mut self,
         at: usize,
-        value: Option<Value>,
+        value: CacheValue,
         expires: Option<ShardTime>,
-        change: Change,
-    ) {
-        let counted = |view: &Self| {
-            let slot = view.slots.get(at);
-            slot.map_or(0, |slot| view.put_by_this_program(slot))
-        };
-        self.written -= counted(self);
-        let version = self.version;
-        if let Some(slot) = self.slots.get_mut(at) {
-            let found = Found {
-                version,
-                value,
-                expires,
-                is_loading: false,
-            };
-            let before = std::mem::replace(&mut slot.found, found);
-            if before.version != version {
-                self.undo.push((at, before, slot.change));
-            }
-            slot.change = slot.change.max(change);
+    ) -> Result<(), WriteError> {
+        let (len, epoch) = (value.as_bytes().len(), self.epoch);
+        let state = Some(&self.slot(at)?.state).filter(|state| state.epoch == epoch);
+        let replaced = state.map_or(0, |state| state.put_bytes);
+        if self.cost.written - replaced + len > MAX_WRITTEN_BYTES {
+            return Err(WriteError::TooMuch);
         }
-        self.written += counted(self);
+        let value = Some(Value::Loaded(value));
+        self.write(at, value, expires, Change::Value)?.put_bytes = len;
+        self.cost.written += len;
+        self.cost.stores = true;
+        Ok(())
     }
 }

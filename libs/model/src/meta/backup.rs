@@ -9,8 +9,8 @@ mod expiry;
 pub use self::expiry::Expired;
 use crate::{
     cache::{
-        id::{CacheKey, NamespaceId, Term},
-        memory::backup::SavedValue,
+        id::{CacheKey, MAX_KEY_BYTES, NamespaceId, Term},
+        memory::backup::{SavedPart, SavedValue},
     },
     codec::{Decode, DecodeError, Encode, FORMAT_VERSION, Reader, fields, tagged},
     locks::record::LockRecord,
@@ -58,6 +58,13 @@ pub enum Piece {
         /// What they held.
         values: Vec<SavedValue>,
     },
+    /// Collections of the cache, from cluster version 4 on.
+    Collections {
+        /// When they were read.
+        taken: Moment,
+        /// A collection may go on in the next piece.
+        parts: Vec<SavedPart>,
+    },
     /// The greatest id that a queue had. Dead letters name deleted queues too, so no id up to it is given again.
     LastQueue(QueueId),
     /// Users and roles.
@@ -97,6 +104,7 @@ impl Piece {
             Self::Values { values, .. } => (&[], values),
             Self::Queues(_)
             | Self::Namespaces(_)
+            | Self::Collections { .. }
             | Self::LastQueue(_)
             | Self::Accounts(_)
             | Self::MoveTasks(_)
@@ -104,6 +112,15 @@ impl Piece {
             | Self::LockRecords(_) => (&[], &[]),
         };
         bodies_of(items, values)
+    }
+
+    /// How many messages, or keys with a value, begin in it.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        let Self::Collections { parts, .. } = self else {
+            return self.bodies().count() as u64;
+        };
+        parts.iter().filter(|part| part.offset == 0).count() as u64
     }
 
     /// Reads a piece as a backup holds it: its versioned encoding, and then its bodies.
@@ -134,7 +151,9 @@ impl Found {
         match self {
             Self::Messages { items, .. } => bodies_of(items, &[]),
             Self::Values { values, .. } => bodies_of(&[], values),
-            Self::Summary(_) | Self::LockRecords(_) => bodies_of(&[], &[]),
+            Self::Summary(_) | Self::Collections { .. } | Self::LockRecords(_) => {
+                bodies_of(&[], &[])
+            }
         }
     }
 }
@@ -224,14 +243,13 @@ impl Progress {
 impl RestoreCommand {
     /// True if nodes cannot read it before cluster version 4.
     pub(crate) fn needs_version_4(&self) -> bool {
-        let Self::Import {
-            piece: Piece::Messages { items, .. },
-            ..
-        } = self
-        else {
+        let Self::Import { piece, .. } = self else {
             return false;
         };
-        items.iter().any(Item::needs_version_4)
+        let has_long_key = |value: &SavedValue| value.key.name().len() > MAX_KEY_BYTES;
+        matches!(piece, Piece::Messages { items, .. } if items.iter().any(Item::needs_version_4))
+            || matches!(piece, Piece::Values { values, .. } if values.iter().any(has_long_key))
+            || matches!(piece, Piece::Collections { .. })
     }
 
     /// The bodies that come with it, in order.
@@ -272,6 +290,13 @@ pub enum BackupQuery {
         /// Where the previous page ended.
         after: Option<CacheKey>,
     },
+    /// A page of a namespace's collections, from cluster version 4 on. Only for a frozen shard.
+    Collections {
+        /// The namespace.
+        namespace: NamespaceId,
+        /// The key and the rank at which it begins.
+        from: Option<(CacheKey, usize)>,
+    },
     /// A page of a shard's lock records, from cluster version 4 on.
     LockRecords {
         /// Where the previous page ended.
@@ -308,6 +333,13 @@ pub enum Found {
         values: Vec<SavedValue>,
         /// Where it ends; none if it is the last.
         next: Option<CacheKey>,
+    },
+    /// A page of a namespace's collections.
+    Collections {
+        /// What is on it.
+        parts: Vec<SavedPart>,
+        /// Where the next begins; none if it is the last.
+        next: Option<(CacheKey, usize)>,
     },
     /// A page of lock records; empty after the last.
     LockRecords(Vec<(LockName, LockRecord)>),
@@ -363,6 +395,7 @@ tagged!(Piece, "piece of a backup", {
     5 => LastQueue(queue),
     6 => Accounts(accounts),
     60 => LockRecords(records),
+    90 => Collections { taken, parts },
     100 => Topics(topics),
     110 => MoveTasks(tasks),
 });
@@ -384,6 +417,7 @@ tagged!(BackupQuery, "backup query", {
     2 => Messages { partition, after },
     3 => Values { namespace, after },
     60 => LockRecords { after },
+    90 => Collections { namespace, from },
 });
 
 tagged!(Found, "answer to a backup query", {
@@ -391,4 +425,5 @@ tagged!(Found, "answer to a backup query", {
     2 => Messages { items, next },
     3 => Values { values, next },
     60 => LockRecords(records),
+    90 => Collections { parts, next },
 });

@@ -126,7 +126,10 @@ impl Founded {
                 };
                 true
             }
-            Piece::Messages { .. } | Piece::Values { .. } | Piece::LockRecords(_) => false,
+            Piece::Messages { .. }
+            | Piece::Values { .. }
+            | Piece::Collections { .. }
+            | Piece::LockRecords(_) => false,
         }
     }
 

@@ -5,6 +5,7 @@
 //! [`Machine::snapshot`].
 
 use crate::{
+    cache::collection::Collection,
     collections::live_bodies::LiveBodies,
     meta::Meta,
     shard::{Shard, applied::Applied, command::Batch},
@@ -30,6 +31,14 @@ impl Machine {
         match self {
             Self::Meta(meta) => meta.apply(batch),
             Self::Data(shard) => shard.apply(index, batch),
+        }
+    }
+
+    /// The large collections that the last batch has dropped, to be freed where nobody waits for it.
+    pub fn take_garbage(&mut self) -> Vec<Collection> {
+        match self {
+            Self::Meta(_) => Vec::new(),
+            Self::Data(shard) => shard.cache.take_garbage(),
         }
     }
 

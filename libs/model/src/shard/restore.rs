@@ -44,6 +44,11 @@ impl Shard {
                 let page = self.locks.list_records("", after.as_ref(), MAX_PAGE);
                 (false, Found::LockRecords(page.rows))
             }
+            BackupQuery::Collections { namespace, from } => {
+                let (parts, next) = self.cache.export_collections(*namespace, from.clone());
+                let found = Found::Collections { parts, next };
+                (self.cache.requires_encryption(*namespace), found)
+            }
             BackupQuery::Values { namespace, after } => {
                 let (values, next) = self.cache.export(*namespace, after.clone());
                 let found = Found::Values { values, next };
@@ -86,7 +91,10 @@ impl Shard {
             );
             (matches!(command, QueueCommand::Publish { .. }), removes)
         } else {
-            let writes = matches!(command, Command::Cache(CacheCommand::Write { .. }));
+            let writes = matches!(
+                command,
+                Command::Cache(CacheCommand::Write { .. } | CacheCommand::Commit(_))
+            );
             (writes, false)
         };
         let is_replaying = matches!(restore.phase, Phase::Replaying { .. });
@@ -154,6 +162,8 @@ impl Shard {
             time: self.expiry_time(),
             wall: self.kernel.wall(),
         };
+        let at = now.time;
+        let place = Place { index, ordinal, at };
         match piece {
             Piece::Messages {
                 partition,
@@ -164,15 +174,22 @@ impl Shard {
                 self.queues.import(partition, items, ordinal, convert)?;
             }
             Piece::Values { taken, values } if fits && self.cache.can_import(&values) => {
-                let at = now.time;
-                let place = Place { index, ordinal, at };
                 let convert = |time| taken.convert(time, now);
                 self.cache.import(place, values, convert);
+            }
+            Piece::Collections { taken, parts }
+                if fits && self.cache.can_import_collections(&parts) =>
+            {
+                let convert = |time| taken.convert(time, now);
+                self.cache.import_collections(place, parts, convert);
             }
             Piece::LockRecords(records) if fits => {
                 self.locks.import_records(&mut self.kernel, records);
             }
-            Piece::Messages { .. } | Piece::Values { .. } | Piece::LockRecords(_) => {
+            Piece::Messages { .. }
+            | Piece::Values { .. }
+            | Piece::Collections { .. }
+            | Piece::LockRecords(_) => {
                 let what = format!("piece {step} of the backup does not follow those before it");
                 return Err(Refusal::Malformed { what });
             }

@@ -51,7 +51,7 @@ impl Shard {
             sequence: 0,
         };
         let found = self.keys.clone().map(|key| {
-            let found = self.memory.peek(&key).into();
+            let found = self.memory.found(&key);
             (key, found)
         });
         let definition = self.memory.definition(NAMESPACE).unwrap();
@@ -146,7 +146,7 @@ fn a_value_that_has_expired_is_deleted_by_the_transaction_that_misses_it() {
     assert_eq!(shard.entry(b"a").ttl, Some(Millis(1)));
     shard.place.at = ShardTime(10);
     shard.run(|view| assert_eq!(view.kind(b"a"), Ok(None)));
-    assert_eq!(shard.memory.peek(&shard.keys[0]).body, None);
+    assert_eq!(shard.memory.found(&shard.keys[0]).value, None);
 }
 
 #[test]

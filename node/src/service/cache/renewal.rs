@@ -201,7 +201,7 @@ fn to_wire(request: &LeaseRequest) -> pb::CacheLease {
 
 /// A request of another node.
 fn from_wire(lease: &pb::CacheLease) -> LeaseRequest {
-    let key = |it: &pb::CacheUsedKey| CacheKey::new(NamespaceId(it.namespace_id), &it.key).ok();
+    let key = |it: &pb::CacheUsedKey| CacheKey::long(NamespaceId(it.namespace_id), &it.key).ok();
     LeaseRequest {
         shard: ShardId(lease.shard),
         renewal: Renewal {

@@ -120,7 +120,7 @@ pub(super) fn serve(
         // First, so that what was just read is no victim of these writes.
         if let Some(home) = &home {
             let used = report.used.iter();
-            let keys = used.map(|used| CacheKey::new(NamespaceId(used.namespace_id), &used.key));
+            let keys = used.map(|used| CacheKey::long(NamespaceId(used.namespace_id), &used.key));
             home.used(keys.flatten());
         }
         for quota in &report.quotas {

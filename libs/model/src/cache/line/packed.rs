@@ -9,7 +9,8 @@ use crate::{
     cache::{
         content::Content,
         id::{
-            BootTime, CacheKey, CacheValue, GrantNumber, Kind, LeaseNumber, NamespaceId, Version,
+            BootTime, CacheKey, CacheValue, GrantNumber, Kind, LeaseNumber, MAX_LONG_KEY_BYTES,
+            NamespaceId, Version,
         },
         lease::Link,
         message::Mode,
@@ -17,8 +18,9 @@ use crate::{
     codec::{Decode, Encode as _, Reader},
 };
 
-/// Set in the length of a key's name if its value is a hash: a packed line has no byte to spare.
-const HASH_BIT: u16 = 1 << 15;
+/// The value's kind is kept above so many bits of the name's length: a packed line has no byte to spare.
+const NAME_BITS: u32 = 13;
+const _: () = assert!(MAX_LONG_KEY_BYTES < 1 << NAME_BITS);
 
 /// A line and its key.
 #[derive(Debug)]
@@ -26,7 +28,7 @@ pub struct PackedLine {
     namespace: NamespaceId,
     /// The key's name, then what no read needs, encoded: the grant and the answers.
     bytes: Box<[u8]>,
-    /// With [`HASH_BIT`].
+    /// With the kind: see [`NAME_BITS`].
     name_len: u16,
     /// None if the line is not granted.
     mode: Option<Mode>,
@@ -89,14 +91,11 @@ impl PackedLine {
         let mut cold = Vec::new();
         grant.encode_into(&mut cold);
         content.answers.encode_into(&mut cold);
-        let hash_bit = match content.value.as_ref().map(CacheValue::kind) {
-            Some(Kind::Hash) => HASH_BIT,
-            Some(Kind::Bytes) | None => 0,
-        };
+        let kind = content.value.as_ref().map_or(Kind::Bytes, CacheValue::kind);
         Some(Self {
             namespace: key.namespace(),
             bytes: [key.name(), &cold].concat().into(),
-            name_len: u16::try_from(key.name().len()).ok()? | hash_bit,
+            name_len: u16::try_from(key.name().len()).ok()? | ((kind as u16) << NAME_BITS),
             mode,
             lease,
             value: content.value.clone().map(|value| value.0),
@@ -107,15 +106,13 @@ impl PackedLine {
 
     #[inline]
     fn name_and_rest(&self) -> (&[u8], &[u8]) {
-        self.bytes.split_at((self.name_len & !HASH_BIT).into())
+        self.bytes
+            .split_at((self.name_len % (1 << NAME_BITS)).into())
     }
 
     #[inline]
     fn value(&self) -> Option<CacheValue> {
-        let kind = match self.name_len & HASH_BIT {
-            0 => Kind::Bytes,
-            _ => Kind::Hash,
-        };
+        let kind = Kind::from_number((self.name_len >> NAME_BITS).into())?;
         self.value.clone().map(|bytes| CacheValue(bytes, kind))
     }
 

@@ -3,11 +3,15 @@
 //! Invariants: values keep their versions, and later ones are greater. A deletion that the Redis behind the namespace
 //! may lack is part of the backup.
 
+mod collections;
+
 use std::ops::Bound;
+
+pub use collections::SavedPart;
 
 use super::{
     Memory, Place, TERM_GAP,
-    row::{Row, put_body, take_body},
+    row::{Row, Stored, put_body, take_body},
 };
 use crate::{
     cache::id::{CacheKey, Kind, NamespaceId, Term, Version},
@@ -45,7 +49,7 @@ impl Encode for SavedValue {
 impl Decode for SavedValue {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let (key, version) = Decode::decode_from(input)?;
-        let (body, kind) = take_body(input)?;
+        let (body, kind) = take_body(input.byte()?, input)?;
         Ok(Self {
             key,
             version,
@@ -76,7 +80,7 @@ impl Memory {
                 return (values, None);
             };
             let row = self.rows.get(key);
-            let body = row.and_then(|row| row.body);
+            let body = row.and_then(Row::body);
             if body.is_some() || self.unsaved.contains_key(key) {
                 bytes += key.name().len() + body.map_or(0, |body| body.length as usize);
                 if bytes > MAX_PAGE_BYTES && !values.is_empty() {
@@ -86,7 +90,7 @@ impl Memory {
                     key: key.clone(),
                     version: row.map_or(Version::NONE, |row| row.version),
                     body,
-                    kind: row.map_or(Kind::Bytes, |row| row.kind),
+                    kind: row.map_or(Kind::Bytes, Row::kind),
                     expires: row.and_then(|row| row.expires),
                 });
             }
@@ -115,11 +119,13 @@ impl Memory {
     /// True if their namespaces are known here, and their versions are of the earlier cluster.
     pub(crate) fn can_import(&self, values: &[SavedValue]) -> bool {
         values.iter().all(|value| {
-            let is_earlier =
-                value.version != Version::NONE && value.version.term < self.terms_before;
             self.namespaces.contains_key(&value.key.namespace())
-                && (is_earlier || value.body.is_none())
+                && (self.is_earlier(value.version) || value.body.is_none())
         })
+    }
+
+    fn is_earlier(&self, version: Version) -> bool {
+        version != Version::NONE && version.term < self.terms_before
     }
 
     /// Loads values that passed [`Self::can_import`]; `convert` turns their times into this shard's.
@@ -145,11 +151,10 @@ impl Memory {
             if is_written {
                 self.change(&value.key, body.map_or(0, |body| body.length));
             }
-            if body.is_some() {
+            if let Some(body) = body {
                 let row = Row {
                     version: value.version,
-                    body,
-                    kind: value.kind,
+                    value: Some(Stored::in_log(body, value.kind)),
                     expires,
                     remembered: None,
                 };

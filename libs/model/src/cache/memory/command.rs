@@ -5,7 +5,7 @@
 
 mod codec;
 
-use super::{definition::Definition, redis::Redis, transact::Transaction};
+use super::{commit::Commit, definition::Definition, redis::Redis, transact::Transaction};
 use crate::{
     cache::{
         content::{Answers, Write},
@@ -16,7 +16,7 @@ use crate::{
         body::Body,
         cluster_version::ClusterVersion,
         id::{Millis, ShardTime},
-        properties::{V2, V3, properties},
+        properties::{V2, V3, V4, properties},
     },
 };
 
@@ -106,6 +106,8 @@ pub enum CacheCommand {
     },
     /// Several keys change at once. Nothing happens unless all hold what it expects.
     Transact(Transaction),
+    /// The same, with what cluster version 4 adds.
+    Commit(Box<Commit>),
 }
 
 /// What was read from the Redis behind a key.
@@ -163,6 +165,7 @@ properties!(CacheCommand, {
     Saved { .. }           => V2,   false, true,      None, 0;
     Release { key, .. }    => V2,   false, true,      None, key.name().len();
     Transact(transaction)  => V3,   false, false,     None, transaction.weight();
+    Commit(commit)         => V4,   false, false,     None, commit.weight();
 });
 
 impl CacheCommand {
@@ -170,6 +173,8 @@ impl CacheCommand {
     pub fn bodies(&self) -> impl Iterator<Item = Body> + '_ {
         let several = if let Self::Transact(transaction) = self {
             Some(transaction.bodies())
+        } else if let Self::Commit(commit) = self {
+            Some(commit.transaction.bodies())
         } else {
             None
         };
@@ -193,7 +198,8 @@ impl CacheCommand {
             | Self::Saved { .. }
             | Self::Lapse { .. }
             | Self::Release { .. }
-            | Self::Transact(_) => None,
+            | Self::Transact(_)
+            | Self::Commit(_) => None,
         }
     }
 }
@@ -201,7 +207,7 @@ impl CacheCommand {
 impl RowWrite {
     const fn min_cluster_version(&self) -> ClusterVersion {
         if self.answers.has_loading() {
-            ClusterVersion::V4
+            V4
         } else if matches!(self.ttl, Ttl::Until(_)) {
             V3
         } else {

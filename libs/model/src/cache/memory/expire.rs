@@ -5,7 +5,7 @@
 
 use super::{CacheReply, Due, Memory, command::MAX_FORGOTTEN, define::AT_ONCE, row::Row};
 use crate::{
-    cache::id::{CacheKey, Kind, NamespaceId, Version},
+    cache::id::{CacheKey, NamespaceId, Version},
     types::id::ShardTime,
 };
 
@@ -52,13 +52,12 @@ impl Memory {
         // A key that is written all the time never has the version that was due when its home looked; what was
         // written since may be as old.
         let is_due = row.version == version || row.expires.is_some_and(|at| at <= now);
-        if !is_due || row.body.is_none() || then <= row.version {
+        if !is_due || row.value.is_none() || then <= row.version {
             return false;
         }
         let row = Row {
             version: then,
-            body: None,
-            kind: Kind::Bytes,
+            value: None,
             expires: None,
             remembered: row.remembered.clone(),
         };
@@ -89,8 +88,8 @@ impl Memory {
     fn sweep_one(&mut self, namespace: NamespaceId) {
         let key = self.first_key(namespace);
         if let Some(key) = key.or_else(|| self.first_unsaved(namespace)) {
-            if let Some(row) = self.rows.remove(&key) {
-                self.index.note(&key, &row, false);
+            if let Some(row) = self.take_row(&key) {
+                self.retire(row.value);
             }
             self.settle(&key);
         }

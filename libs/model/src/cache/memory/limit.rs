@@ -4,7 +4,7 @@
 
 use std::ops::Bound;
 
-use super::{Eviction, Memory};
+use super::{Eviction, Memory, row::Stored};
 use crate::{
     cache::id::{CacheKey, NamespaceId, Version},
     types::id::{LogIndex, ShardTime},
@@ -59,7 +59,7 @@ impl Memory {
     #[must_use]
     pub fn stored(&self, key: &CacheKey) -> Option<(Version, u64)> {
         let row = self.rows.get(key)?;
-        let bytes = key.name().len() as u64 + u64::from(row.body?.length);
+        let bytes = key.name().len() as u64 + row.value.as_ref()?.bytes();
         Some((row.version, bytes))
     }
 
@@ -83,6 +83,6 @@ impl Memory {
         let from = after.map_or(Bound::Included(&first), Bound::Excluded);
         let rows = self.rows.range_from(from);
         rows.take_while(move |(key, _)| key.namespace() == namespace)
-            .map(|(key, row)| (key, row.body.map(|body| body.index)))
+            .map(|(key, row)| (key, row.value.as_ref().map(Stored::written_at)))
     }
 }

@@ -5,6 +5,7 @@ mod codec;
 use super::{Usage, definition::Definition};
 use crate::{
     cache::{
+        collection::Size,
         content::Answers,
         id::{AgentId, CacheKey, Kind, NamespaceId, Version},
     },
@@ -126,12 +127,29 @@ pub struct NamespaceView {
 pub struct KeyView {
     /// Its version, whether it has a value or not.
     pub version: Version,
-    /// Where the value is; none if there is none.
+    /// Where the value is; none if there is none, or it is a collection.
     pub body: Option<BodyRef>,
+    /// The size of its collection. A hash of release 0.2.0 has a body instead.
+    pub collection: Option<Size>,
     /// The value's kind.
     pub kind: Kind,
     /// When the value is too old.
     pub expires: Option<ShardTime>,
     /// What its writers were told.
     pub answers: Answers,
+}
+
+impl KeyView {
+    /// True if it has a value of any kind.
+    #[must_use]
+    pub const fn has_value(&self) -> bool {
+        self.body.is_some() || self.collection.is_some()
+    }
+
+    /// What the value counts towards limits.
+    #[must_use]
+    pub fn value_bytes(&self) -> u64 {
+        let body = self.body.map_or(0, |body| body.length.into());
+        self.collection.map_or(body, |size| size.bytes)
+    }
 }

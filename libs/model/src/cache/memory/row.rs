@@ -6,23 +6,70 @@
 use super::{Due, Index, Memory, REPEAT_LIFE, Usage, define::AT_ONCE};
 use crate::{
     cache::{
+        collection::Collection,
         content::Answers,
         id::{CacheKey, Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, Sink, fields, put},
-    types::{body::BodyRef, id::ShardTime},
+    types::{
+        body::BodyRef,
+        id::{LogIndex, ShardTime},
+    },
 };
 
 /// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
     pub(super) version: Version,
-    pub(super) body: Option<BodyRef>,
-    /// [`Kind::Bytes`] without a value.
-    pub(super) kind: Kind,
+    pub(super) value: Option<Stored>,
     /// When the value is too old.
     pub(super) expires: Option<ShardTime>,
     pub(super) remembered: Option<Box<Remembered>>,
+}
+
+/// The tag of a collection, beside those of [`put_body`].
+pub(super) const COLLECTION: u8 = 3;
+
+/// A key's value.
+#[derive(Clone, Debug)]
+pub(super) enum Stored {
+    /// Bytes in the log.
+    Bytes(BodyRef),
+    /// A hash in the log, as it is stored below cluster version 4.
+    LegacyHash(BodyRef),
+    /// With the entry that changed it last.
+    Collection(Collection, LogIndex),
+}
+
+impl Stored {
+    pub(super) fn in_log(body: BodyRef, kind: Kind) -> Self {
+        match kind == Kind::Hash {
+            true => Self::LegacyHash(body),
+            false => Self::Bytes(body),
+        }
+    }
+
+    /// What it counts towards limits.
+    pub(super) fn bytes(&self) -> u64 {
+        match self {
+            Self::Bytes(body) | Self::LegacyHash(body) => body.length.into(),
+            Self::Collection(collection, _) => collection.bytes(),
+        }
+    }
+
+    pub(super) const fn written_at(&self) -> LogIndex {
+        match self {
+            Self::Bytes(body) | Self::LegacyHash(body) => body.index,
+            Self::Collection(_, index) => *index,
+        }
+    }
+
+    pub(super) fn into_collection(self) -> Option<Collection> {
+        match self {
+            Self::Bytes(_) | Self::LegacyHash(_) => None,
+            Self::Collection(collection, _) => Some(collection),
+        }
+    }
 }
 
 /// What its writers were told.
@@ -33,6 +80,29 @@ pub(super) struct Remembered {
 }
 
 impl Row {
+    pub(super) const fn body(&self) -> Option<BodyRef> {
+        match &self.value {
+            Some(Stored::Bytes(body) | Stored::LegacyHash(body)) => Some(*body),
+            Some(Stored::Collection(..)) | None => None,
+        }
+    }
+
+    pub(super) const fn collection(&self) -> Option<&Collection> {
+        match &self.value {
+            Some(Stored::Collection(collection, _)) => Some(collection),
+            Some(Stored::Bytes(_) | Stored::LegacyHash(_)) | None => None,
+        }
+    }
+
+    /// [`Kind::Bytes`] without a value.
+    pub(super) fn kind(&self) -> Kind {
+        match &self.value {
+            Some(Stored::Bytes(_)) | None => Kind::Bytes,
+            Some(Stored::LegacyHash(_)) => Kind::Hash,
+            Some(Stored::Collection(collection, _)) => collection.kind(),
+        }
+    }
+
     pub(super) fn answers(&self) -> Answers {
         let remembered = self.remembered.as_ref();
         remembered.map_or_else(Answers::default, |it| it.answers.clone())
@@ -40,7 +110,7 @@ impl Row {
 
     pub(super) fn is_loading(&self) -> bool {
         let remembered = self.remembered.as_ref();
-        self.body.is_none() && remembered.is_some_and(|it| it.answers.is_loading(self.version))
+        self.value.is_none() && remembered.is_some_and(|it| it.answers.is_loading(self.version))
     }
 
     /// Keeps more answers, and all of them longer.
@@ -58,7 +128,7 @@ impl Row {
     }
 
     pub(super) const fn is_empty(&self) -> bool {
-        self.body.is_none() && self.remembered.is_none()
+        self.value.is_none() && self.remembered.is_none()
     }
 }
 
@@ -67,7 +137,13 @@ impl Memory {
     pub(super) fn replace(&mut self, key: CacheKey, row: Row) {
         if let Some(before) = self.rows.get(&key) {
             self.index.note(&key, before, false);
+            self.retire(before.value.clone());
         }
+        self.put_row(key, row);
+    }
+
+    /// As [`Self::replace`], where the index has nothing of the key.
+    pub(super) fn put_row(&mut self, key: CacheKey, row: Row) {
         if row.is_empty() {
             self.floor = self.floor.max(row.version);
             self.rows.remove(&key);
@@ -96,19 +172,20 @@ impl Index {
         if let Some(remembered) = &row.remembered {
             self.set_due(remembered.until, Due::Answers(key.clone()), is_in);
         }
-        let Some(body) = row.body else { return };
-        let bodies = self.bodies.entry(body.index).or_default();
+        if let Some(body) = row.body() {
+            let bodies = self.bodies.entry(body.index).or_default();
+            *bodies = if is_in { *bodies + 1 } else { *bodies - 1 };
+            if *bodies == 0 {
+                self.bodies.remove(&body.index);
+            }
+        }
+        let Some(value) = &row.value else { return };
         let usage = self.usage.entry(key.namespace()).or_default();
-        let bytes = key.name().len() as u64 + u64::from(body.length);
+        let bytes = key.name().len() as u64 + value.bytes();
         if is_in {
-            *bodies += 1;
             usage.keys += 1;
             usage.bytes += bytes;
             return;
-        }
-        *bodies -= 1;
-        if *bodies == 0 {
-            self.bodies.remove(&body.index);
         }
         usage.keys -= 1;
         usage.bytes -= bytes;
@@ -132,14 +209,17 @@ fields!(Remembered { answers, until });
 pub(super) fn put_body(out: &mut dyn Sink, body: Option<BodyRef>, kind: Kind) {
     match (body, kind) {
         (None, _) => out.push(0),
-        (Some(body), Kind::Bytes) => put(out, 1, &[&body]),
         (Some(body), Kind::Hash) => put(out, 2, &[&body]),
+        (Some(body), _) => put(out, 1, &[&body]),
     }
 }
 
-/// Reads what [`put_body`] wrote.
-pub(super) fn take_body(input: &mut Reader<'_>) -> Result<(Option<BodyRef>, Kind), DecodeError> {
-    let kind = match input.byte()? {
+/// Reads what [`put_body`] wrote, after its tag.
+pub(super) fn take_body(
+    tag: u8,
+    input: &mut Reader<'_>,
+) -> Result<(Option<BodyRef>, Kind), DecodeError> {
+    let kind = match tag {
         0 => return Ok((None, Kind::Bytes)),
         1 => Kind::Bytes,
         2 => Kind::Hash,
@@ -155,13 +235,19 @@ impl Encode for Row {
     fn encode_into(&self, out: &mut dyn Sink) {
         let Self {
             version,
-            body,
-            kind,
+            value,
             expires,
             remembered,
         } = self;
         version.encode_into(out);
-        put_body(out, *body, *kind);
+        match value {
+            Some(Stored::Collection(collection, index)) => {
+                put(out, COLLECTION, &[collection, index])
+            }
+            Some(Stored::Bytes(_) | Stored::LegacyHash(_)) | None => {
+                put_body(out, self.body(), self.kind());
+            }
+        }
         expires.encode_into(out);
         remembered.is_some().encode_into(out);
         if let Some(remembered) = remembered {
@@ -172,11 +258,18 @@ impl Encode for Row {
 
 impl Decode for Row {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (version, (body, kind), expires) = (
-            Decode::decode_from(input)?,
-            take_body(input)?,
-            Decode::decode_from(input)?,
-        );
+        let version = Decode::decode_from(input)?;
+        let value = match input.byte()? {
+            COLLECTION => {
+                let (collection, index) = Decode::decode_from(input)?;
+                Some(Stored::Collection(collection, index))
+            }
+            tag => {
+                let (body, kind) = take_body(tag, input)?;
+                body.map(|body| Stored::in_log(body, kind))
+            }
+        };
+        let expires = Decode::decode_from(input)?;
         let remembered = if bool::decode_from(input)? {
             Some(Box::new(Remembered::decode_from(input)?))
         } else {
@@ -184,8 +277,7 @@ impl Decode for Row {
         };
         Ok(Self {
             version,
-            body,
-            kind,
+            value,
             expires,
             remembered,
         })

@@ -14,10 +14,10 @@ use super::{
     CacheReply, Memory, Place, Usage,
     command::{Load, MAX_FORGOTTEN},
     redis::Redis,
-    row::Row,
+    row::{Row, Stored},
 };
 use crate::{
-    cache::id::{CacheKey, Change, Kind, NamespaceId, Version},
+    cache::id::{CacheKey, Change, NamespaceId, Version},
     codec::DecodeError,
     types::{
         body::BodyRef,
@@ -85,7 +85,7 @@ impl Memory {
             Unsaved {
                 change: *change,
                 key: key.clone(),
-                body: row.and_then(|row| row.body),
+                body: row.and_then(Row::body),
                 expires: row.and_then(|row| row.expires),
             }
         })
@@ -161,7 +161,7 @@ impl Memory {
         let is_backed = |key: &CacheKey| self.index.backed.contains(&key.namespace());
         let rows = self.rows.iter();
         let rows = rows.filter(|(key, row)| is_backed(key) && row.version.sequence > 0);
-        let rows = rows.map(|(key, row)| (key.clone(), row.body.map_or(0, |body| body.length)));
+        let rows = rows.map(|(key, row)| (key.clone(), row.body().map_or(0, |body| body.length)));
         for (key, length) in rows.collect::<Vec<_>>() {
             self.change(&key, length);
         }
@@ -232,12 +232,11 @@ impl Memory {
         }
         let row = Row {
             version: load.version,
-            body: Some(BodyRef {
+            value: Some(Stored::Bytes(BodyRef {
                 index: place.index,
                 ordinal: place.ordinal,
                 length: load.body.length,
-            }),
-            kind: Kind::Bytes,
+            })),
             expires: load.left.map(|left| place.at.plus(left)),
             remembered: None,
         };
@@ -270,7 +269,7 @@ impl Memory {
             let namespace = key.namespace();
             let is_gone = self.gone.contains(namespace.0);
             let is_known = is_gone || self.namespaces.contains_key(&namespace);
-            let body = self.rows.get(&key).and_then(|row| row.body);
+            let body = self.rows.get(&key).and_then(Row::body);
             let length = body.map_or(0, |body| body.length);
             let is_new = self.note_unsaved(key, change, length);
             if !is_known || !is_new || change > self.last_change || change == Change(0) {

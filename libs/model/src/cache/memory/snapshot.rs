@@ -28,6 +28,7 @@ impl Encode for Memory {
             last_change,
             index: _,
             history: _,
+            garbage: _,
         } = self;
         namespaces.encode_into(out);
         gone.encode_into(out);
@@ -91,7 +92,7 @@ impl Memory {
             if row.is_empty() || row.version == Version::NONE {
                 return wrong("a key that holds nothing");
             }
-            if row.expires.is_some() && row.body.is_none() {
+            if row.expires.is_some() && row.value.is_none() {
                 return wrong("an age without a value");
             }
             if is_gone(namespace.0) {

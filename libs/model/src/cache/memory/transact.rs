@@ -8,22 +8,38 @@ use std::collections::BTreeMap;
 use super::{
     CacheRefusal, Memory, Place, REPEAT_LIFE,
     command::ValueWrite,
-    row::{Remembered, Row},
+    commit::CollectionWrite,
+    row::{Remembered, Row, Stored},
 };
 use crate::{
     cache::{
+        collection::{Collection, Edits},
         content::Answers,
         id::{CacheKey, Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields},
     types::{
         body::{Body, BodyRef},
+        cluster_version::ClusterVersion,
         id::ShardTime,
     },
 };
 
 /// Most keys of a transaction: bounds the work of one step.
-pub const MAX_KEYS: usize = 4_096;
+pub const MAX_KEYS: usize = 262_144;
+/// The same below cluster version 4.
+pub const MAX_KEYS_V3: usize = 4_096;
+/// Most bytes of all its keys: they share a log entry with its values.
+pub const MAX_NAME_BYTES: usize = 16 << 20;
+
+/// The most keys of a transaction that all nodes of a cluster can decode.
+#[must_use]
+pub fn max_keys(version: ClusterVersion) -> usize {
+    match version >= ClusterVersion::V4 {
+        true => MAX_KEYS,
+        false => MAX_KEYS_V3,
+    }
+}
 
 /// What a transaction expects of up to [`MAX_KEYS`] keys, and what it makes of them. New values follow in the log
 /// entry, in the order of their keys.
@@ -69,8 +85,8 @@ impl Transaction {
 
     /// About how many bytes it takes in a log entry, its bodies among them.
     pub(super) fn weight(&self) -> usize {
-        /// Bytes of a step, at most.
-        const STEP: usize = 96;
+        /// Bytes of a step, with versions and times of any real cluster.
+        const STEP: usize = 64;
         let keys: usize = self.0.keys().map(|key| key.name().len() + STEP).sum();
         let bodies: usize = self.bodies().map(|body| body.length as usize).sum();
         keys + bodies
@@ -82,59 +98,72 @@ impl Memory {
         &mut self,
         mut place: Place,
         transaction: Transaction,
+        collections: Vec<CollectionWrite>,
     ) -> Result<(), CacheRefusal> {
         for (key, step) in &transaction.0 {
             self.check_namespace(key.namespace())?;
             let row = self.rows.get(key);
             let version = row.map_or(Version::NONE, |row| row.version);
-            let found = row.and_then(|row| row.body).map(|_| version);
+            let found = row.and_then(|row| row.value.as_ref()).map(|_| version);
             if found != step.expected || step.write.is_some_and(|it| it.version <= version) {
                 return Err(CacheRefusal::Outdated { version });
             }
         }
-        for (key, step) in transaction.0 {
+        let mut collections = self.resolve_origins(&transaction, collections);
+        for (at, (key, step)) in transaction.0.into_iter().enumerate() {
             if let Some(write) = step.write {
-                self.write_step(&mut place, key, write);
+                self.write_step(&mut place, key, write, collections.remove(&at));
             }
         }
         Ok(())
     }
 
-    fn write_step(&mut self, place: &mut Place, key: CacheKey, write: KeyWrite) {
-        let before = self.rows.get(&key);
-        let had = before.and_then(|row| Some((row.body?, row.kind)));
-        let value = match write.value {
-            ValueWrite::Keep => had,
-            ValueWrite::Put(body) => {
+    fn write_step(
+        &mut self,
+        place: &mut Place,
+        key: CacheKey,
+        write: KeyWrite,
+        edited: Option<(Option<Collection>, Edits)>,
+    ) {
+        let before = self.take_row(&key);
+        let (mut old, remembered) = before.map_or((None, None), |row| (row.value, row.remembered));
+        let had_value = old.is_some();
+        let value = match (write.value, edited) {
+            (ValueWrite::Keep, None) => old.take(),
+            (ValueWrite::Keep, Some((start, edits))) => {
+                let start = start.or_else(|| old.take()?.into_collection());
+                self.edit(*place, start, write.kind, &edits)
+            }
+            (ValueWrite::Put(body), _) => {
                 let body = BodyRef {
                     index: place.index,
                     ordinal: place.ordinal,
                     length: body.length,
                 };
                 place.ordinal = place.ordinal.saturating_add(1);
-                Some((body, write.kind))
+                Some(Stored::in_log(body, write.kind))
             }
-            ValueWrite::Remove => None,
+            (ValueWrite::Remove, _) => None,
         };
+        self.retire(old);
         let remembered = match value {
-            Some(_) => before.and_then(|row| row.remembered.clone()),
+            Some(_) => remembered,
             None => Some(Box::new(Remembered {
-                answers: before.map_or_else(Answers::default, Row::answers),
+                answers: remembered.map_or_else(Answers::default, |it| it.answers),
                 until: place.at.plus(REPEAT_LIFE),
             })),
         };
-        let row = Row {
-            version: write.version,
-            body: value.map(|(body, _)| body),
-            kind: value.map_or(Kind::Bytes, |(_, kind)| kind),
-            expires: write.expires.filter(|_| value.is_some()),
-            remembered,
-        };
-        if value.is_some() || had.is_some() {
+        if value.is_some() || had_value {
             self.history.record(&key, value.is_some());
         }
-        self.change(&key, row.body.map_or(0, |body| body.length));
-        self.replace(key, row);
+        let row = Row {
+            version: write.version,
+            expires: write.expires.filter(|_| value.is_some()),
+            value,
+            remembered,
+        };
+        self.change(&key, row.body().map_or(0, |body| body.length));
+        self.put_row(key, row);
     }
 }
 
@@ -146,4 +175,4 @@ fields!(KeyWrite {
     expires
 });
 
-fields!(Transaction(steps: count_within("number of keys", 0..=MAX_KEYS)));
+fields!(Transaction(steps: count_within("number of keys", 0..=MAX_KEYS_V3)));

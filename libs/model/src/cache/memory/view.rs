@@ -8,12 +8,14 @@ use std::ops::Bound;
 use super::{
     CacheAnswer, CacheQuery, CacheRefusal, Definition, Known, Memory,
     query::{KeyView, NamespaceView},
-    row::Row,
+    row::{Row, Stored},
 };
 use crate::{
     cache::{
+        collection::Size,
         content::Answers,
-        id::{CacheKey, Kind, NamespaceId, Version},
+        id::{CacheKey, Kind, NamespaceId},
+        view::{Found, Value},
     },
     types::{
         body::BodyRef,
@@ -51,6 +53,8 @@ impl Memory {
                 limit,
             } => {
                 let keys = self.scan(*namespace, prefix, after.as_ref());
+                let keys = keys.filter(|(_, row)| row.value.is_some());
+                let keys = keys.map(|(key, row)| (key.clone(), row.view()));
                 let keys = keys.filter(|(_, view)| view.expires.is_none_or(|at| now < at));
                 CacheAnswer::Keys {
                     now,
@@ -78,6 +82,7 @@ impl Memory {
             || KeyView {
                 version: self.floor,
                 body: None,
+                collection: None,
                 kind: Kind::Bytes,
                 expires: None,
                 answers: Answers::default(),
@@ -86,20 +91,21 @@ impl Memory {
         )
     }
 
-    /// As [`Self::get`] without the answers, unless the key is being loaded, and with [`Version::NONE`] for a key of
-    /// which nothing is remembered.
+    /// What a program finds in a key.
     #[must_use]
-    pub fn peek(&self, key: &CacheKey) -> KeyView {
-        let row = self.rows.get(key);
-        KeyView {
-            version: row.map_or(Version::NONE, |row| row.version),
-            body: row.and_then(|row| row.body),
-            kind: row.map_or(Kind::Bytes, |row| row.kind),
-            expires: row.and_then(|row| row.expires),
-            answers: row
-                .filter(|row| row.is_loading())
-                .map_or_else(Answers::default, Row::answers),
-        }
+    pub fn found(&self, key: &CacheKey) -> Found {
+        self.rows.get(key).map(Row::found).unwrap_or_default()
+    }
+
+    /// The same for the keys with a prefix, ascending. Those that were deleted lately or are being loaded are among them.
+    pub fn list<'a>(
+        &'a self,
+        namespace: NamespaceId,
+        prefix: &'a [u8],
+        after: Option<&CacheKey>,
+    ) -> impl Iterator<Item = (CacheKey, Found)> + use<'a> {
+        let rows = self.scan(namespace, prefix, after);
+        rows.map(|(key, row)| (key.clone(), row.found()))
     }
 
     /// The definition of a namespace.
@@ -118,18 +124,16 @@ impl Memory {
         namespace: NamespaceId,
         prefix: &'a [u8],
         after: Option<&CacheKey>,
-    ) -> impl Iterator<Item = (CacheKey, KeyView)> + 'a {
+    ) -> impl Iterator<Item = (&'a CacheKey, &'a Row)> + use<'a> {
         let first = CacheKey::from_prefix(namespace, prefix);
         let from = match after {
             Some(after) if *after >= first => Bound::Excluded(after),
             Some(_) | None => Bound::Included(&first),
         };
         let is_there = self.namespaces.contains_key(&namespace);
-        let rows = self.rows.range_from(from).take_while(move |(key, _)| {
+        self.rows.range_from(from).take_while(move |(key, _)| {
             is_there && key.namespace() == namespace && key.name().starts_with(prefix)
-        });
-        let rows = rows.filter(|(_, row)| row.body.is_some());
-        rows.map(|(key, row)| (key.clone(), row.view()))
+        })
     }
 
     fn view_namespace(&self, namespace: NamespaceId, known: &Known) -> NamespaceView {
@@ -146,7 +150,7 @@ impl Memory {
     /// The values that entries after `after` brought and that are alive: what a checkpoint copies. By key,
     /// not by their place.
     pub fn bodies_after(&self, after: LogIndex) -> impl Iterator<Item = BodyRef> + '_ {
-        let bodies = self.rows.iter().filter_map(|(_, row)| row.body);
+        let bodies = self.rows.iter().filter_map(|(_, row)| row.body());
         bodies.filter(move |body| body.index > after)
     }
 
@@ -169,11 +173,27 @@ impl Memory {
 }
 
 impl Row {
+    fn found(&self) -> Found {
+        Found {
+            version: self.version,
+            value: self.value.as_ref().map(|value| match value {
+                Stored::Bytes(body) | Stored::LegacyHash(body) => Value::Stored(*body, self.kind()),
+                Stored::Collection(collection, _) => Value::Collection(collection.clone()),
+            }),
+            expires: self.expires,
+            is_loading: self.is_loading(),
+        }
+    }
+
     fn view(&self) -> KeyView {
         KeyView {
             version: self.version,
-            body: self.body,
-            kind: self.kind,
+            body: self.body(),
+            collection: self.collection().map(|it| Size {
+                len: it.len() as u64,
+                bytes: it.bytes(),
+            }),
+            kind: self.kind(),
             expires: self.expires,
             answers: self.answers(),
         }

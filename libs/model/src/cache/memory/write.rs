@@ -6,13 +6,10 @@
 use super::{
     CacheRefusal, Memory, Place,
     command::{MAX_TTL, RowWrite, ValueWrite},
-    row::Row,
+    row::{Row, Stored},
 };
 use crate::{
-    cache::{
-        id::{CacheKey, Kind},
-        operation::Ttl,
-    },
+    cache::{id::CacheKey, operation::Ttl},
     types::body::BodyRef,
 };
 
@@ -39,21 +36,17 @@ impl Memory {
         if !is_on_it || write.version <= write.base {
             return Err(CacheRefusal::Outdated { version: present });
         }
-        let body = match write.value {
-            ValueWrite::Keep => before.and_then(|row| row.body),
-            ValueWrite::Put(body) => Some(BodyRef {
+        let value = match write.value {
+            ValueWrite::Keep => before.and_then(|row| row.value.clone()),
+            ValueWrite::Put(body) => Some(Stored::Bytes(BodyRef {
                 index: place.index,
                 ordinal: place.ordinal,
                 length: body.length,
-            }),
+            })),
             ValueWrite::Remove => None,
         };
-        let kind = match (write.value, before) {
-            (ValueWrite::Keep, Some(row)) => row.kind,
-            (ValueWrite::Keep | ValueWrite::Put(_) | ValueWrite::Remove, _) => Kind::Bytes,
-        };
         let expires = match write.ttl {
-            Ttl::Unchanged | Ttl::IfNew(_) if before.is_some_and(|row| row.body.is_some()) => {
+            Ttl::Unchanged | Ttl::IfNew(_) if before.is_some_and(|row| row.value.is_some()) => {
                 before.and_then(|row| row.expires)
             }
             Ttl::Unchanged | Ttl::Usual => usual.map(|span| place.at.plus(span)),
@@ -63,16 +56,15 @@ impl Memory {
         };
         let mut row = Row {
             version: write.version,
-            body,
-            kind,
-            expires: expires.filter(|_| body.is_some()),
+            expires: expires.filter(|_| value.is_some()),
+            value,
             remembered: before.and_then(|row| row.remembered.clone()),
         };
-        if body.is_some() || before.is_some_and(|row| row.body.is_some()) {
-            self.history.record(&key, body.is_some());
+        if row.value.is_some() || before.is_some_and(|row| row.value.is_some()) {
+            self.history.record(&key, row.value.is_some());
         }
         row.remember(&write.answers, place.at);
-        self.change(&key, body.map_or(0, |body| body.length));
+        self.change(&key, row.body().map_or(0, |body| body.length));
         self.replace(key, row);
         Ok(())
     }

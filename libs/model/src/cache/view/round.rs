@@ -3,23 +3,28 @@
 //! Invariant: a value that has expired is deleted by the transaction, so nobody finds it after a program has missed it.
 
 use std::{
-    collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering},
+    collections::{BTreeMap, BTreeSet, btree_map},
+    sync::Arc,
 };
 
-use super::{Change, Slot, View};
+use super::{
+    Change, Cost, Savepoint, Slot, State, View,
+    journal::{Journal, Lineage},
+};
 use crate::{
     cache::{
+        collection::{Collection, legacy},
         id::{CacheKey, CacheValue, Kind, NamespaceId, Version},
         memory::{
             Definition,
             command::ValueWrite,
-            query::KeyView,
+            commit::{CollectionWrite, Origin},
             transact::{KeyStep, KeyWrite, Transaction},
         },
     },
     types::{
         body::{Body, BodyRef},
+        cluster_version::ClusterVersion,
         id::ShardTime,
     },
 };
@@ -44,6 +49,8 @@ pub enum Value {
     Loaded(CacheValue),
     /// It is in the log. Most writes never need it.
     Stored(BodyRef, Kind),
+    /// It shares its elements with the memory.
+    Collection(Collection),
 }
 
 /// What has come of a view.
@@ -51,35 +58,38 @@ pub enum Value {
 pub struct Finished {
     /// To be committed.
     pub transaction: Transaction,
+    /// What becomes of its collections.
+    pub collections: Vec<CollectionWrite>,
     /// Its bodies.
     pub values: Vec<CacheValue>,
     /// What the keys that it writes hold afterwards.
     pub written: Vec<(CacheKey, Found)>,
 }
 
-impl From<KeyView> for Found {
-    fn from(view: KeyView) -> Self {
-        Self {
-            version: view.version,
-            value: view.body.map(|body| Value::Stored(body, view.kind)),
-            expires: view.expires,
-            is_loading: view.answers.is_loading(view.version),
-        }
+impl Found {
+    pub(super) fn is_over(&self, now: ShardTime) -> bool {
+        self.expires.is_some_and(|expires| expires <= now)
     }
 }
 
 impl Value {
-    pub(super) fn kind(&self) -> Kind {
+    /// What it is.
+    #[must_use]
+    pub fn kind(&self) -> Kind {
         match self {
             Self::Loaded(value) => value.kind(),
             Self::Stored(_, kind) => *kind,
+            Self::Collection(collection) => collection.kind(),
         }
     }
 
-    pub(super) fn length(&self) -> usize {
+    /// What it counts towards limits once it is committed.
+    fn bytes(&self, is_legacy: bool) -> u64 {
         match self {
-            Self::Loaded(value) => value.as_bytes().len(),
-            Self::Stored(body, _) => body.length as usize,
+            Self::Loaded(value) => value.as_bytes().len() as u64,
+            Self::Stored(body, _) => body.length.into(),
+            Self::Collection(hash) if is_legacy => legacy::length(hash) as u64,
+            Self::Collection(collection) => collection.bytes(),
         }
     }
 }
@@ -95,80 +105,138 @@ impl View {
         now: ShardTime,
         unix_ms: u64,
     ) -> Self {
-        let version = Version {
-            sequence: 1,
-            ..base
-        };
-        let slot = |(key, found): (CacheKey, Found)| {
-            let expected = found.value.as_ref().map(|_| found.version);
-            let deleted = Found {
-                version,
-                ..Found::default()
-            };
-            let (found, change) = match found.expires {
-                Some(expires) if expires <= now => (deleted, Change::Value),
-                Some(_) | None => (found, Change::None),
-            };
-            Slot {
-                key,
-                expected,
-                found,
-                change,
-                declared_by: 0,
-            }
-        };
-        let mut slots: Vec<_> = keys.into_iter().map(slot).collect();
-        slots.sort_by(|one, other| one.key.cmp(&other.key));
-        slots.dedup_by(|one, other| one.key == other.key);
-        Self {
+        let mut view = Self {
             namespace,
             default_ttl: definition.default_ttl,
             max_value_bytes: definition.max_value_bytes as usize,
             now,
             unix_ms,
-            slots,
-            version,
+            cluster_version: ClusterVersion::V4,
+            slots: Vec::new(),
+            places: BTreeMap::new(),
+            reserved: 0,
+            keyspace: None,
+            journal: Journal::default(),
+            version: Version {
+                sequence: 1,
+                ..base
+            },
+            epoch: 1,
+            start: Savepoint::default(),
             undo: Vec::new(),
-            written: 0,
-            lacks_values: AtomicBool::new(false),
+            cost: Cost::default(),
+            lacks_values: false,
+            undeclared: BTreeSet::new(),
+            undeclared_bytes: 0,
+            seed: 0,
+            drawn: 0,
+        };
+        view.extend(keys, base);
+        view
+    }
+
+    /// Holds the view to the formats of a version, before any program runs. A collection among its keys proves version 4,
+    /// which a new leader's node may not have heard of yet.
+    pub fn set_cluster_version(&mut self, version: ClusterVersion) {
+        if self.slots.iter().all(|slot| slot.state.lineage.is_none()) {
+            self.cluster_version = version;
         }
+    }
+
+    /// Seeds [`Self::random`].
+    pub const fn set_seed(&mut self, seed: u64) {
+        (self.seed, self.drawn) = (seed, 0);
+    }
+
+    /// Adds reserved keys between two runs, unless it has them. Later writes get versions above `base` too.
+    pub fn extend(&mut self, keys: impl IntoIterator<Item = (CacheKey, Found)>, base: Version) {
+        self.discard_provisional();
+        let sequence = self.version.sequence;
+        self.version = self.version.max(Version { sequence, ..base });
+        for (key, found) in keys {
+            self.add_slot(key, found);
+        }
+        self.reserved = self.slots.len();
+    }
+
+    pub(super) fn add_slot(&mut self, key: CacheKey, mut found: Found) {
+        let btree_map::Entry::Vacant(place) = self.places.entry(Arc::clone(&key.name)) else {
+            return;
+        };
+        let at = *place.insert(self.slots.len());
+        let expected = found.value.as_ref().map(|_| found.version);
+        let (mut change, mut lineage) = (Change::None, None);
+        if found.is_over(self.now) {
+            (found, change) = (Found::default(), Change::Value);
+            found.version = Version {
+                sequence: 1,
+                ..self.version
+            };
+        } else if matches!(found.value, Some(Value::Collection(_))) {
+            lineage = Some(Lineage::new(Origin::Key(at)));
+            self.cluster_version = self.cluster_version.max(ClusterVersion::V4);
+        }
+        self.slots.push(Slot {
+            key,
+            expected,
+            first_bytes: found.value.as_ref().map_or(0, |value| value.bytes(false)),
+            declared_by: 0,
+            state: State {
+                found,
+                change,
+                epoch: 0,
+                put_bytes: 0,
+                lineage,
+                decoded: None,
+            },
+        });
+    }
+
+    fn slot_of(&mut self, key: &CacheKey) -> Option<&mut Slot> {
+        self.slots.get_mut(*self.places.get(key.name())?)
     }
 
     /// The next program begins, with these keys. What the one before has written stands.
     pub fn begin<'a>(&mut self, keys: impl IntoIterator<Item = &'a CacheKey>) {
+        self.discard_provisional();
         self.version.sequence += 1;
         self.undo.clear();
-        self.written = 0;
-        self.lacks_values = AtomicBool::new(false);
+        self.undeclared.clear();
+        (self.undeclared_bytes, self.drawn, self.lacks_values) = (0, 0, false);
+        self.cost = Cost::default();
+        self.start = self.savepoint();
+        let program = self.version.sequence;
         for key in keys {
-            if let Some(slot) = self.place(key.name()).and_then(|at| self.slots.get_mut(at)) {
-                slot.declared_by = self.version.sequence;
+            if let Some(slot) = self.slot_of(key) {
+                slot.declared_by = program;
             }
         }
     }
 
     /// True if the present program has asked for a value that is not loaded. Discard it, load, and run it again.
     #[must_use]
-    pub fn lacks_values(&self) -> bool {
-        self.lacks_values.load(Ordering::Relaxed)
+    pub const fn lacks_values(&self) -> bool {
+        self.lacks_values
     }
 
     /// The values that are not loaded, each with true if the present program has declared its key.
     pub fn stored(&self) -> impl Iterator<Item = (&CacheKey, BodyRef, bool)> {
-        self.slots.iter().filter_map(|slot| match slot.found.value {
-            Some(Value::Stored(body, _)) => {
-                Some((&slot.key, body, slot.declared_by == self.version.sequence))
-            }
-            Some(Value::Loaded(_)) | None => None,
-        })
+        self.slots
+            .iter()
+            .filter_map(|slot| match slot.state.found.value {
+                Some(Value::Stored(body, _)) => {
+                    Some((&slot.key, body, slot.declared_by == self.version.sequence))
+                }
+                Some(Value::Loaded(_) | Value::Collection(_)) | None => None,
+            })
     }
 
     /// These are the bytes of one of them.
     pub fn load(&mut self, key: &CacheKey, value: CacheValue) {
-        if let Some(slot) = self.place(key.name()).and_then(|at| self.slots.get_mut(at))
-            && let Some(Value::Stored(_, kind)) = slot.found.value
+        if let Some(slot) = self.slot_of(key)
+            && let Some(Value::Stored(_, kind)) = slot.state.found.value
         {
-            slot.found.value = Some(Value::Loaded(value.with_kind(kind)));
+            slot.state.found.value = Some(Value::Loaded(value.with_kind(kind)));
         }
     }
 
@@ -178,21 +246,37 @@ impl View {
         !self.undo.is_empty()
     }
 
-    /// Bytes of the values that the present program has put.
+    /// Bytes that the present program has put, logged as edits, or copied.
     #[must_use]
     pub const fn written_bytes(&self) -> usize {
-        self.written
+        self.cost.written + self.cost.copied as usize
+    }
+
+    /// True if the present program stores something, which a shard without room refuses.
+    #[must_use]
+    pub const fn needs_room(&self) -> bool {
+        self.cost.stores
     }
 
     /// By how many bytes the present program makes the namespace grow, as its limit counts them.
     #[must_use]
     pub fn growth(&self) -> u64 {
         let (mut before, mut after) = (0, 0);
-        for (at, found, _) in &self.undo {
-            if let Some(slot) = self.slots.get(*at) {
-                let size = |value: &Value| (slot.key.name().len() + value.length()) as u64;
-                before += found.value.as_ref().map_or(0, size);
-                after += slot.found.value.as_ref().map_or(0, size);
+        for (at, State { found, .. }) in &self.undo {
+            // Only a key's first entry holds what it had before the program.
+            if let Some(slot) = self
+                .slots
+                .get(*at)
+                .filter(|_| found.version != self.version)
+            {
+                let name = slot.key.name().len() as u64;
+                let size = |value: &Value| name + value.bytes(self.is_legacy());
+                let old = found.value.as_ref().map_or(0, size);
+                let new = slot.state.found.value.as_ref().map_or(0, size);
+                // A removal converts a hash of release 0.2.0, which then counts more. A full namespace must allow it.
+                let is_removal = !self.cost.stores && matches!(found.value, Some(Value::Loaded(_)));
+                before += old;
+                after += if is_removal { new.min(old) } else { new };
             }
         }
         after.saturating_sub(before)
@@ -200,41 +284,65 @@ impl View {
 
     /// All programs have run.
     #[must_use]
-    pub fn finish(self, checksum: impl Fn(&[u8]) -> u32) -> Finished {
-        let (mut values, mut written) = (Vec::new(), Vec::new());
-        let steps = self.slots.into_iter().map(|slot| {
-            let value = match (slot.change, &slot.found.value) {
-                (Change::None, _) => None,
-                (_, None) => Some(ValueWrite::Remove),
-                (Change::Ttl, Some(_)) | (Change::Value, Some(Value::Stored(..))) => {
-                    Some(ValueWrite::Keep)
-                }
-                (Change::Value, Some(Value::Loaded(value))) => {
-                    values.push(value.clone());
-                    Some(ValueWrite::Put(Body {
-                        // A value is far shorter.
-                        length: u32::try_from(value.as_bytes().len()).unwrap_or(u32::MAX),
-                        checksum: checksum(value.as_bytes()),
-                    }))
-                }
-            };
-            let write = value.map(|value| KeyWrite {
-                version: slot.found.version,
-                value,
-                kind: slot.found.value.as_ref().map_or(Kind::Bytes, Value::kind),
-                expires: slot.found.expires,
-            });
-            if write.is_some() {
-                written.push((slot.key.clone(), slot.found));
+    pub fn finish(mut self, checksum: impl Fn(&[u8]) -> u32) -> Finished {
+        self.discard_provisional();
+        let is_legacy = self.is_legacy();
+        let mut by_slot: Vec<(usize, usize)> = self.places.values().copied().zip(0..).collect();
+        by_slot.sort_unstable();
+        let step_of = |at: usize| by_slot.get(at).map_or(usize::MAX, |(_, step)| *step);
+        self.slots.sort_by(|one, other| one.key.cmp(&other.key));
+        let (mut finished, mut steps) = (Finished::default(), Vec::with_capacity(self.reserved));
+        for (step, slot) in self.slots.into_iter().enumerate() {
+            let (mut state, expected) = (slot.state, slot.expected);
+            if is_legacy && let Some(Value::Collection(hash)) = &state.found.value {
+                state.found.value = Some(Value::Loaded(legacy::encode(hash)));
+            } else if let (Change::Value, Some(lineage)) = (state.change, state.lineage) {
+                finished.collections.push(CollectionWrite {
+                    step,
+                    origin: match lineage.origin {
+                        Origin::Empty => Origin::Empty,
+                        Origin::Key(at) => Origin::Key(step_of(at)),
+                        Origin::Copy(at) => Origin::Copy(step_of(at)),
+                    },
+                    edits: self.journal.edits(lineage),
+                });
             }
-            let expected = slot.expected;
-            (slot.key, KeyStep { expected, write })
-        });
-        let steps: BTreeMap<_, _> = steps.collect();
-        Finished {
-            transaction: Transaction(steps),
-            values,
-            written,
+            let write = state.key_write(&mut finished.values, &checksum);
+            if write.is_some() {
+                finished.written.push((slot.key.clone(), state.found));
+            }
+            steps.push((slot.key, KeyStep { expected, write }));
         }
+        finished.transaction = Transaction(steps.into_iter().collect());
+        finished
+    }
+}
+
+impl State {
+    /// What the transaction does to its key. A new value is added to `bodies`.
+    fn key_write(
+        &self,
+        bodies: &mut Vec<CacheValue>,
+        checksum: impl Fn(&[u8]) -> u32,
+    ) -> Option<KeyWrite> {
+        let value = match (self.change, &self.found.value) {
+            (Change::None, _) => return None,
+            (_, None) => ValueWrite::Remove,
+            (Change::Value, Some(Value::Loaded(value))) => {
+                bodies.push(value.clone());
+                ValueWrite::Put(Body {
+                    // A value is far shorter.
+                    length: u32::try_from(value.as_bytes().len()).unwrap_or(u32::MAX),
+                    checksum: checksum(value.as_bytes()),
+                })
+            }
+            (Change::Ttl | Change::Value, Some(_)) => ValueWrite::Keep,
+        };
+        Some(KeyWrite {
+            version: self.found.version,
+            value,
+            kind: self.found.value.as_ref().map_or(Kind::Bytes, Value::kind),
+            expires: self.found.expires,
+        })
     }
 }

@@ -72,6 +72,12 @@ impl Piece {
                     .filter_map(|value| value.body.and(value.expires));
                 expired.keys = ends.filter(|end| *end <= taken.time).count() as u64;
             }
+            Self::Collections { taken, parts } => {
+                *taken = taken.aged(now);
+                let firsts = parts.iter().filter(|part| part.offset == 0);
+                let ends = firsts.filter_map(|part| part.expires);
+                expired.keys = ends.filter(|end| *end <= taken.time).count() as u64;
+            }
             Self::Queues(_)
             | Self::Namespaces(_)
             | Self::LastQueue(_)

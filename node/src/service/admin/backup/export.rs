@@ -188,13 +188,8 @@ impl Export {
             }
         }
         for record in &self.namespaces {
-            let namespace = record.namespace;
             for shard in (1..=shards).map(ShardId) {
-                let after = None;
-                let first = BackupQuery::Values { namespace, after };
-                keys += self
-                    .pages(&mut source, shard, &record.name, first, &mut out)
-                    .await?;
+                keys += self.send_keys(&mut source, shard, record, &mut out).await?;
             }
         }
         let (_, meta, _) = summary(&mut source, ShardId::META).await?;
@@ -213,6 +208,29 @@ impl Export {
             messages,
             keys,
         })
+    }
+
+    /// Sends what a shard has of a namespace; how many keys that is.
+    async fn send_keys(
+        &self,
+        source: &mut Shards<'_>,
+        shard: ShardId,
+        record: &NamespaceRecord,
+        out: &mut PieceWriter<'_>,
+    ) -> Result<u64, Status> {
+        let (namespace, name, after, from) = (record.namespace, &record.name, None, None);
+        let first = BackupQuery::Values { namespace, after };
+        let values = self.pages(source, shard, name, first, out).await?;
+        if let Shards::Live(router) = source {
+            // Hashes may have become collections, which only a frozen shard can export.
+            if router.directory().version() >= ClusterVersion::V4 {
+                let words = "the upgrade was finalized during the backup: take it again";
+                return Err(Fault::unavailable(Reason::Overloaded, words).into());
+            }
+            return Ok(values);
+        }
+        let first = BackupQuery::Collections { namespace, from };
+        Ok(values + self.pages(source, shard, name, first, out).await?)
     }
 
     async fn send_move_tasks(
@@ -258,7 +276,7 @@ impl Export {
         }
     }
 
-    /// Sends a page and all after it; how many bodies they have. Empty ones are sent too, to show progress.
+    /// Sends a page and all after it; how many messages or keys they have. Empty ones show progress.
     async fn pages(
         &self,
         source: &mut Shards<'_>,
@@ -278,8 +296,11 @@ impl Export {
                 self.check_encryption(name)?;
             }
             let (piece, following) = piece_of(&query, answer.found, taken)?;
-            out.write(&piece, &bodies).await?;
-            count += bodies.len() as u64;
+            // Older clients can verify a backup without collections.
+            if !matches!(&piece, Piece::Collections { parts, .. } if parts.is_empty()) {
+                out.write(&piece, &bodies).await?;
+            }
+            count += piece.count();
             next = following;
         }
         Ok(count)
@@ -345,6 +366,13 @@ fn piece_of(
                 after: Some(after),
             });
             Ok((Piece::Values { taken, values }, next))
+        }
+        (&BackupQuery::Collections { namespace, .. }, Found::Collections { parts, next }) => {
+            let next = next.map(|from| BackupQuery::Collections {
+                namespace,
+                from: Some(from),
+            });
+            Ok((Piece::Collections { taken, parts }, next))
         }
         _ => Err(wrong_answer()),
     }

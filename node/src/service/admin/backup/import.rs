@@ -12,7 +12,7 @@ use lockstep_model::{
     ShardId, Timestamp,
     backup::{BackupId, Begin, Expired, Phase, Piece, RestoreCommand},
     body::Body,
-    cache::id::NamespaceId,
+    cache::id::{CacheKey, NamespaceId},
     queue::{PRODUCER_LIFE, route::shard_of_partition},
 };
 use lockstep_proto::cluster::v1 as pb;
@@ -144,6 +144,9 @@ impl Claim {
     ) -> Result<(), Fault> {
         let import = |shard, piece, bodies| self.import(router, shard, step, piece, bodies);
         let directory = router.directory();
+        let home = |key: &CacheKey| {
+            directory.shard_of_cache_key(key, one_shard.contains(&key.namespace()))
+        };
         match piece {
             Piece::Queues(ref records) => {
                 import(ShardId::META, piece.clone(), bodies).await?;
@@ -172,9 +175,7 @@ impl Claim {
                 let mut shares: BTreeMap<ShardId, (Vec<_>, Vec<_>)> = BTreeMap::new();
                 let mut bodies = bodies.into_iter();
                 for value in values {
-                    let shard = directory
-                        .shard_of_cache_key(&value.key, one_shard.contains(&value.key.namespace()));
-                    let (own_values, own_bodies) = shares.entry(shard).or_default();
+                    let (own_values, own_bodies) = shares.entry(home(&value.key)).or_default();
                     own_bodies.extend(value.body.and_then(|_| bodies.next()));
                     own_values.push(value);
                 }
@@ -183,13 +184,13 @@ impl Claim {
                 });
                 try_join_all(imports).await?;
             }
-            Piece::LockRecords(records) => {
-                let mut shares: BTreeMap<ShardId, Vec<_>> = BTreeMap::new();
-                for (name, record) in records {
-                    let shard = directory.shard_of_lock(&name);
-                    shares.entry(shard).or_default().push((name, record));
+            Piece::Collections { taken, parts } => {
+                for (shard, parts) in by_shard(parts, |part| home(&part.key)) {
+                    import(shard, Piece::Collections { taken, parts }, Vec::new()).await?;
                 }
-                for (shard, records) in shares {
+            }
+            Piece::LockRecords(records) => {
+                for (shard, records) in by_shard(records, |it| directory.shard_of_lock(&it.0)) {
                     import(shard, Piece::LockRecords(records), Vec::new()).await?;
                 }
             }
@@ -227,6 +228,14 @@ impl Claim {
     }
 }
 
+fn by_shard<T>(items: Vec<T>, shard_of: impl Fn(&T) -> ShardId) -> BTreeMap<ShardId, Vec<T>> {
+    let mut shares: BTreeMap<ShardId, Vec<T>> = BTreeMap::new();
+    for item in items {
+        shares.entry(shard_of(&item)).or_default().push(item);
+    }
+    shares
+}
+
 fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
     let may_require = |requires: bool| contents.requires_encryption || !requires;
     match piece {
@@ -238,6 +247,7 @@ fn is_announced(piece: &Piece, contents: &pb::BackupContents) -> bool {
             .all(|it| contents.namespaces > 0 && may_require(it.definition.require_encryption)),
         Piece::Messages { .. }
         | Piece::Values { .. }
+        | Piece::Collections { .. }
         | Piece::LastQueue(_)
         | Piece::Topics(_)
         | Piece::LockRecords(_)

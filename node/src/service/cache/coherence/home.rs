@@ -400,7 +400,9 @@ impl ShardHome {
         }
         let value = match view.body {
             Some(body) => Some(self.value(&body).await?.with_kind(view.kind)),
-            None => None,
+            None => view
+                .collection
+                .map(|_| CacheValue::default().with_kind(view.kind)),
         };
         Ok(Some(Content {
             value,

@@ -22,7 +22,12 @@ tagged!(CacheCommand, "cache command", {
     10 => Release { key, version },
     18 => Lapse { key, version, then },
     90 => Transact(transaction),
+    91 => Commit(commit: boxed),
 });
+
+fn boxed<T: Decode>(input: &mut Reader<'_>) -> Result<Box<T>, DecodeError> {
+    T::decode_from(input).map(Box::new)
+}
 
 fields!(Load {
     version,

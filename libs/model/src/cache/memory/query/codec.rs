@@ -8,10 +8,10 @@ use crate::{
         id::MAX_KEY_BYTES,
         memory::{
             Usage,
-            row::{put_body, take_body},
+            row::{COLLECTION, put_body, take_body},
         },
     },
-    codec::{Decode, DecodeError, Encode, Reader, Sink, count_within, fields, tagged},
+    codec::{Decode, DecodeError, Encode, Reader, Sink, count_within, fields, put, tagged},
 };
 
 tagged!(CacheQuery, "cache query", {
@@ -51,7 +51,10 @@ fields!(Usage { keys, bytes });
 impl Encode for KeyView {
     fn encode_into(&self, out: &mut dyn Sink) {
         self.version.encode_into(out);
-        put_body(out, self.body, self.kind);
+        match &self.collection {
+            Some(size) => put(out, COLLECTION, &[&self.kind, size]),
+            None => put_body(out, self.body, self.kind),
+        }
         self.expires.encode_into(out);
         self.answers.encode_into(out);
     }
@@ -59,10 +62,18 @@ impl Encode for KeyView {
 
 impl Decode for KeyView {
     fn decode_from(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (version, (body, kind)) = (Decode::decode_from(input)?, take_body(input)?);
+        let version = Decode::decode_from(input)?;
+        let ((body, kind), collection) = match input.byte()? {
+            COLLECTION => {
+                let (kind, size) = Decode::decode_from(input)?;
+                ((None, kind), Some(size))
+            }
+            tag => (take_body(tag, input)?, None),
+        };
         Ok(Self {
             version,
             body,
+            collection,
             kind,
             expires: Decode::decode_from(input)?,
             answers: Decode::decode_from(input)?,

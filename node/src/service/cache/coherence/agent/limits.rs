@@ -89,7 +89,7 @@ impl Agent {
         slot.mark();
         if slot.begin_report()
             && let Some(lease) = self.leases.get(&slot.shard)
-            && let Ok(key) = CacheKey::new(namespace, name)
+            && let Ok(key) = CacheKey::long(namespace, name)
         {
             match lease.reports.add_used(key) {
                 None => slot.end_report(),

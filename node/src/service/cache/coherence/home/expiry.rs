@@ -61,9 +61,9 @@ impl ShardHome {
     /// surely still led after it was read.
     pub fn applied_version(&self, key: &CacheKey) -> Option<(Term, Version)> {
         let term = self.term()?;
-        let view = self.memory(|memory| memory.peek(key))?;
+        let view = self.memory(|memory| memory.found(key))?;
         let now = self.replica.time.now().plus(Millis(1));
-        let lives = view.body.is_some() && view.expires.is_none_or(|expires| now < expires);
+        let lives = view.value.is_some() && view.expires.is_none_or(|expires| now < expires);
         (lives && self.replica.leads() && self.leads(term)).then_some((term, view.version))
     }
 

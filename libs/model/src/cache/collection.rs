@@ -1,0 +1,289 @@
+//! A hash, set, sorted set or list, in trees that its clones share.
+//!
+//! Invariant: elements, order and size follow from the edits alone, so a view and all replicas agree on them.
+
+mod codec;
+mod edit;
+mod leaf;
+pub(super) mod legacy;
+mod tree;
+
+use std::{
+    fmt,
+    hash::{Hash, Hasher},
+    ops::{Bound, Range},
+    sync::Arc,
+};
+
+pub use codec::Edits;
+pub use edit::Edit;
+use xxhash_rust::xxh3::xxh3_64;
+
+use self::{leaf::Record, tree::Tree};
+use super::id::Kind;
+
+/// Most elements that are searched linearly. Redis keeps as many fields in order of insertion, and programs rely on it.
+/// Part of the stored format.
+const MAX_SMALL: usize = 512;
+/// Memory that a collection takes without its elements, about.
+const FIXED_BYTES: usize = 192;
+/// Memory that a record takes beside its bytes: its header, and its share of the nodes.
+const RECORD_BYTES: usize = 24;
+
+/// See the module. Cloning takes constant time.
+#[derive(Clone)]
+pub struct Collection(Arc<Trees>);
+
+#[derive(Clone)]
+struct Trees {
+    kind: Kind,
+    /// In the order of their ranks. The tag is a sorted set's score, nothing in a list, and else the name's hash.
+    elements: Tree,
+    lookup: Lookup,
+}
+
+/// How a name is found.
+#[derive(Clone)]
+enum Lookup {
+    /// In a list, and in whatever never had more than [`MAX_SMALL`] elements.
+    Linear,
+    /// The elements are sorted by hash.
+    Sorted,
+    /// A sorted set's members by hash, each with its score's tag as the value.
+    Index(Box<Tree>),
+}
+
+/// One element of a collection.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Element<'a> {
+    /// The field, the member, or a list's item.
+    pub name: &'a [u8],
+    /// Empty except in a hash.
+    pub value: &'a [u8],
+    /// Zero except in a sorted set.
+    pub score: f64,
+}
+
+/// How large a collection is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Size {
+    /// Its elements.
+    pub len: u64,
+    /// See [`Collection::bytes`].
+    pub bytes: u64,
+}
+
+impl Collection {
+    /// An empty one. One of [`Kind::Bytes`] takes no edit.
+    #[must_use]
+    pub fn new(kind: Kind) -> Self {
+        Self(Arc::new(Trees {
+            kind,
+            elements: Tree::default(),
+            lookup: Lookup::Linear,
+        }))
+    }
+
+    /// What it is.
+    #[must_use]
+    pub fn kind(&self) -> Kind {
+        self.0.kind
+    }
+
+    /// How many elements it has.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.0.elements.len()
+    }
+
+    /// True if it has none. No key holds such a one.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// What it counts towards limits: about the memory that it takes.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        let trees = if self.kind() == Kind::SortedSet { 2 } else { 1 };
+        (FIXED_BYTES + trees * (self.0.elements.bytes() + self.len() * RECORD_BYTES)) as u64
+    }
+
+    /// The element with this name.
+    #[must_use]
+    pub fn get(&self, name: &[u8]) -> Option<Element<'_>> {
+        let Lookup::Index(index) = &self.0.lookup else {
+            return self.at(self.rank(name)?);
+        };
+        let record = index.get(index.search(name_tag(name), name).ok()?)?;
+        Some(self.element(from_index(record)))
+    }
+
+    /// How many elements precede the one with this name.
+    #[must_use]
+    pub fn rank(&self, name: &[u8]) -> Option<usize> {
+        self.place(name).ok()
+    }
+
+    /// The element at a rank.
+    #[must_use]
+    pub fn at(&self, rank: usize) -> Option<Element<'_>> {
+        self.0.elements.get(rank).map(|it| self.element(it))
+    }
+
+    /// The elements at those ranks that exist.
+    pub fn range(
+        &self,
+        ranks: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = Element<'_>> + ExactSizeIterator {
+        self.0.elements.range(ranks).map(|it| self.element(it))
+    }
+
+    /// All elements.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = Element<'_>> + ExactSizeIterator {
+        self.range(0..self.len())
+    }
+
+    /// The ranks of a sorted set's members between two scores.
+    #[must_use]
+    pub fn ranks_by_score(&self, min: Bound<f64>, max: Bound<f64>) -> Range<usize> {
+        self.ranks(min, max, |score, or_equal| {
+            self.0.elements.seek(Some(score_tag(score)), &|_| or_equal)
+        })
+    }
+
+    /// The ranks of a sorted set's members between two names. Unspecified unless the scores order them by name too.
+    #[must_use]
+    pub fn ranks_by_name(&self, min: Bound<&[u8]>, max: Bound<&[u8]>) -> Range<usize> {
+        self.ranks(min, max, |name, or_equal| {
+            let is_before = |other: &[u8]| other < name || (or_equal && other == name);
+            self.0.elements.seek(None, &is_before)
+        })
+    }
+
+    /// About `count` elements from a cursor on, and the next cursor. A scan starts and ends with 0, and returns every
+    /// element that is there throughout. A small collection comes whole.
+    #[must_use]
+    pub fn scan(&self, cursor: u64, count: usize) -> (u64, Vec<Element<'_>>) {
+        let (tree, is_index) = match &self.0.lookup {
+            Lookup::Linear => return (0, self.iter().collect()),
+            Lookup::Sorted => (&self.0.elements, false),
+            Lookup::Index(index) => (&**index, true),
+        };
+        let (mut page, mut last) = (Vec::new(), None);
+        for record in tree.range(tree.seek(Some(cursor), &|_| false)..tree.len()) {
+            // No cursor points between two names with the same hash.
+            if page.len() >= count && last.is_some_and(|last| last != record.tag) {
+                return (record.tag, page);
+            }
+            last = Some(record.tag);
+            page.push(self.element(if is_index { from_index(record) } else { record }));
+        }
+        (0, page)
+    }
+
+    /// A copy that shares no memory.
+    pub(super) fn deep_clone(&self) -> Self {
+        Self(Arc::new(Trees {
+            kind: self.kind(),
+            elements: self.0.elements.deep_clone(),
+            lookup: match &self.0.lookup {
+                Lookup::Index(index) => Lookup::Index(Box::new(index.deep_clone())),
+                plain @ (Lookup::Linear | Lookup::Sorted) => plain.clone(),
+            },
+        }))
+    }
+
+    /// The rank of a name, or where a hash or a set puts it.
+    fn place(&self, name: &[u8]) -> Result<usize, usize> {
+        let elements = &self.0.elements;
+        let found = match (&self.0.lookup, self.kind()) {
+            (Lookup::Sorted, _) => return elements.search(name_tag(name), name),
+            (Lookup::Index(_), _) => self
+                .get(name)
+                .and_then(|member| elements.search(score_tag(member.score), name).ok()),
+            (Lookup::Linear, Kind::Hash | Kind::Set) => {
+                let wanted = name_tag(name);
+                elements.position(&|tag, other| tag == wanted && other == name)
+            }
+            // Members often share their length and their beginning, but seldom their last byte.
+            (Lookup::Linear, _) => {
+                elements.position(&|_, other| other.last() == name.last() && other == name)
+            }
+        };
+        found.ok_or(elements.len())
+    }
+
+    /// `below` counts the elements that are less than a bound, or also those equal to it.
+    fn ranks<T>(
+        &self,
+        min: Bound<T>,
+        max: Bound<T>,
+        below: impl Fn(T, bool) -> usize,
+    ) -> Range<usize> {
+        let start = match min {
+            Bound::Included(min) => below(min, false),
+            Bound::Excluded(min) => below(min, true),
+            Bound::Unbounded => 0,
+        };
+        let end = match max {
+            Bound::Included(max) => below(max, true),
+            Bound::Excluded(max) => below(max, false),
+            Bound::Unbounded => self.len(),
+        };
+        start..end.max(start)
+    }
+
+    fn element<'a>(&self, Record { tag, name, value }: Record<'a>) -> Element<'a> {
+        let is_scored = self.kind() == Kind::SortedSet;
+        let score = if is_scored { tag_score(tag) } else { 0.0 };
+        Element { name, value, score }
+    }
+}
+
+/// 53 bits, because Lua and JavaScript hold cursors in doubles. Part of the stored format.
+fn name_tag(name: &[u8]) -> u64 {
+    xxh3_64(name) >> 11
+}
+
+const SIGN: u64 = 1 << 63;
+
+/// A number that sorts as the score does. Both zeros have the same.
+const fn score_tag(score: f64) -> u64 {
+    let bits = score.to_bits();
+    if bits > SIGN { !bits } else { bits | SIGN }
+}
+
+const fn tag_score(tag: u64) -> f64 {
+    f64::from_bits(if tag < SIGN { !tag } else { tag ^ SIGN })
+}
+
+/// The element's record that one of a [`Lookup::Index`] stands for.
+fn from_index(record: Record<'_>) -> Record<'_> {
+    Record {
+        tag: u64::from_le_bytes(record.value.try_into().unwrap_or_default()),
+        name: record.name,
+        value: &[],
+    }
+}
+
+impl PartialEq for Collection {
+    fn eq(&self, other: &Self) -> bool {
+        self.kind() == other.kind() && self.0.elements.iter().eq(other.0.elements.iter())
+    }
+}
+
+impl Eq for Collection {}
+
+impl Hash for Collection {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.kind().hash(state);
+        self.0.elements.iter().for_each(|record| record.hash(state));
+    }
+}
+
+impl fmt::Debug for Collection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} of {}", self.kind(), self.len())
+    }
+}

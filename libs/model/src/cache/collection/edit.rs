@@ -1,0 +1,221 @@
+//! The changes that a collection takes.
+//!
+//! Invariant: any edit applies to any collection, and leaves a valid one. An edit for another kind has no effect.
+
+use std::{ops::Range, sync::Arc};
+
+use super::{
+    Collection, Element, Lookup, MAX_SMALL, Trees, leaf::Record, name_tag, score_tag, tree::Tree,
+};
+use crate::cache::id::Kind;
+
+/// One change of a collection.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Edit<'a> {
+    /// Sets a field of a hash.
+    Put {
+        /// The field.
+        name: &'a [u8],
+        /// Its value.
+        value: &'a [u8],
+    },
+    /// Adds a member to a set.
+    Add {
+        /// The member.
+        name: &'a [u8],
+    },
+    /// Adds a member to a sorted set, or moves it.
+    Score {
+        /// The member.
+        name: &'a [u8],
+        /// NaN has no effect.
+        score: f64,
+    },
+    /// Removes from a hash, a set or a sorted set.
+    Remove {
+        /// The field or member.
+        name: &'a [u8],
+    },
+    /// Inserts into a list.
+    Insert {
+        /// The rank that it gets. One beyond the end appends.
+        rank: usize,
+        /// The item.
+        name: &'a [u8],
+    },
+    /// Replaces an item of a list.
+    Replace {
+        /// Which one.
+        rank: usize,
+        /// The new item.
+        name: &'a [u8],
+    },
+    /// Removes ranks from a list or a sorted set.
+    RemoveRange {
+        /// The first.
+        start: usize,
+        /// The one after the last.
+        end: usize,
+    },
+    /// Removes equal items from a list.
+    RemoveEqual {
+        /// The item.
+        name: &'a [u8],
+        /// At most so many from the front; if negative, from the back; all if zero.
+        count: i64,
+    },
+}
+
+impl<'a> Edit<'a> {
+    /// The edit that appends an element to those before it.
+    pub(crate) const fn append(kind: Kind, rank: usize, element: Element<'a>) -> Self {
+        let Element { name, value, score } = element;
+        match kind {
+            Kind::Hash => Self::Put { name, value },
+            Kind::Set => Self::Add { name },
+            Kind::SortedSet => Self::Score { name, score },
+            Kind::List | Kind::Bytes => Self::Insert { rank, name },
+        }
+    }
+
+    /// The length of the longest name or value that it stores; none if it only removes.
+    pub(crate) fn longest_stored(&self) -> Option<usize> {
+        match self {
+            Self::Put { name, value } => Some(name.len().max(value.len())),
+            Self::Add { name }
+            | Self::Score { name, .. }
+            | Self::Insert { name, .. }
+            | Self::Replace { name, .. } => Some(name.len()),
+            Self::Remove { .. } | Self::RemoveRange { .. } | Self::RemoveEqual { .. } => None,
+        }
+    }
+}
+
+const fn record(tag: u64, name: &[u8]) -> Record<'_> {
+    let value = &[];
+    Record { tag, name, value }
+}
+
+impl Collection {
+    /// Applies an edit, and returns how many elements it has added or removed; none if it had no effect.
+    pub fn apply(&mut self, edit: Edit<'_>) -> Option<usize> {
+        let len = self.len();
+        match (self.kind(), edit) {
+            (Kind::Hash, Edit::Put { name, value }) => {
+                let (place, tag) = (self.place(name), name_tag(name));
+                self.put(place, Record { tag, name, value });
+            }
+            (Kind::Set, Edit::Add { name }) => {
+                self.put(Err(self.place(name).err()?), record(name_tag(name), name));
+            }
+            (Kind::SortedSet, Edit::Score { name, score }) if !score.is_nan() => {
+                self.score(record(score_tag(score), name))?;
+            }
+            (Kind::Hash | Kind::Set | Kind::SortedSet, Edit::Remove { name }) => {
+                let rank = self.rank(name)?;
+                self.remove(rank..rank + 1);
+            }
+            (Kind::List, Edit::Insert { rank, name }) => self.put(Err(rank), record(0, name)),
+            (Kind::List, Edit::Replace { rank, name }) if rank < len => {
+                self.put(Ok(rank), record(0, name));
+            }
+            (Kind::List | Kind::SortedSet, Edit::RemoveRange { start, end })
+                if start < end.min(len) =>
+            {
+                self.remove(start..end.min(len));
+            }
+            (Kind::List, Edit::RemoveEqual { name, count }) => self.remove_equal(name, count)?,
+            _ => return None,
+        }
+        Some(self.len().abs_diff(len))
+    }
+
+    fn put(&mut self, place: Result<usize, usize>, record: Record<'_>) {
+        let trees = Arc::make_mut(&mut self.0);
+        trees.elements.put(place, record);
+        if trees.elements.len() > MAX_SMALL && matches!(trees.lookup, Lookup::Linear) {
+            trees.build_lookup();
+        }
+    }
+
+    fn score(&mut self, member: Record<'_>) -> Option<()> {
+        let name = member.name;
+        let old = self.get(name).map(|old| score_tag(old.score));
+        if old == Some(member.tag) {
+            return None;
+        }
+        let trees = Arc::make_mut(&mut self.0);
+        if let Some(Ok(rank)) = old.map(|old| trees.elements.search(old, name)) {
+            trees.elements.remove(rank..rank + 1);
+        }
+        if let Lookup::Index(index) = &mut trees.lookup {
+            let (tag, value) = (name_tag(name), &member.tag.to_le_bytes());
+            index.put(index.search(tag, name), Record { tag, name, value });
+        }
+        let place = trees.elements.search(member.tag, name);
+        self.put(place, member);
+        Some(())
+    }
+
+    fn remove(&mut self, ranks: Range<usize>) {
+        let trees = Arc::make_mut(&mut self.0);
+        if let Lookup::Index(index) = &mut trees.lookup {
+            if ranks.len() > index.len() / 2 {
+                trees.elements.remove(ranks);
+                return trees.build_lookup();
+            }
+            for Record { name, .. } in trees.elements.range(ranks.clone()) {
+                if let Ok(rank) = index.search(name_tag(name), name) {
+                    index.remove(rank..rank + 1);
+                }
+            }
+        }
+        trees.elements.remove(ranks);
+    }
+
+    fn remove_equal(&mut self, name: &[u8], count: i64) -> Option<()> {
+        let most = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+        let items = self.0.elements.iter().enumerate();
+        let equal = items.filter_map(|(rank, item)| (item.name == name).then_some(rank));
+        let mut ranks: Vec<usize> = match count {
+            ..0 => equal.rev().take(most).collect(),
+            0 => equal.collect(),
+            1.. => equal.take(most).collect(),
+        };
+        ranks.sort_unstable();
+        for run in ranks.chunk_by(|rank, next| rank + 1 == *next).rev() {
+            self.remove(*run.first()?..run.last()? + 1);
+        }
+        (!ranks.is_empty()).then_some(())
+    }
+}
+
+impl Trees {
+    /// Makes names searchable by their hash.
+    pub(super) fn build_lookup(&mut self) {
+        if self.kind == Kind::List {
+            return;
+        }
+        // Ranks, not records: a third of the memory while a large sorted set is loaded.
+        let hashes = self.elements.iter().map(|record| name_tag(record.name));
+        let mut order: Vec<(u64, usize)> = hashes.zip(0..).collect();
+        let name = |rank| self.elements.get(rank).map(|record| record.name);
+        order.sort_unstable_by(|one, other| {
+            let by_name = || name(one.1).cmp(&name(other.1));
+            one.0.cmp(&other.0).then_with(by_name)
+        });
+        let (mut sorted, is_index) = (Tree::default(), self.kind == Kind::SortedSet);
+        for (tag, rank) in order {
+            if let Some(record) = self.elements.get(rank) {
+                let (name, score) = (record.name, record.tag.to_le_bytes());
+                let value = if is_index { &score } else { record.value };
+                sorted.push(Record { tag, name, value });
+            }
+        }
+        if is_index {
+            self.lookup = Lookup::Index(Box::new(sorted));
+        } else {
+            (self.elements, self.lookup) = (sorted, Lookup::Sorted);
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Collections in a backup: cut into parts, because one may be far larger than a log entry.
+//!
+//! Invariant: a part is loaded only onto all those before it, so no restored collection has a gap.
+
+use std::ops::Bound;
+
+use super::MAX_KEYS;
+use crate::{
+    cache::{
+        collection::{Collection, Edit, Edits},
+        id::{CacheKey, Kind, NamespaceId, Version},
+        memory::{Memory, Place, row::Row},
+    },
+    codec::{Decode, DecodeError, Encode, Reader, fields},
+    types::{id::ShardTime, page::MAX_PAGE_BYTES},
+};
+
+/// Most elements of a page: bounds how long loading it holds the shard.
+const MAX_ELEMENTS: usize = 16_384;
+
+/// Consecutive elements of a collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SavedPart {
+    /// Its key.
+    pub key: CacheKey,
+    /// The key's version.
+    pub version: Version,
+    /// What it is.
+    pub kind: Kind,
+    /// When it expires.
+    pub expires: Option<ShardTime>,
+    /// How many elements earlier parts have.
+    pub offset: usize,
+    /// They append its elements.
+    pub edits: Edits,
+}
+
+fields!(SavedPart {
+    key,
+    version,
+    kind,
+    expires,
+    offset,
+    edits
+});
+
+impl Memory {
+    /// A page of a namespace's collections from a key and a rank on, and where the next begins. It ends with the element
+    /// that takes it over [`MAX_PAGE_BYTES`]. The state must not change between pages.
+    pub(crate) fn export_collections(
+        &self,
+        namespace: NamespaceId,
+        from: Option<(CacheKey, usize)>,
+    ) -> (Vec<SavedPart>, Option<(CacheKey, usize)>) {
+        let (first, mut rank) = from.unwrap_or_else(|| (CacheKey::from_prefix(namespace, &[]), 0));
+        let is_there = self.namespaces.contains_key(&namespace);
+        let rows = self.rows.range_from(Bound::Included(&first));
+        let rows = rows.take_while(|(key, _)| is_there && key.namespace() == namespace);
+        let (mut parts, mut bytes, mut count) = (Vec::new(), 0, 0);
+        let is_full = |bytes, count| bytes >= MAX_PAGE_BYTES || count >= MAX_ELEMENTS;
+        for (seen, (key, row)) in rows.enumerate() {
+            if seen == MAX_KEYS || is_full(bytes, count) {
+                return (parts, Some((key.clone(), 0)));
+            }
+            if let Some(collection) = row.collection() {
+                let (kind, offset, mut edits) = (collection.kind(), rank, Edits::default());
+                for element in collection.range(offset..collection.len()) {
+                    edits.push(Edit::append(kind, rank, element));
+                    (rank, count) = (rank + 1, count + 1);
+                    if is_full(bytes + edits.bytes(), count) {
+                        break;
+                    }
+                }
+                bytes += key.name().len() + edits.bytes();
+                parts.push(SavedPart {
+                    key: key.clone(),
+                    version: row.version,
+                    kind,
+                    expires: row.expires,
+                    offset,
+                    edits,
+                });
+                if rank < collection.len() {
+                    return (parts, Some((key.clone(), rank)));
+                }
+            }
+            rank = 0;
+        }
+        (parts, None)
+    }
+
+    /// As [`Self::can_import`].
+    pub(crate) fn can_import_collections(&self, parts: &[SavedPart]) -> bool {
+        parts.iter().all(|part| {
+            self.namespaces.contains_key(&part.key.namespace()) && self.is_earlier(part.version)
+        })
+    }
+
+    /// As [`Self::import`].
+    pub(crate) fn import_collections(
+        &mut self,
+        place: Place,
+        parts: Vec<SavedPart>,
+        convert: impl Fn(ShardTime) -> ShardTime,
+    ) {
+        self.history.reach(place.index);
+        for part in parts {
+            let held = self.rows.get(&part.key).and_then(Row::collection);
+            let expires = part.expires.map(&convert);
+            let is_over = held.is_none() && expires.is_some_and(|at| at <= place.at);
+            // The earlier parts may have expired or been evicted meanwhile.
+            if is_over || held.map_or(0, Collection::len) != part.offset {
+                continue;
+            }
+            let before = self.take_row(&part.key);
+            let start = before.and_then(|row| row.value?.into_collection());
+            let row = Row {
+                version: part.version,
+                value: self.edit(place, start, part.kind, &part.edits),
+                expires,
+                remembered: None,
+            };
+            self.replace(part.key, row);
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The transaction of cluster version 4: it may edit collections, and have more and longer keys.
+//!
+//! Invariant: an origin is what a key held before the transaction, whatever the transaction makes of that key.
+
+use std::collections::BTreeMap;
+
+use super::{
+    CacheCommand, CacheRefusal, Memory, Place,
+    row::{Row, Stored},
+    transact::{MAX_KEYS, MAX_KEYS_V3, Transaction},
+};
+use crate::{
+    cache::{
+        collection::{Collection, Edit, Edits},
+        id::{CacheKey, Kind},
+    },
+    codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
+};
+
+/// A collection above this size is not freed while the shard waits.
+const MAX_FREED_BYTES: u64 = 256 << 10;
+/// The same for the elements that one edit removes.
+const MAX_FREED_ELEMENTS: usize = 4_096;
+
+/// A transaction, and what becomes of the collections that it writes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Commit {
+    /// The step of a changed collection keeps the value, and has the new kind, version and TTL.
+    pub transaction: Transaction,
+    /// At most one for a step.
+    pub collections: Vec<CollectionWrite>,
+}
+
+/// How a key gets its collection. If that ends up empty, the key is deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct CollectionWrite {
+    /// The key's position in the transaction.
+    pub step: usize,
+    /// What the edits apply to.
+    pub origin: Origin,
+    /// In order.
+    pub edits: Edits,
+}
+
+/// Where a collection comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Origin {
+    /// It is new.
+    Empty,
+    /// From the key at this position: its own, or one that was renamed.
+    Key(usize),
+    /// A copy of that. It shares no memory, since it would not after a restart.
+    Copy(usize),
+}
+
+impl Commit {
+    /// The command for it: that of cluster version 3 where that suffices.
+    #[must_use]
+    pub fn into_command(self) -> CacheCommand {
+        if self.collections.is_empty() && self.transaction.0.len() <= MAX_KEYS_V3 {
+            CacheCommand::Transact(self.transaction)
+        } else {
+            CacheCommand::Commit(Box::new(self))
+        }
+    }
+
+    pub(super) fn weight(&self) -> usize {
+        let edits = self.collections.iter().map(|write| write.edits.bytes());
+        self.transaction.weight() + edits.sum::<usize>()
+    }
+}
+
+impl Memory {
+    pub(super) fn commit(&mut self, place: Place, commit: Commit) -> Result<(), CacheRefusal> {
+        self.transact(place, commit.transaction, commit.collections)
+    }
+
+    /// The edits for each step, with the collection that they start from unless it is the key's own.
+    pub(super) fn resolve_origins(
+        &self,
+        transaction: &Transaction,
+        writes: Vec<CollectionWrite>,
+    ) -> BTreeMap<usize, (Option<Collection>, Edits)> {
+        let steps: Vec<_> = transaction.0.iter().collect();
+        let held = |step: usize| self.rows.get(steps.get(step)?.0)?.collection();
+        let resolved = writes.into_iter().filter_map(|write| {
+            let kind = steps.get(write.step)?.1.write?.kind;
+            let start = match write.origin {
+                Origin::Key(step) if step == write.step => {
+                    return Some((step, (None, write.edits)));
+                }
+                Origin::Key(step) => held(step).cloned(),
+                Origin::Copy(step) => held(step).map(Collection::deep_clone),
+                Origin::Empty => None,
+            };
+            let start = start.unwrap_or_else(|| Collection::new(kind));
+            Some((write.step, (Some(start), write.edits)))
+        });
+        resolved.collect()
+    }
+
+    /// Takes a key's row out, so that its collection is not shared while it is edited.
+    pub(super) fn take_row(&mut self, key: &CacheKey) -> Option<Row> {
+        let row = self.rows.remove(key)?;
+        self.index.note(key, &row, false);
+        Some(row)
+    }
+
+    /// Applies edits to a collection, or to an empty one of this kind. None if nothing is left.
+    pub(super) fn edit(
+        &mut self,
+        place: Place,
+        start: Option<Collection>,
+        kind: Kind,
+        edits: &Edits,
+    ) -> Option<Stored> {
+        let mut collection = start.unwrap_or_else(|| Collection::new(kind));
+        for edit in edits.iter() {
+            if let Edit::RemoveRange { start, end } = edit
+                && (start..end.min(collection.len())).len() > MAX_FREED_ELEMENTS
+            {
+                self.garbage.push(collection.clone());
+            }
+            collection.apply(edit);
+        }
+        (!collection.is_empty()).then_some(Stored::Collection(collection, place.index))
+    }
+
+    /// Drops a value, but leaves a large collection to [`Self::take_garbage`].
+    pub(super) fn retire(&mut self, value: Option<Stored>) {
+        let collection = value.and_then(Stored::into_collection);
+        self.garbage
+            .extend(collection.filter(|it| it.bytes() > MAX_FREED_BYTES));
+    }
+
+    /// The large collections that commands have dropped, to be freed where nobody waits for it.
+    pub fn take_garbage(&mut self) -> Vec<Collection> {
+        std::mem::take(&mut self.garbage)
+    }
+}
+
+fn many_steps(input: &mut Reader<'_>) -> Result<Transaction, DecodeError> {
+    count_within("number of keys", 0..=MAX_KEYS)(input).map(Transaction)
+}
+
+fields!(Commit {
+    transaction: many_steps,
+    collections: count_within("number of collections", 0..=MAX_KEYS)
+});
+
+fields!(CollectionWrite {
+    step,
+    origin,
+    edits
+});
+
+tagged!(Origin, "origin of a collection", {
+    1 => Empty,
+    2 => Key(step),
+    3 => Copy(step),
+});

@@ -1,0 +1,124 @@
+//! The keys that a program has not declared: it may list them, and use them in a run that only finds out which it needs.
+//!
+//! Invariant: a run that has used a key which is not reserved leaves nothing in the transaction.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    ops::Bound,
+};
+
+use super::{Found, Undeclared, View};
+use crate::cache::{
+    id::{CacheKey, Kind, max_key_bytes},
+    memory::transact::{MAX_KEYS, MAX_NAME_BYTES},
+};
+
+/// Keys that are listed at a time: the shard is locked meanwhile.
+const PAGE: usize = 512;
+
+/// All keys of a view's namespace, as they will be once earlier transactions are applied.
+pub trait Keyspace: Send + Sync {
+    /// What a key holds.
+    fn find(&self, key: &CacheKey) -> Found;
+
+    /// The next keys with a prefix, ascending; fewer than `limit` only at the end. They need not have a live value.
+    fn list(&self, prefix: &[u8], after: Option<&CacheKey>, limit: usize)
+    -> Vec<(CacheKey, Found)>;
+}
+
+impl fmt::Debug for dyn Keyspace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Keyspace")
+    }
+}
+
+impl View {
+    /// Lets programs list keys, and use undeclared ones provisionally, so that one run finds a whole chain of them.
+    pub fn set_keyspace(&mut self, keyspace: Box<dyn Keyspace>) {
+        self.keyspace = Some(keyspace);
+    }
+
+    /// The keys that the present run should have declared; at most one more than a transaction may have. If there are any,
+    /// discard it, [`Self::extend`] the view, and run it again with them.
+    #[must_use]
+    pub const fn undeclared(&self) -> &BTreeSet<CacheKey> {
+        &self.undeclared
+    }
+
+    /// True if the view was made or extended with this key.
+    #[must_use]
+    pub fn contains(&self, key: &CacheKey) -> bool {
+        let at = self.places.get(key.name());
+        at.is_some_and(|at| *at < self.reserved)
+    }
+
+    /// The next keys with a prefix that have a value, ascending; fewer than `limit` only at the end.
+    pub fn keys(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Vec<(CacheKey, Kind)> {
+        let after = after.filter(|after| *after >= prefix);
+        let mut after = after.map(|after| CacheKey::from_prefix(self.namespace, after));
+        let mut keys = Vec::new();
+        while keys.len() < limit {
+            let keyspace = self.keyspace.as_ref();
+            let page = keyspace.map_or_else(Vec::new, |it| it.list(prefix, after.as_ref(), PAGE));
+            let last = page.last().filter(|_| page.len() >= PAGE);
+            let last = last.map(|(key, _)| key.clone());
+            let from = after.as_ref().map(CacheKey::name);
+            let from = from.map_or(Bound::Included(prefix), Bound::Excluded);
+            let own = self.places.range::<[u8], _>((from, Bound::Unbounded));
+            let own = own.filter_map(|(_, at)| self.slots.get(*at));
+            let own = own.take_while(|slot| {
+                slot.key.name().starts_with(prefix)
+                    && last.as_ref().is_none_or(|last| slot.key <= *last)
+            });
+            let mut merged: BTreeMap<_, _> = page.iter().map(|(key, it)| (key, it)).collect();
+            merged.extend(own.map(|slot| (&slot.key, &slot.state.found)));
+            let live = merged.into_iter().filter(|(_, it)| !it.is_over(self.now));
+            keys.extend(
+                live.filter_map(|(key, it)| Some((key.clone(), it.value.as_ref()?.kind()))),
+            );
+            if last.is_none() {
+                break;
+            }
+            after = last;
+        }
+        keys.truncate(limit);
+        keys
+    }
+
+    /// The slot of a key that the present program may use.
+    pub(super) fn declared(&mut self, name: &[u8]) -> Result<usize, Undeclared> {
+        let program = self.version.sequence;
+        if let Some(at) = self.places.get(name).copied()
+            && (self.keyspace.is_some() || self.slot(at)?.declared_by == program)
+        {
+            return Ok(at);
+        }
+        let is_full = self.undeclared.len() > MAX_KEYS || self.undeclared_bytes > MAX_NAME_BYTES;
+        if is_full || name.len() > max_key_bytes(self.cluster_version) {
+            return Err(Undeclared);
+        }
+        let key = CacheKey::long(self.namespace, name).map_err(|_| Undeclared)?;
+        if self.undeclared.insert(key.clone()) {
+            self.undeclared_bytes += name.len();
+        }
+        let found = self.keyspace.as_ref().ok_or(Undeclared)?.find(&key);
+        self.add_slot(key, found);
+        Ok(self.slots.len() - 1)
+    }
+
+    /// The program needs a value that is not loaded. Only those of declared keys get loaded.
+    pub(super) fn note_unloaded(&mut self, at: usize) {
+        self.lacks_values = true;
+        let slot = self.slots.get(at);
+        let slot = slot.filter(|slot| slot.declared_by != self.version.sequence);
+        self.undeclared.extend(slot.map(|slot| slot.key.clone()));
+    }
+
+    /// Discards the present run if it has used keys that are not reserved.
+    pub(super) fn discard_provisional(&mut self) {
+        if self.slots.len() > self.reserved {
+            self.discard();
+        }
+    }
+}
