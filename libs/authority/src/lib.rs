@@ -7,6 +7,7 @@ mod certificate;
 #[cfg(feature = "foreign")]
 mod issuer_name;
 mod key;
+pub mod outside;
 mod revocation;
 
 use std::{
