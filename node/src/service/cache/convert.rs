@@ -183,10 +183,10 @@ pub fn one_shard(definition: &Definition, present: Option<&Definition>) -> Resul
     Ok(one_shard)
 }
 
-/// True if only the Redis protocol can read a value.
+/// True if a value has elements, which `Get` does not return.
 #[must_use]
-pub fn is_hash(value: Option<&CacheValue>) -> bool {
-    value.is_some_and(|value| value.kind() == Kind::Hash)
+pub fn is_collection(value: Option<&CacheValue>) -> bool {
+    value.is_some_and(|value| value.kind() != Kind::Bytes)
 }
 
 /// The refusal of a write that has no room.
@@ -463,8 +463,8 @@ pub fn reply(asked: Asked, reply: CallReply) -> Result<pb::operation_result::Res
         }
     };
     Ok(match reply {
-        CallReply::Value { value, .. } if is_hash(value.as_ref()) => {
-            let words = "the key holds a hash: read it with a Redis client, or replace it with put";
+        CallReply::Value { value, .. } if is_collection(value.as_ref()) => {
+            let words = "the key holds a hash, set, sorted set or list: read its elements, as with a Redis client, or replace it with put";
             return Err(Fault::failed(Reason::WrongType, words.to_owned()));
         }
         CallReply::Value {

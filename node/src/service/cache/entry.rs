@@ -27,6 +27,8 @@ operations! {
 
     unary Get get(pb::GetRequest) -> pb::GetResponse:
         Read, |it, need| need.name(&it.namespace);
+    unary GetElements get_elements(pb::GetElementsRequest) -> pb::GetElementsResponse:
+        Read, |it, need| need.name(&it.namespace);
     unary Put put(pb::PutRequest) -> pb::PutResponse:
         Use, |it, need| need.name(&it.namespace);
     unary Delete delete(pb::DeleteRequest) -> pb::DeleteResponse:
@@ -40,6 +42,8 @@ operations! {
     bidirectional ExecuteStream execute_stream(pb::ExecuteStreamRequest) -> pb::ExecuteStreamResponse:
         Read, |_, need| need.any(), checked_by_body;
     unary Transact transact(pb::TransactRequest) -> pb::TransactResponse:
+        Use, |it, need| need.name(&it.namespace);
+    unary ImportKeys import_keys(pb::ImportKeysRequest) -> pb::ImportKeysResponse:
         Use, |it, need| need.name(&it.namespace);
     bidirectional Borrow borrow(pb::BorrowRequest) -> pb::BorrowResponse:
         Read, |_, need| need.any(), checked_by_body;

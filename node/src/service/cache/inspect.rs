@@ -61,8 +61,8 @@ pub async fn inspect(
         shard: shard.0,
         home: home.map(|home| home.name).unwrap_or_default(),
         version: Some(convert::version(view.version)),
-        has_value: view.body.is_some(),
-        value_bytes: view.body.map_or(0, |body| body.length.into()),
+        has_value: view.has_value(),
+        value_bytes: view.value_bytes(),
         lines: lines.collect(),
     })
 }

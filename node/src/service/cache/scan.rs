@@ -18,7 +18,7 @@ use lockstep_model::{
 use lockstep_proto::{cache::v1 as pb, raft::v1 as wire};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{convert, definitions};
+use super::{convert, definitions, elements::wire_kind};
 use crate::{
     error::{fault::Fault, reason::Reason},
     service::context::NodeContext,
@@ -166,13 +166,13 @@ pub(super) async fn entry(
     let mut view = view.clone();
     for _ in 0..MAX_TRIES {
         let is_expired = view.expires.is_some_and(|at| at <= *now);
-        let Some(body) = view.body.filter(|_| !is_expired) else {
+        if is_expired || !view.has_value() {
             return Ok(None);
-        };
-        let is_hash = view.kind == Kind::Hash;
-        let value = match keys_only || is_hash {
-            true => Some(bytes::Bytes::new()),
-            false => context.read_body(*shard, &body).await?,
+        }
+        let is_collection = view.kind != Kind::Bytes;
+        let value = match view.body.filter(|_| !keys_only && !is_collection) {
+            Some(body) => context.read_body(*shard, &body).await?,
+            None => Some(bytes::Bytes::new()),
         };
         if let Some(value) = value {
             return Ok(Some(pb::KeyValue {
@@ -180,8 +180,11 @@ pub(super) async fn entry(
                 value,
                 version: Some(convert::version(view.version)),
                 ttl_ms: convert::left(view.expires, *now),
-                value_bytes: body.length.into(),
-                is_hash,
+                value_bytes: view.value_bytes(),
+                kind: wire_kind(view.kind).into(),
+                length: view.collection.as_ref().map_or(0, |size| size.len),
+                // Older clients know only this sign that the value is left out.
+                is_hash: is_collection,
             }));
         }
         // It was replaced meanwhile.
@@ -235,6 +238,6 @@ fn token(namespace: NamespaceId, text: &str) -> Result<Option<CacheKey>, Fault> 
         return Ok(None);
     }
     let bad = || Fault::invalid("page_token", "must be one that an earlier answer has given");
-    let key = CacheKey::new(namespace, &hex::decode(text).map_err(|_| bad())?);
+    let key = CacheKey::long(namespace, &hex::decode(text).map_err(|_| bad())?);
     key.map(Some).map_err(|_| bad())
 }

@@ -296,7 +296,7 @@ impl CacheServer {
         let namespace = definitions::find(&context, &request.namespace).await?;
         let began = Instant::now();
         if let Some((value, version)) = cache.agent.hit(namespace.record.namespace, &request.key)
-            && !convert::is_hash(value.as_ref())
+            && !convert::is_collection(value.as_ref())
         {
             if namespace.evicts() {
                 cache
@@ -399,6 +399,22 @@ impl CacheServer {
         request: pb::TransactRequest,
     ) -> Result<pb::TransactResponse, Fault> {
         transact(&self.entry.context()?, request).await
+    }
+
+    pub(super) async fn get_elements(
+        &self,
+        _: &Call,
+        request: pb::GetElementsRequest,
+    ) -> Result<pb::GetElementsResponse, Fault> {
+        super::elements::get_elements(&self.entry.context()?, request).await
+    }
+
+    pub(super) async fn import_keys(
+        &self,
+        _: &Call,
+        request: pb::ImportKeysRequest,
+    ) -> Result<pb::ImportKeysResponse, Fault> {
+        super::import::import_keys(&self.entry.context()?, request).await
     }
 
     pub(super) async fn execute_stream(

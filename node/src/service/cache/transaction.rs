@@ -122,7 +122,7 @@ pub(super) fn run(
     Ok(response.encode_to_vec())
 }
 
-fn holds(view: &View, key: &[u8], condition: &Condition) -> Result<bool, WriteError> {
+fn holds(view: &mut View, key: &[u8], condition: &Condition) -> Result<bool, WriteError> {
     let is_present = view.kind(key)?.is_some();
     Ok(match condition {
         Condition::Always => true,
@@ -170,13 +170,15 @@ fn apply(view: &mut View, key: &[u8], operation: Operation) -> Result<CallReply,
     })
 }
 
-fn refused(error: WriteError) -> Fault {
+pub(super) fn refused(error: WriteError) -> Fault {
     let words = error.to_string();
     match error {
         WriteError::ValueTooLarge { max, .. } => {
             Fault::new(Code::InvalidArgument, Reason::ValueTooLarge, words).with("limit", max)
         }
-        WriteError::TooMuch => {
+        WriteError::WrongKind => Fault::failed(Reason::WrongType, words),
+        WriteError::NeedsVersion4 => Fault::failed(Reason::ClusterVersionTooLow, words),
+        WriteError::TooMuch | WriteError::CopyTooLarge | WriteError::HashTooLarge => {
             Fault::new(Code::InvalidArgument, Reason::TransactionTooLarge, words)
         }
         WriteError::Undeclared | WriteError::TtlTooLong { .. } => {
