@@ -1,19 +1,31 @@
 // One key of the cache: its value and TTL, and which nodes have a copy.
 
-import { html } from './view.js';
+import { html, useState } from './view.js';
 import { Act, Actions, NeedsSignIn } from './act.js';
 import { editValue, removeKey, setTtl } from './cache_actions.js';
 import { cache, cachedValue, isSignedIn } from './calls.js';
+import { Collection, MAX_LOADED, addField, kindName } from './collection.js';
 import { Details, Problem, Refresh, Table } from './elements.js';
-import { Hash, addField } from './hash.js';
 import { ONCE, useLive } from './live.js';
 import { to } from './route.js';
 import { MAX_EDITED_BYTES, Value } from './value.js';
-import { bytes, constant, fromHex, span, text, toBase64, toBytes } from './words.js';
+import { bytes, constant, count, fromHex, span, text, toBase64, toBytes } from './words.js';
+
+async function loadElements(asked, offset, signal) {
+  const page = await cache('GetElements', { ...asked, offset, pageSize: MAX_LOADED }, signal);
+  if (page.elements.length > 0) return { found: { ...page, offset } };
+  // It has shrunk, or is gone.
+  return offset > 0 ? loadElements(asked, 0, signal) : {};
+}
 
 /** Loaded once: each read is audited. */
 function Content({ asked, close }) {
-  const seen = useLive((signal) => cachedValue(asked, signal), '', ONCE);
+  const [offset, setOffset] = useState(0);
+  const load = async (signal) => {
+    const value = await cachedValue(asked, signal);
+    return value.found?.isCollection ? loadElements(asked, offset, signal) : value;
+  };
+  const seen = useLive(load, offset, ONCE);
   const found = seen.data?.found;
   const whole = async () => {
     const { value } = await cache('Get', asked);
@@ -25,14 +37,15 @@ function Content({ asked, close }) {
     ${seen.data && !found && html`<p>This key does not exist.</p>`}
     ${found &&
     html`<dl class="facts">
-        <dt>Type</dt><dd>${found.fields ? 'hash' : 'string'}</dd>
+        <dt>Type</dt><dd>${kindName(found.kind)}</dd>
+        ${found.elements && html`<dt>Length</dt><dd>${count(found.length)}</dd>`}
         <dt>TTL</dt><dd>${found.ttlMs === null ? 'unknown' : found.ttlMs > 0 ? span(found.ttlMs - (Date.now() - seen.at)) : 'none'}</dd>
       </dl>
-      ${found.fields ? html`<${Hash} hash=${asked} fields=${found.fields} />` : html`<${Value} label="Value" data=${found.value} size=${found.bytes} whole=${whole} />`}`}
+      ${found.elements ? html`<${Collection} key=${found.offset} asked=${asked} loaded=${found} load=${setOffset} />` : html`<${Value} label="Value" data=${found.value} size=${found.bytes} whole=${whole} />`}`}
     <${Actions}>
       <${Refresh} />
-      ${found && !found.fields && found.bytes <= MAX_EDITED_BYTES && html`<${Act} act=${editValue(asked, found)} />`}
-      ${found?.fields && html`<${Act} act=${addField(asked)} />`}
+      ${found && !found.elements && found.bytes <= MAX_EDITED_BYTES && html`<${Act} act=${editValue(asked, found)} />`}
+      ${kindName(found?.kind) === 'hash' && html`<${Act} act=${addField(asked)} />`}
       ${found && html`<${Act} act=${setTtl(asked)} /><${Act} act=${removeKey(asked, close)} />`}
     <//>
   `;

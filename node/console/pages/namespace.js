@@ -4,6 +4,7 @@ import { html } from './view.js';
 import { Act, Actions, NeedsSignIn } from './act.js';
 import { NAMESPACE_SETTINGS, addKey, editNamespace, keyAddress, removeNamespace } from './cache_actions.js';
 import { cache, isSignedIn } from './calls.js';
+import { kindName } from './collection.js';
 import { Figure, Nothing, Pager, Prefix, Problem, Refresh, Table, Title, numbers } from './elements.js';
 import { Key, chosenKey } from './key.js';
 import { ONCE, useLive } from './live.js';
@@ -31,7 +32,7 @@ function Keys({ at }) {
       ${entries.map(
         (one) => html`<tr key=${one.key} aria-current=${one.key === chosen ? 'true' : undefined}>
           <th scope="row"><a href=${to('cache', { ...at, ...keyAddress(one.key) })}>${text(one.key)}</a></th>
-          <td>${one.isHash ? 'hash' : 'string'}</td>
+          <td>${kindName(one.kind)}${one.length > 0 && ` (${count(one.length)})`}</td>
           <td class="number">${bytes(one.valueBytes)}</td>
           <td class="number">${one.ttlMs === '0' ? '–' : span(one.ttlMs - (Date.now() - seen.at))}</td>
         </tr>`,

@@ -264,16 +264,19 @@ function cacheCalls(keys) {
     [`${CACHE}/Scan`]: ({ prefix }) => ({
       entries: keys
         .filter(([key]) => String(key).startsWith(atob(prefix)))
-        .map(([key, value, ttlMs]) => ({ key: base64(key), ttlMs: String(ttlMs), valueBytes: String(size(value)), isHash: isHash(value) })),
+        .map(([key, value, ttlMs]) => ({ key: base64(key), ttlMs: String(ttlMs), valueBytes: String(size(value)), kind: isHash(value) ? 'VALUE_KIND_HASH' : 'VALUE_KIND_STRING' })),
       nextPageToken: '',
     }),
+    [`${CACHE}/GetElements`]: (asked) => {
+      const [, hash, ttlMs] = keys.find(([key]) => base64(key) === asked.key);
+      const elements = Object.entries(hash).map(([field, value]) => ({ field: base64(field), value: base64(value), score: 0 }));
+      return { kind: 'VALUE_KIND_HASH', length: String(elements.length), elements, ttlMs: String(ttlMs) };
+    },
     value: (asked) => {
       const [, value, ttlMs] = keys.find(([key]) => base64(key) === asked.key) ?? [];
       if (!value) return {};
-      const content = isHash(value)
-        ? { fields: Object.entries(value).map(([name, one]) => ({ name: base64(name), value: base64(one) })) }
-        : { value: base64(value.slice(0, 64 << 10)) };
-      return { found: { ...content, bytes: size(value), ttlMs, version: { term: '4', grant: '18', sequence: '2' } } };
+      if (isHash(value)) return { found: { isCollection: true } };
+      return { found: { value: base64(value.slice(0, 64 << 10)), bytes: size(value), ttlMs, version: { term: '4', grant: '18', sequence: '2' } } };
     },
   };
 }

@@ -164,7 +164,8 @@ test('a key is added, edited, given a TTL and deleted, and an edit never overwri
     assert.doesNotMatch(await readFile(path('node-1.audit'), 'utf8'), /secret-|c2VjcmV0/);
   }));
 
-test('a hash of a Redis client is shown and changed by field', { skip }, async () => {
+/** Sends commands to the Redis port, and returns their replies. */
+async function redis(...commands) {
   const [host, port] = cluster.nodes[0].redis.split(':');
   const socket = connect({ host, port, rejectUnauthorized: false });
   const ask = async (...words) => {
@@ -172,26 +173,57 @@ test('a hash of a Redis client is shown and changed by field', { skip }, async (
     return String((await once(socket, 'data'))[0]).trim();
   };
   try {
-    assert.deepEqual([await ask('AUTH', tokens.ops), await ask('HSET', 'cart', 'apples', '2', 'pears', '5')], ['+OK', ':2']);
-    const many = Array.from({ length: 600 }, (_, at) => [`sku-${at}`, at === 599 ? `${'x'.repeat(1_500)}end` : '1']);
-    assert.equal(await ask('HSET', 'cart', ...many.flat()), ':600');
+    assert.equal(await ask('AUTH', tokens.ops), '+OK');
+    const replies = [];
+    for (const command of commands) replies.push(await ask(...command));
+    return replies;
   } finally {
     socket.destroy();
   }
+}
+
+test('sets, sorted sets and lists are shown in pages, as text', { skip }, async () => {
+  // Only two of these fit into one answer.
+  const large = ['a', 'b', 'c'].map((letter) => letter.repeat(400_000));
+  const written = await redis(['SELECT', '1'], ['SADD', 'tags', '<b>new</b>'], ['ZADD', 'ranks', '1.5', 'ada', '-inf', 'bob'], ['RPUSH', 'jobs', ...large, 'last']);
+  assert.deepEqual(written, ['+OK', ':1', ':2', ':4']);
+  await as('ops', 'cache?namespace=redis-1', async (page) => {
+    const row = (name) => page.getByRole('row', { name });
+    await row('tags set (1)').getByRole('link').click();
+    await row('1 <b>new</b>').waitFor();
+    await row('ranks sorted set (2)').getByRole('link').click();
+    await row('-Infinity bob').waitFor();
+    await row('1.5 ada').waitFor();
+    await row('jobs list (4)').getByRole('link').click();
+    await page.getByText('1–2 of 4').waitFor();
+    await page.getByRole('button', { name: 'Next' }).click();
+    await row('3 last').waitFor();
+    await page.getByRole('button', { name: '2', exact: true }).click();
+    await page.getByText(/first 64.* of 391 KiB/).waitFor();
+    await page.getByRole('button', { name: 'Previous' }).click();
+    await page.getByText('1–2 of 4').waitFor();
+  });
+});
+
+test('a hash of a Redis client is shown and changed by field', { skip }, async () => {
+  const many = Array.from({ length: 600 }, (_, at) => [`sku-${at}`, at === 599 ? `${'x'.repeat(1_500)}end` : '1']);
+  assert.deepEqual(await redis(['HSET', 'cart', 'apples', '2', 'pears', '5'], ['HSET', 'cart', ...many.flat()]), [':2', ':600']);
   await as('ops', 'cache?namespace=redis-0', async (page) => {
     await page.getByRole('row', { name: /^cart hash/ }).getByRole('link').click();
+    await page.getByRole('searchbox', { name: 'Fields' }).fill('pears');
     await page.getByRole('row', { name: 'pears 5' }).waitFor();
     await act(page, 'Set TTL', /Saved/, { TTL: '10m' });
     await page.getByText(/TTL\d+ min/).first().waitFor();
     await act(page, 'Add field', /exists/, { Field: 'pears', Value: 'lost' });
-    await act(page, 'Add field', /hash/, { Field: 'large', Value: 'x'.repeat(65_000) });
+    await act(page, 'Add field', /Added/, { Field: 'large', Value: 'x'.repeat(65_000) });
     await page.getByRole('button', { name: 'pears' }).click();
     await act(page, 'Edit field', /Saved/, { Value: 'six' });
     await page.getByRole('group', { name: 'Value' }).getByText('six').waitFor();
     await act(page, 'Delete field', /Deleted/);
-    await page.getByText('of 601').waitFor();
-    await act(page, 'Add field', /Added/, { Field: 'plums' });
+    await page.getByRole('searchbox', { name: 'Fields' }).fill('');
     await page.getByText('of 602').waitFor();
+    await act(page, 'Add field', /Added/, { Field: 'plums' });
+    await page.getByText('of 603').waitFor();
     await page.getByRole('searchbox', { name: 'Fields' }).fill('599');
     await page.getByRole('button', { name: 'sku-599' }).click();
     await page.getByText(/^x{1500}end$/).waitFor();

@@ -73,6 +73,7 @@ const FOR_KNOWN: Methods = &[
             "Delete",
             "DeleteNamespace",
             "Get",
+            "GetElements",
             "Put",
             "Scan",
             "Touch",

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use crate::{
     auth::{Caller, Service},
     error::{fault::Fault, reason::Reason},
-    service::{Services, cache::program::Database},
+    service::Services,
 };
 
-/// Most bytes of a string that are sent. A hash is never larger.
+/// Most bytes of a string that are sent.
 const MAX_SHOWN_BYTES: usize = 64 << 10;
 
 #[derive(Deserialize)]
@@ -46,9 +46,9 @@ async fn find(services: &Services, caller: &Caller, asked: &Asked) -> Result<Opt
         key: key.clone(),
     };
     let got = match services.cache.get(caller, get).await {
-        // The caller's right was checked before the type.
+        // The page reads a collection with GetElements.
         Err(fault) if fault.reason == Reason::WrongType => {
-            return hash(services, &asked.namespace, &key).await;
+            return Ok(Some(json!({"isCollection": true})));
         }
         got => got?,
     };
@@ -77,29 +77,4 @@ async fn find(services: &Services, caller: &Caller, asked: &Asked) -> Result<Opt
             "sequence": version.sequence.to_string(),
         },
     })))
-}
-
-async fn hash(services: &Services, namespace: &str, key: &[u8]) -> Result<Option<Value>, Fault> {
-    let database = Database::open(&services.entry.context()?, namespace).await?;
-    let entry = database.read(&[key]).await?.get(key).unwrap_or_default();
-    let ttl = entry.ttl.map_or(0, |left| left.0.max(1));
-    let value = entry
-        .value
-        .filter(|value| value.kind() == lockstep_model::cache::id::Kind::Hash);
-    Ok(value.map(|value| json!({"fields": fields(value.as_bytes()), "ttlMs": ttl})))
-}
-
-/// A hash is its names and values in turn, each behind its length in two big-endian bytes.
-fn fields(mut rest: &[u8]) -> Vec<Value> {
-    let mut next = || {
-        let (length, after) = rest.split_first_chunk()?;
-        let (bytes, after) = after.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
-        rest = after;
-        Some(STANDARD.encode(bytes))
-    };
-    std::iter::from_fn(|| {
-        let (name, value) = (next()?, next()?);
-        Some(json!({"name": name, "value": value}))
-    })
-    .collect()
 }
