@@ -4,7 +4,9 @@
 //! once, however often it is sent.
 
 mod activity;
+mod collection;
 mod entry;
+mod import;
 mod load;
 mod namespaces;
 mod near;
@@ -24,7 +26,9 @@ use tokio::task::coop::consume_budget;
 
 pub use self::{
     activity::CacheActivity,
+    collection::{CollectionInfo, CollectionKind, CollectionPage, Element},
     entry::{CacheEntry, CacheKeyInfo, CacheLine, CacheRow, LineState, Written},
+    import::{ImportedKey, ImportedValue},
     load::LoadError,
     namespaces::{
         Eviction, Namespace, NamespaceDescription, NamespaceInfo, NamespaceOptions,
@@ -91,7 +95,8 @@ impl Cache {
     /// The value of a key, with its version; `None` if it has none.
     ///
     /// # Errors
-    /// If the key is too long, there is no such namespace, or no node answers.
+    /// If the key is too long, there is no such namespace, or no node answers. A collection is refused with
+    /// [`crate::Reason::WrongType`]: see [`Self::elements`].
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<CacheEntry>, CacheError> {
         if let Some(hit) = self.hit(key.as_ref()) {
             // A loop of hits must not starve the task that renews the lease.
@@ -214,7 +219,8 @@ impl Cache {
     }
 
     /// A page of the keys that begin with a prefix, in the order of their bytes: at most `page_size` (1 to
-    /// 1,000) from `page_token`, which is empty for the first page. Each is read by itself.
+    /// 1,000) from `page_token`, which is empty for the first page. Each is read by itself. A collection has an
+    /// empty value: [`Self::scan_with_collections`] tells it from an empty string.
     ///
     /// # Errors
     /// If there is no such namespace, the page token is not valid, or the cluster does not answer.
@@ -262,18 +268,40 @@ impl Cache {
         page_token: &str,
         keys_only: bool,
     ) -> Result<Page<CacheRow>, RequestError> {
+        let page = self.scan_with_collections(prefix, page_size, page_token, keys_only);
+        let page = page.await?;
+        Ok(Page {
+            items: page.items.into_iter().map(|(row, _)| row).collect(),
+            next_page_token: page.next_page_token,
+        })
+    }
+
+    /// As [`Self::scan`] or [`Self::keys`], with the kind and length of each key that holds a collection.
+    ///
+    /// # Errors
+    /// As [`Self::scan`].
+    pub async fn scan_with_collections(
+        &self,
+        prefix: impl AsRef<[u8]>,
+        page_size: u32,
+        page_token: &str,
+        keys_only: bool,
+    ) -> Result<Page<(CacheRow, Option<CollectionInfo>)>, RequestError> {
         let request = ScanRequest {
             namespace: self.namespace.to_string(),
-            prefix: Bytes::copy_from_slice(prefix),
+            prefix: Bytes::copy_from_slice(prefix.as_ref()),
             page_size,
             page_token: page_token.to_owned(),
             keys_only,
         };
         let found = self.client.unary(CacheServiceClient::scan, request);
         let found = found.await?;
-        let rows = found.entries.into_iter();
+        let rows = found.entries.into_iter().map(|row| {
+            let collection = CollectionInfo::of(&row);
+            (CacheRow::new(row, !keys_only), collection)
+        });
         Ok(Page {
-            items: rows.map(|row| CacheRow::new(row, !keys_only)).collect(),
+            items: rows.collect(),
             next_page_token: Some(found.next_page_token).filter(|token| !token.is_empty()),
         })
     }

@@ -98,7 +98,8 @@ pub use self::{
     },
     cache::{
         Cache, CacheActivity, CacheEntry, CacheError, CacheEvent, CacheKeyInfo, CacheLine,
-        CacheRow, CacheWatch, Delete, Eviction, Increment, LineState, LoadError, Namespace,
+        CacheRow, CacheWatch, CollectionInfo, CollectionKind, CollectionPage, Delete, Element,
+        Eviction, ImportedKey, ImportedValue, Increment, LineState, LoadError, Namespace,
         NamespaceDescription, NamespaceInfo, NamespaceOptions, NamespaceSettings, Namespaces,
         NearCacheStats, OperationResult, Put, Redis, RedisStatus, Transacted, Transaction,
         TypedCache, TypedEntry, TypedReadError, WritePolicy, Written,

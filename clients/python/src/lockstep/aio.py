@@ -2,6 +2,7 @@
 
 from lockstep.admin import Admin, ClusterStatus, HealthProblem, Identity, NodeStatus, ShardStatus, Token, User
 from lockstep.cache import Cache, Entry, Version, Written
+from lockstep.caches.collection import CollectionPage, Element
 from lockstep.caches.entry import CacheActivity, CacheLine, KeyInfo, Row
 from lockstep.caches.namespace import NamespaceDefinition, NamespaceInfo, NamespaceSettings, RedisSettings, RedisStatus
 from lockstep.caches.near import NearCacheStats
@@ -45,12 +46,14 @@ __all__ = [
     "Candidate",
     "Client",
     "ClusterStatus",
+    "CollectionPage",
     "Consumer",
     "ConsumerInfo",
     "DeadLetter",
     "Deadlock",
     "Delivery",
     "Depth",
+    "Element",
     "Entry",
     "HealthProblem",
     "Hold",

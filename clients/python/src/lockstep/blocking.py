@@ -250,6 +250,7 @@ class Cache(Face[aio.Cache]):
     delete_namespace = blocking(aio.Cache.delete_namespace)
     ttl = blocking(aio.Cache.ttl)
     scan = blocking(aio.Cache.scan)
+    elements = blocking(aio.Cache.elements)
     inspect = blocking(aio.Cache.inspect)
     put = blocking(aio.Cache.put)
     delete = blocking(aio.Cache.delete)

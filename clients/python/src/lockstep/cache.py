@@ -13,6 +13,7 @@ from typing import Any, Literal, Self, Unpack, overload
 
 from lockstep.arguments import WrongTypeError, as_bytes, integer, millis, seconds
 from lockstep.caches.caller import Caller
+from lockstep.caches.collection import CollectionPage
 from lockstep.caches.copies import Copy
 from lockstep.caches.entry import Entry, KeyInfo, Row, Version, Written, entry_of, version_of
 from lockstep.caches.load import Load, Loads
@@ -156,7 +157,7 @@ class Cache:
         return None if self._near is None else self._near.hit(_bytes(key))
 
     async def get(self, key: bytes | str) -> Entry | None:
-        """The value of a key, with its version; None if it has none."""
+        """The value of a key, with its version; None if it has none. A collection is refused: see `elements`."""
         key = _bytes(key)
         if (copy := self.near_copy(key)) is not None:
             self._hits += 1
@@ -165,6 +166,17 @@ class Cache:
             return copy.entry
         request = cache.GetRequest(namespace=self.namespace, key=key)
         return self._missed(key, await self._caller.read(request, at_own_node=self._near is not None))
+
+    async def elements(self, key: bytes | str, *, offset: int = 0, page_size: int = 100) -> CollectionPage | None:
+        """A page of a hash, set, sorted set or list: at most 1,000 elements, and 1 MiB. None if the key is absent."""
+        request = cache.GetElementsRequest(
+            namespace=self.namespace,
+            key=_key(key),
+            offset=integer("offset", offset, 0, (1 << 64) - 1),
+            page_size=integer("page_size", page_size, 1, 1_000),
+        )
+        found = await self._caller.nodes.call(CACHE.GetElements, request)
+        return CollectionPage.from_wire(found) if found.length else None
 
     async def get_many(self, keys: Iterable[bytes | str]) -> list[Entry | None]:
         """The values of several keys, in their order. Each is read by itself."""

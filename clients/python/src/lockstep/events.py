@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal, NamedTuple
 
-from lockstep.caches.entry import Entry
+from lockstep.caches.entry import Entry, Kind
 from lockstep.locks.view import Mode
 
 __all__ = [
@@ -95,6 +95,10 @@ class KeyWritten:
 
     key: bytes
     entry: Entry
+    kind: Kind = "string"
+    """Any other kind is a collection, whose value is empty: see `Cache.elements`."""
+    length: int | None = None
+    """How many elements a collection has; None for a hash that release 0.2.0 has written."""
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Cache, CacheEntry, entry::from_wire};
+use super::{Cache, CacheEntry, CollectionInfo, entry::from_wire};
 use crate::{
     backoff,
     client::Client,
@@ -31,7 +31,7 @@ pub enum CacheEvent {
     Written {
         /// The key.
         key: Bytes,
-        /// What it holds.
+        /// What it holds. A collection has an empty value: see [`CacheWatch::next_with_collection`].
         entry: CacheEntry,
     },
     /// A key was deleted, or has expired.
@@ -43,10 +43,12 @@ pub enum CacheEvent {
     Missed,
 }
 
+type Change = (CacheEvent, Option<CollectionInfo>);
+
 /// The changes of a prefix; created by [`Cache::watch`]. Dropping it ends the watch.
 #[derive(Debug)]
 pub struct CacheWatch {
-    events: mpsc::Receiver<Result<CacheEvent, RequestError>>,
+    events: mpsc::Receiver<Result<Change, RequestError>>,
     task: AbortHandle,
 }
 
@@ -94,6 +96,16 @@ impl CacheWatch {
     /// If the namespace is deleted, the right to read it is lost, or no node answers within the request timeout.
     /// Call it again to go on from the same place.
     pub async fn next(&mut self) -> Result<CacheEvent, RequestError> {
+        Ok(self.next_with_collection().await?.0)
+    }
+
+    /// As [`Self::next`], with the kind and length of a collection that was written.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn next_with_collection(
+        &mut self,
+    ) -> Result<(CacheEvent, Option<CollectionInfo>), RequestError> {
         self.events
             .recv()
             .await
@@ -109,11 +121,11 @@ struct Follower {
     request: WatchRequest,
     stream: Option<Streaming<WatchResponse>>,
     /// The rest of one message.
-    events: VecDeque<CacheEvent>,
+    events: VecDeque<Change>,
 }
 
 impl Follower {
-    async fn next(&mut self) -> Result<CacheEvent, RequestError> {
+    async fn next(&mut self) -> Result<Change, RequestError> {
         let mut failures = 0_u32;
         loop {
             if let Some(event) = self.events.pop_front() {
@@ -157,19 +169,19 @@ impl Follower {
     }
 
     fn accept(&mut self, message: WatchResponse, stream: Streaming<WatchResponse>) {
-        let written = message.written.into_iter().map(|row| CacheEvent::Written {
-            key: row.key,
-            entry: CacheEntry {
-                value: row.value,
-                version: from_wire(row.version),
-            },
+        let written = message.written.into_iter().map(|row| {
+            let collection = CollectionInfo::of(&row);
+            let (key, value, version) = (row.key, row.value, from_wire(row.version));
+            let entry = CacheEntry { value, version };
+            (CacheEvent::Written { key, entry }, collection)
         });
         let deleted = message
             .deleted
             .into_iter()
             .map(|key| CacheEvent::Deleted { key });
         let missed = message.missed.then_some(CacheEvent::Missed);
-        self.events.extend(written.chain(deleted).chain(missed));
+        let others = deleted.chain(missed).map(|event| (event, None));
+        self.events.extend(written.chain(others));
         self.request.cursor = message.cursor;
         self.stream = Some(stream);
     }

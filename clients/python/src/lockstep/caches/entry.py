@@ -10,9 +10,23 @@ from typing import Any, Literal, NamedTuple, Self
 
 from lockstep.locks.view import constant
 
-__all__ = ["CacheActivity", "CacheLine", "Entry", "KeyInfo", "Row", "Version", "Written", "entry_of", "version_of"]
+__all__ = [
+    "CacheActivity",
+    "CacheLine",
+    "Entry",
+    "KeyInfo",
+    "Kind",
+    "Row",
+    "Version",
+    "Written",
+    "entry_of",
+    "kind_of",
+    "version_of",
+]
 
 LineState = Literal["modified", "exclusive", "shared", "invalid", "unspecified"]
+Kind = Literal["string", "hash", "set", "zset", "list", "unspecified"]
+_KINDS: dict[int, Kind] = {1: "string", 2: "hash", 3: "set", 4: "zset", 5: "list"}
 
 
 class Version(NamedTuple):
@@ -50,6 +64,13 @@ def version_of(answer: Any) -> Version:
     return Version(version.term, version.grant, version.sequence)
 
 
+def kind_of(answer: Any) -> Kind:
+    """The kind in an answer. Nodes of release 0.2.0 only mark hashes."""
+    if not answer.kind:
+        return "hash" if answer.is_hash else "string"
+    return _KINDS.get(answer.kind, "unspecified")
+
+
 def entry_of(answer: Any) -> Entry | None:
     """The entry in an answer whose value is optional."""
     return Entry(answer.value, version_of(answer)) if answer.HasField("value") else None
@@ -66,12 +87,17 @@ class Row:
     ttl: float
     """For how many seconds it lives on; `math.inf`: for ever."""
     value_bytes: int
+    kind: Kind = "string"
+    """Any other kind is a collection, whose value is empty: see `Cache.elements`."""
+    length: int | None = None
+    """How many elements a collection has; None for a hash that release 0.2.0 has written."""
 
     @classmethod
     def from_wire(cls, row: Any, *, keys_only: bool) -> Self:
         """Take over a `KeyValue`."""
         value = None if keys_only else row.value
-        return cls(row.key, value, version_of(row), row.ttl_ms / 1000 or math.inf, row.value_bytes)
+        ttl = row.ttl_ms / 1000 or math.inf
+        return cls(row.key, value, version_of(row), ttl, row.value_bytes, kind_of(row), row.length or None)
 
 
 @dataclass(frozen=True)

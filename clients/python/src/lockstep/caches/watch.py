@@ -10,7 +10,7 @@ from contextlib import aclosing
 from types import TracebackType
 from typing import Any, Self
 
-from lockstep.caches.entry import Entry, version_of
+from lockstep.caches.entry import Entry, kind_of, version_of
 from lockstep.connection.link import Link, keep_linked
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import CACHE, cache
@@ -107,7 +107,10 @@ class CacheWatch:
         return False
 
     def _accept(self, message: Any) -> None:
-        self._unread += (KeyWritten(row.key, Entry(row.value, version_of(row))) for row in message.written)
+        self._unread += (
+            KeyWritten(row.key, Entry(row.value, version_of(row)), kind_of(row), row.length or None)
+            for row in message.written
+        )
         self._unread += map(KeyDeleted, message.deleted)
         if message.missed:
             self._unread.append(KeysMissed())
