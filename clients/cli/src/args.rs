@@ -20,8 +20,8 @@ use lockstep_client::SessionId;
 pub(crate) use self::{
     accounts::{RoleAction, TokenAction, UserAction},
     cache::{
-        CacheAction, EvictionOption, NamespaceAction, NamespaceOptions, PolicyOption, PutOptions,
-        TransactOptions, TtlOptions, lifetime,
+        CacheAction, EvictionOption, GetOptions, ImportOptions, NamespaceAction, NamespaceOptions,
+        PolicyOption, PutOptions, TransactOptions, TtlOptions, lifetime,
     },
     certs::{CertsAction, Init, Issue},
     lock::{BarrierAction, ElectAction, JobAction, LockAction, SemaphoreAction},

@@ -13,6 +13,8 @@ pub(crate) const OK: u8 = 0;
 pub(crate) const FAILED: u8 = 1;
 /// The command line, or a name in it, is wrong.
 pub(crate) const USAGE: u8 = 64;
+/// An import ran to its end, but left keys out.
+pub(crate) const INCOMPLETE: u8 = 65;
 /// The cluster does not answer.
 pub(crate) const UNREACHABLE: u8 = 69;
 /// The lock was not obtained: it was not free, or the wait for it was given up to break a deadlock.
@@ -33,7 +35,8 @@ Exit codes:
   1        refused or failed; the message says why; `lock validate`: the token is stale;
            `queue consume`: a command failed
   64       the command line is wrong
-  69       the cluster cannot be reached
+  65       `cache import`: some keys were not copied; the output lists them
+  69       the cluster, or the Redis of `cache import`, cannot be reached
   73       `run` and `wait`: not obtained (--try, --timeout, deadlock, full queue);
            `queue consume`: fewer messages than --count came within --wait;
            `cache get`: no value; `cache put`, `del` and `touch`: nothing to change, or not so

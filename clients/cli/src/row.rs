@@ -5,9 +5,11 @@
 
 mod cache;
 mod certificate;
+mod collection;
 mod compare;
 mod deadlock;
 mod election;
+mod import;
 mod lock;
 mod node;
 mod queue;
@@ -31,9 +33,11 @@ pub(crate) use self::{
         CacheWritten, Namespace, NamespaceList, NamespaceRemoved, line_state, write_policy,
     },
     certificate::{Certificate, CertificateList},
+    collection::{CacheCollection, score},
     compare::{ComparedReplica, ComparedReplicas},
     deadlock::DeadlockList,
     election::{Election, Leads},
+    import::{ImportReport, ImportedDatabase, NotCopied},
     lock::{Lock, LockList, Passed, Validated, mode},
     node::NodeList,
     queue::{

@@ -9,6 +9,7 @@ import json
 import os
 import select
 import shlex
+import socket
 import subprocess
 import tempfile
 import urllib.request
@@ -45,9 +46,12 @@ def run(source: Path) -> Observed:
     """Run all steps."""
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         clusters = []
+        has_cache = "cache" in commands.subcommands("lockstepctl")
+        imports = has_cache and "import" in commands.subcommands("lockstepctl", "cache")
         for name, nodes in [("used", 3), ("restored", 1)]:
             (Path(directory) / name).mkdir()
-            clusters.append(Cluster(Path(directory) / name, nodes, {"SHARDS": "2"}))
+            front_ends = imports and name == "restored"
+            clusters.append(Cluster(Path(directory) / name, nodes, {"SHARDS": "2"}, front_ends=front_ends))
             stack.callback(clusters[-1].stop)
         used, restored = clusters
         facts: set[str] = set()
@@ -62,6 +66,8 @@ def run(source: Path) -> Observed:
         scrape = "".join(_scrape(address) for address in used.http_addresses)
         _administration(shell)
         _Shell(restored, facts).run("backup restore", "../used/backup")
+        if imports:
+            _collections(_Shell(restored, facts), restored.redis_addresses[0])
         return Observed(frozenset(facts), scrape)
 
 
@@ -165,6 +171,18 @@ def _topics(shell: "_Shell") -> None:
     shell.run("topic unsubscribe", "events billing")
     shell.run("topic rm", "events")
     shell.run("queue rm", "billing")
+
+
+def _collections(shell: "_Shell", redis: str) -> None:
+    host, port = redis.split(":")
+    with socket.create_connection((host, int(port)), _LIMIT) as connection, connection.makefile("rb") as replies:
+        connection.sendall(b'HSET hash "\\xff" "\\xff"\r\nZADD zset 1 a\r\nSET "\\xff" too-large\r\nQUIT\r\n')
+        replies.read()
+    shell.run("cache ns create", "copy --one-shard --max-value-bytes 8")
+    shell.run("cache import", f"redis://{redis}/0 --into copy", code=65)
+    shell.run("cache scan", "copy")
+    shell.run("cache get", "copy hash")
+    shell.run("cache get", "copy zset")
 
 
 def _security(shell: "_Shell") -> None:

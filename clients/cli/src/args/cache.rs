@@ -14,13 +14,10 @@ use crate::{exit, span};
 #[derive(Debug, Subcommand)]
 pub(crate) enum CacheAction {
     /// Write the value of a key to standard output, as it is
+    ///
+    /// Of a hash, set, sorted set or list it shows the kind, the length and the first elements.
     #[command(after_long_help = exit::HELP)]
-    Get {
-        /// The key's namespace
-        namespace: String,
-        /// The key, 1 to 1024 bytes
-        key: String,
-    },
+    Get(GetOptions),
     /// Set the value of a key
     #[command(after_long_help = exit::HELP)]
     Put(PutOptions),
@@ -114,12 +111,63 @@ pub(crate) enum CacheAction {
     /// HITS: reads that needed no other node. COMMITS: under load one carries many writes. RECALLS: keys that
     /// another node wanted.
     Top,
+    /// Copy the keys of a running Redis, with their TTLs
+    ///
+    /// Database N goes to the namespace redis-N, which the Redis port serves. Each key is replaced as a whole, so the
+    /// command can be repeated. Redis is only read.
+    #[command(after_long_help = exit::HELP)]
+    Import(ImportOptions),
     /// Manage namespaces: write policy, default TTL and size limits
     Ns {
         /// What to do with them
         #[command(subcommand)]
         action: NamespaceAction,
     },
+}
+
+/// What to read.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GetOptions {
+    /// The key's namespace
+    pub(crate) namespace: String,
+    /// The key, 1 to 1024 bytes
+    pub(crate) key: String,
+    /// Of a collection: skip this many elements
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) offset: u64,
+    /// Of a collection: maximum number of elements, up to 1000
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    pub(crate) limit: u32,
+}
+
+/// What to copy from a Redis.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ImportOptions {
+    /// redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE], or with TLS rediss://...; without a database, all of them
+    // A string, because clap would quote a URL that it cannot parse, with its password.
+    pub(crate) url: String,
+    /// Copy the URL's database into this namespace [default: redis-DATABASE]
+    #[arg(long, value_name = "NAMESPACE")]
+    pub(crate) into: Option<String>,
+    /// Only keys with this prefix [default: all]
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub(crate) prefix: String,
+    /// Also delete the keys that Redis does not have, such as those deleted there since an earlier import
+    #[arg(long)]
+    pub(crate) prune: bool,
+    /// The password is in this file [default: the URL's, LOCKSTEP_REDIS_PASSWORD in the environment, or none]
+    #[arg(long, value_name = "FILE", value_parser = file)]
+    pub(crate) redis_password_file: Option<PathBuf>,
+    /// With rediss://: the server's certificate must be in this file, or be signed by a CA in it [default: the system's
+    /// CAs]
+    #[arg(long, value_name = "FILE", value_parser = file)]
+    pub(crate) redis_ca: Option<PathBuf>,
+    /// With rediss://: a client certificate
+    #[arg(long, value_name = "FILE", value_parser = file, requires = "redis_key")]
+    pub(crate) redis_cert: Option<PathBuf>,
+    /// The private key of that certificate, without a passphrase
+    #[arg(long, value_name = "FILE", value_parser = file, requires = "redis_cert")]
+    pub(crate) redis_key: Option<PathBuf>,
 }
 
 /// What to write.

@@ -2,6 +2,8 @@
 //!
 //! Invariant: a value is written and read as it is, byte for byte.
 
+mod get;
+mod import;
 mod look;
 mod namespace;
 mod top;
@@ -10,13 +12,13 @@ mod watch;
 
 use std::io::{IsTerminal as _, Read as _};
 
-use lockstep_client::{Cache, CacheEntry, Client, Increment, Written};
+use lockstep_client::{Cache, Client, Increment, Written};
 
 use crate::{
     args::{CacheAction, Format, PutOptions, TtlOptions},
     exit::{self, Failure},
     output::Output,
-    row::{CacheCounted, CacheValue, CacheWritten},
+    row::{CacheCounted, CacheWritten},
     table::printable,
 };
 
@@ -30,9 +32,9 @@ pub(crate) async fn act(
     output: &Output,
 ) -> Result<u8, Failure> {
     match action {
-        CacheAction::Get { namespace, key } => {
-            let found = client.cache(namespace).get(&key).await?;
-            show(&key, found, output)?;
+        CacheAction::Get(options) => get::get(client, &options, output).await?,
+        CacheAction::Import(options) => {
+            return Box::pin(import::import(client, &options, output)).await;
         }
         CacheAction::Put(options) => {
             let key = options.key.clone();
@@ -104,27 +106,6 @@ fn counted(key: String, value: i64, output: &Output) -> Result<(), Failure> {
     match output.format() {
         Format::Json => output.json(&CacheCounted { key, value }),
         Format::Table => output.write(&format!("{value}\n")),
-    }
-}
-
-fn show(key: &str, found: Option<CacheEntry>, output: &Output) -> Result<(), Failure> {
-    match (output.format(), &found) {
-        (Format::Json, _) => output.json(&CacheValue::new(key, found.as_ref()))?,
-        (Format::Table, Some(entry)) => {
-            output.write_data(&entry.value)?;
-            // For people; whoever reads it otherwise gets the value and nothing else.
-            if output.is_terminal() && !entry.value.ends_with(b"\n") {
-                output.write("\n")?;
-            }
-        }
-        (Format::Table, None) => {}
-    }
-    match found {
-        Some(_) => Ok(()),
-        None => Err(Failure::NotObtained(format!(
-            "{} has no value",
-            printable(key)
-        ))),
     }
 }
 

@@ -3,12 +3,12 @@
 //! Invariant: as in [`super`]. Keys and values are text; where bytes are none, they follow in hexadecimal.
 
 use lockstep_client::{
-    CacheEntry, CacheEvent, CacheKeyInfo, CacheRow, Eviction, LineState, NamespaceDescription,
-    NamespaceSettings, WritePolicy, Written,
+    CacheEntry, CacheEvent, CacheKeyInfo, CacheRow, CollectionInfo, Eviction, LineState,
+    NamespaceDescription, NamespaceSettings, WritePolicy, Written,
 };
 use serde::Serialize;
 
-use super::{hex_unless_text, millis};
+use super::{collection::Collection, hex_unless_text, millis};
 
 /// `cache get`.
 #[derive(Debug, Serialize)]
@@ -59,6 +59,9 @@ pub(crate) struct ScannedKey {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) value_hex: Option<String>,
     pub(crate) value_bytes: u64,
+    /// Only of a collection, whose value is empty.
+    #[serde(flatten)]
+    pub(crate) collection: Option<Collection>,
     /// For how long the value lives on; null: for ever.
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) version: String,
@@ -72,6 +75,9 @@ pub(crate) struct CacheChange {
     /// Absent with `missed`.
     #[serde(flatten)]
     pub(crate) state: Option<CacheValue>,
+    /// Only of a collection, whose value is empty.
+    #[serde(flatten)]
+    pub(crate) collection: Option<Collection>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key_hex: Option<String>,
 }
@@ -205,12 +211,12 @@ pub(crate) const fn line_state(state: LineState) -> &'static str {
     }
 }
 
-fn text(bytes: &[u8]) -> String {
+pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-impl From<&CacheEvent> for CacheChange {
-    fn from(event: &CacheEvent) -> Self {
+impl CacheChange {
+    pub(crate) fn new(event: &CacheEvent, collection: Option<CollectionInfo>) -> Self {
         let (event, key, entry) = match event {
             CacheEvent::Written { key, entry } => ("written", Some(key), Some(entry)),
             CacheEvent::Deleted { key } => ("deleted", Some(key), None),
@@ -218,6 +224,7 @@ impl From<&CacheEvent> for CacheChange {
         };
         Self {
             event,
+            collection: collection.map(Into::into),
             state: key.map(|key| CacheValue::new(&text(key), entry)),
             key_hex: key.and_then(|key| hex_unless_text(key)),
         }
@@ -245,14 +252,15 @@ impl CacheWritten {
     }
 }
 
-impl From<&CacheRow> for ScannedKey {
-    fn from(row: &CacheRow) -> Self {
+impl From<&(CacheRow, Option<CollectionInfo>)> for ScannedKey {
+    fn from((row, collection): &(CacheRow, Option<CollectionInfo>)) -> Self {
         Self {
             key: text(&row.key),
             key_hex: hex_unless_text(&row.key),
             value: row.value.as_deref().map(text),
             value_hex: row.value.as_deref().and_then(hex_unless_text),
             value_bytes: row.value_bytes,
+            collection: collection.map(Into::into),
             ttl_ms: row.ttl.map(millis),
             version: row.version.to_string(),
         }

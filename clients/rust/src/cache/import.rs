@@ -34,7 +34,7 @@ pub struct ImportedKey {
     pub key: Bytes,
     /// What it holds.
     pub value: ImportedValue,
-    /// Up to ten years; `None`: for ever.
+    /// How long it lives; `None`: for ever.
     pub ttl: Option<Duration>,
     /// Adds the elements to the collection instead of replacing it, if it has this version.
     pub append_to: Option<Version>,

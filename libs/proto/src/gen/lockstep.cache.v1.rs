@@ -333,10 +333,10 @@ pub struct ImportedKey {
     /// Only of a string.
     #[prost(bytes = "bytes", tag = "3")]
     pub value: ::prost::bytes::Bytes,
-    /// Only of a collection.
+    /// Only of a collection. One without elements is an absent key.
     #[prost(message, repeated, tag = "4")]
     pub elements: ::prost::alloc::vec::Vec<Element>,
-    /// In milliseconds, up to ten years; 0: for ever.
+    /// In milliseconds; 0: for ever.
     #[prost(uint64, tag = "5")]
     pub ttl_ms: u64,
     /// Adds the elements to the collection instead of replacing it, if it has this version.

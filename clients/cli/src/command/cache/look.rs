@@ -4,6 +4,7 @@
 
 use lockstep_client::{Cache, CacheKeyInfo, CacheRow};
 
+use super::get::summary;
 use crate::{
     args::Format,
     command::collect,
@@ -28,11 +29,9 @@ pub(super) async fn scan(
     let page = |rows, token: String| {
         let (cache, prefix) = (cache.clone(), prefix.to_owned());
         async move {
-            if keys_only {
-                cache.keys(prefix, rows, &token).await
-            } else {
-                cache.scan(prefix, rows, &token).await
-            }
+            cache
+                .scan_with_collections(prefix, rows, &token, keys_only)
+                .await
         }
     };
     let (rows, truncated) = collect(limit, page).await?;
@@ -44,9 +43,17 @@ pub(super) async fn scan(
         Format::Table => {
             let mut head = vec!["KEY", "BYTES", "LIVES ON", "VERSION"];
             head.extend((!keys_only).then_some("VALUE"));
+            let has_kinds = rows.iter().any(|(_, collection)| collection.is_some());
+            if has_kinds {
+                head.insert(1, "KIND");
+            }
             let mut table = Table::new(head);
-            for row in &rows {
-                table.row(cells(row));
+            for (row, collection) in &rows {
+                let mut cells = cells(row);
+                if has_kinds {
+                    cells.insert(1, collection.map_or("string".to_owned(), summary).into());
+                }
+                table.row(cells);
             }
             output.write(&table.render(output.has_colour()))?;
         }

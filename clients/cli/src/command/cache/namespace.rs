@@ -176,7 +176,10 @@ impl NamespaceOptions {
     }
 }
 
-fn read(option: &str, path: &Path) -> Result<String, Failure> {
+/// Has the password of a Redis.
+pub(super) const PASSWORD_VARIABLE: &str = "LOCKSTEP_REDIS_PASSWORD";
+
+pub(super) fn read(option: &str, path: &Path) -> Result<String, Failure> {
     crate::text_file::read(path).map_err(|error| {
         Failure::Usage(format!("{option}: cannot read {}: {error}", path.display()))
     })

@@ -6,10 +6,8 @@ use std::{env, path::PathBuf};
 
 use lockstep_client::{Client, NamespaceSettings, Namespaces, Reason, Redis};
 
-use super::read;
+use super::{PASSWORD_VARIABLE, read};
 use crate::{args::NamespaceOptions, exit::Failure, output::Output, table::printable};
-
-const PASSWORD_VARIABLE: &str = "LOCKSTEP_REDIS_PASSWORD";
 
 /// What the options, their files and the environment say.
 pub(super) struct RedisOptions {

@@ -1,0 +1,128 @@
+//! Writing keys into a namespace.
+//!
+//! Invariant: a key goes from its old content to all of its new one in one step.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use lockstep_client::{
+    Cache, CacheVersion, CollectionKind, Element, ImportedKey, ImportedValue, Reason, RequestError,
+};
+use ring::digest::{SHA256, digest};
+use tokio::time::timeout;
+
+use super::key::{BATCH_WEIGHT, Content, KeyError, Ttl, batches, element_weight};
+use crate::exit::Failure;
+
+/// How long a temporary key outlives its last piece. That covers a second pass over the largest collection.
+const TEMPORARY_TTL: Duration = Duration::from_secs(600);
+/// After this, a temporary key is left to its TTL.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(15);
+/// Refusals that concern a key, and not the whole import.
+const KEY_REASONS: [Reason; 3] = [
+    Reason::InvalidArgument,
+    Reason::ValueTooLarge,
+    Reason::TransactionTooLarge,
+];
+
+pub(super) struct Target {
+    pub(super) cache: Cache,
+    /// The key under which a large collection is being built.
+    temporary: Option<Bytes>,
+    /// Its version after the last piece.
+    version: Option<CacheVersion>,
+}
+
+impl Target {
+    pub(super) const fn new(cache: Cache) -> Self {
+        Self {
+            cache,
+            temporary: None,
+            version: None,
+        }
+    }
+
+    /// Replaces a batch of keys, all or none.
+    pub(super) async fn replace(&mut self, batch: &[Content]) -> Result<(), KeyError> {
+        if let [only] = batch
+            && let ImportedValue::Collection(kind, elements) = &only.value
+            && only.weight() > BATCH_WEIGHT
+        {
+            self.append(&only.name, *kind, elements.clone()).await?;
+            return self.finish(&only.name, *kind, only.ttl).await;
+        }
+        let keys = batch
+            .iter()
+            .map(|it| ImportedKey::new(it.name.clone(), it.value.clone(), it.ttl.left()));
+        self.write(keys.collect()).await.map(drop)
+    }
+
+    /// Adds elements to what [`Self::finish`] will put in the place of a key.
+    pub(super) async fn append(
+        &mut self,
+        name: &[u8],
+        kind: CollectionKind,
+        elements: Vec<Element>,
+    ) -> Result<(), KeyError> {
+        // The same in every run, so that the next one replaces what a killed one has left.
+        let temporary = Bytes::from(format!(
+            "lockstep-import:{}",
+            hex::encode(digest(&SHA256, name))
+        ));
+        self.temporary = Some(temporary.clone());
+        for elements in batches(elements, element_weight) {
+            let value = ImportedValue::Collection(kind, elements);
+            let mut piece = ImportedKey::new(temporary.clone(), value, Some(TEMPORARY_TTL));
+            piece.append_to = self.version;
+            self.version = self.write(vec![piece]).await?.pop();
+        }
+        Ok(())
+    }
+
+    pub(super) async fn finish(
+        &mut self,
+        name: &Bytes,
+        kind: CollectionKind,
+        ttl: Ttl,
+    ) -> Result<(), KeyError> {
+        let (Some(temporary), Some(version)) = (self.temporary.clone(), self.version) else {
+            return Err(KeyError::Vanished);
+        };
+        let nothing = ImportedValue::Collection(kind, Vec::new());
+        let mut piece = ImportedKey::new(temporary, nothing, ttl.left());
+        (piece.append_to, piece.rename_to) = (Some(version), Some(name.clone()));
+        self.write(vec![piece]).await?;
+        (self.temporary, self.version) = (None, None);
+        Ok(())
+    }
+
+    /// Replaces keys by empty collections: that is one log entry, and takes longer keys than [`Cache::delete`].
+    pub(super) async fn delete(&self, names: Vec<Bytes>) -> Result<(), Failure> {
+        if !names.is_empty() {
+            let empty = || ImportedValue::Collection(CollectionKind::Set, Vec::new());
+            let keys = names
+                .into_iter()
+                .map(|name| ImportedKey::new(name, empty(), None));
+            Box::pin(self.cache.import(keys.collect())).await?;
+        }
+        Ok(())
+    }
+
+    /// Drops what was appended and not finished.
+    pub(super) async fn discard(&mut self) {
+        if let Some(temporary) = &self.temporary {
+            let _expires_anyway = timeout(DISCARD_TIMEOUT, self.cache.delete(temporary)).await;
+        }
+        (self.temporary, self.version) = (None, None);
+    }
+
+    async fn write(&self, keys: Vec<ImportedKey>) -> Result<Vec<CacheVersion>, KeyError> {
+        match Box::pin(self.cache.import(keys)).await {
+            Ok(versions) => versions.ok_or(KeyError::Changed),
+            Err(RequestError::Refused(refusal)) if KEY_REASONS.contains(&refusal.reason) => {
+                Err(KeyError::NotCopied(refusal.message))
+            }
+            Err(error) => Err(KeyError::Fatal(error.into())),
+        }
+    }
+}
