@@ -4,6 +4,7 @@
 //! [linearizable](crate::linear), and what was added and acknowledged is counted once more in the end.
 
 mod client;
+pub mod collections;
 pub mod key;
 mod ledger;
 mod loss;

@@ -4,7 +4,7 @@
 
 use std::{
     collections::BTreeMap,
-    fmt::Write as _,
+    fmt::{Debug, Write as _},
     time::{Duration, Instant},
 };
 
@@ -256,7 +256,7 @@ impl Ledger {
 }
 
 impl Summary {
-    fn violate(&mut self, what: String) {
+    pub(super) fn violate(&mut self, what: String) {
         self.violation_count += 1;
         if self.violations.len() < MAX_TOLD {
             self.violations.push(what);
@@ -278,7 +278,7 @@ fn lost(spans: &[Span<Deed>]) -> u64 {
 }
 
 /// What was done around the time of an operation.
-fn tell(spans: &[Span<Deed>], stuck: usize) -> String {
+pub(super) fn tell<D: Debug + PartialEq>(spans: &[Span<D>], stuck: usize) -> String {
     let mut text = String::new();
     let Some(center) = spans.get(stuck) else {
         return text;

@@ -21,13 +21,13 @@ use crate::{history::Moment, linear::Span};
 pub const NAMESPACE: &str = "redis-0";
 const ACCOUNTS: [&str; 2] = ["account/from", "account/to"];
 /// How long it waits for an answer. Every write that it gives up makes the history harder to judge.
-const PATIENCE: Duration = Duration::from_secs(6);
+pub(super) const PATIENCE: Duration = Duration::from_secs(6);
 /// Pause after a failure.
-const PAUSE: Duration = Duration::from_millis(200);
+pub(super) const PAUSE: Duration = Duration::from_millis(200);
 /// Longest pause between operations, in milliseconds.
-const MAX_THINKING_MS: u64 = 20;
+pub(super) const MAX_THINKING_MS: u64 = 20;
 /// One operation in so many is the last on its connection.
-const STAY: u32 = 40;
+pub(super) const STAY: u32 = 40;
 
 /// Runs the command in `ARGV` on `KEYS[1]`, between the two halves of a transfer.
 const COMMAND: &str = "redis.call('DECR', KEYS[2])
@@ -78,7 +78,7 @@ impl User {
 
     pub(super) async fn run(mut self, stop: CancellationToken) -> anyhow::Result<()> {
         while !stop.is_cancelled() {
-            let Some(mut connection) = self.connect().await else {
+            let Some(mut connection) = connect(&self.nodes, &mut self.rng).await else {
                 sleep(PAUSE).await;
                 continue;
             };
@@ -93,15 +93,6 @@ impl User {
             }
         }
         Ok(())
-    }
-
-    /// A connection to any node that answers.
-    async fn connect(&mut self) -> Option<MultiplexedConnection> {
-        let node = self.nodes.get(self.rng.random_range(0..self.nodes.len()))?;
-        let client = redis::Client::open(format!("redis://{node}")).ok()?;
-        let config = AsyncConnectionConfig::new().set_response_timeout(None);
-        let connecting = client.get_multiplexed_async_connection_with_config(&config);
-        timeout(PATIENCE, connecting).await.ok()?.ok()
     }
 
     /// Does something to a key, and records it. False if the connection is not to be used again.
@@ -145,7 +136,19 @@ impl User {
     }
 }
 
-fn is_unknown(error: &RedisError) -> bool {
+/// A connection to any node that answers.
+pub(super) async fn connect(
+    nodes: &[SocketAddr],
+    rng: &mut StdRng,
+) -> Option<MultiplexedConnection> {
+    let node = nodes.get(rng.random_range(0..nodes.len()))?;
+    let client = redis::Client::open(format!("redis://{node}")).ok()?;
+    let config = AsyncConnectionConfig::new().set_response_timeout(None);
+    let connecting = client.get_multiplexed_async_connection_with_config(&config);
+    timeout(PATIENCE, connecting).await.ok()?.ok()
+}
+
+pub(super) fn is_unknown(error: &RedisError) -> bool {
     error.is_io_error()
         || error.is_connection_dropped()
         || error.to_string().contains("UNKNOWN_OUTCOME")

@@ -1,6 +1,6 @@
 //! Faults under clients of the cache: what they see stays linearizable, and nothing that was acknowledged is lost.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context as _, bail};
 use lockstep_harness::{
@@ -18,7 +18,7 @@ use super::{
     scale::{FOUNDERS, NODES, grow_and_shrink},
 };
 use crate::{
-    caches::{CacheLoad, HOT, Summary, Whereabouts, redis},
+    caches::{CacheLoad, HOT, Summary, Whereabouts, collections::CollectionLoad, redis},
     checker::{Verdict, Violation},
 };
 
@@ -118,7 +118,8 @@ enum Part {
 }
 
 /// Each cycle does something to the cluster while clients read and write, and waits until every key is written again.
-/// In the end, all that was seen is judged. If the cluster has front ends, up to half of the clients use the Redis port.
+/// In the end, all that was seen is judged. If the cluster has front ends, up to half of the clients use the Redis port,
+/// and further ones use collections.
 ///
 /// # Errors
 /// If the harness itself fails.
@@ -145,6 +146,8 @@ pub async fn cache(
     let mut cluster = Cluster::start(cluster).await?;
     let has_redis = cluster.options().front_ends;
     let load = start_load(&cluster, options.clients, policy, &mut rng).await?;
+    let ports = redis_ports(&cluster)?;
+    let collections = has_redis.then(|| CollectionLoad::start(ports, load.ledger(), &mut rng));
     load.serving().await?;
     let mut silences = Vec::new();
     for cycle in 1..=options.cycles {
@@ -158,8 +161,9 @@ pub async fn cache(
         silences.push((fault, silence.as_secs_f64()));
         cluster.wait_all_ready().await?;
         load.serving().await?;
-        if has_redis {
+        if let Some(collections) = &collections {
             redis_serving(&load).await?;
+            collections.serving().await?;
         }
         say(format_args!(
             "cycle {cycle}/{}: {fault:?}; {:.2} s without an answer",
@@ -168,7 +172,10 @@ pub async fn cache(
         ));
     }
     let mut figures = figures_of(&load, has_redis);
-    let summary = load.finish(rng).await?;
+    let mut summary = load.finish(rng).await?;
+    if let Some(collections) = collections {
+        collections.finish(&mut summary, &mut figures).await?;
+    }
     figures.set("seed", options.seed);
     figures.set("fault", format!("{fault:?}"));
     figures.set("policy", format!("{policy:?}"));
@@ -220,13 +227,14 @@ async fn start_load(
     let native = clients.saturating_sub(redis_clients);
     let mut load =
         CacheLoad::start(&endpoints, namespace, native, policy.into(), rng.random()).await?;
-    let ports = (0..FOUNDERS).map(|at| Ok(cluster.addresses(at)?.redis));
-    load.add_redis_clients(
-        &ports.collect::<anyhow::Result<Vec<_>>>()?,
-        redis_clients,
-        rng,
-    );
+    load.add_redis_clients(&redis_ports(cluster)?, redis_clients, rng);
     Ok(load)
+}
+
+fn redis_ports(cluster: &Cluster) -> anyhow::Result<Vec<SocketAddr>> {
+    (0..FOUNDERS)
+        .map(|at| Ok(cluster.addresses(at)?.redis))
+        .collect()
 }
 
 /// Waits until a write through the Redis port is answered after now.
