@@ -3,7 +3,7 @@
 //! Invariants: as those of [`Register`]; and messages that are given up never go round in a circle.
 
 use super::{
-    register::{Defined, Obstacle, Register, Rules, check_manager, defined},
+    register::{Defined, Obstacle, Reference, Register, Rules, check_manager, defined},
     reply::{MetaRefusal, MetaReply},
 };
 use crate::{
@@ -34,6 +34,14 @@ impl Rules for QueueRecord {
         self.definition.closed
     }
 
+    fn reference(&self) -> Option<Reference<QueueId>> {
+        if let Some(queue) = self.definition.dead_letter {
+            return Some(Reference::Id(queue));
+        }
+        let detached = self.definition.labels.detached_dead_letter()?;
+        Name::new(detached.queue).ok().map(Reference::Name)
+    }
+
     fn check_definition(
         all: &QueueTable,
         queue: QueueId,
@@ -49,8 +57,8 @@ impl Rules for QueueRecord {
 
     fn check_deletion(&self, all: &QueueTable) -> Result<(), MetaRefusal> {
         let user = all
-            .records()
-            .find(|other| other.definition.dead_letter == Some(self.queue));
+            .referring_to(Reference::Id(self.queue), QueueId::default())
+            .next();
         match user {
             Some(user) => Err(MetaRefusal::IsDeadLetter {
                 name: self.name.clone(),
@@ -72,18 +80,14 @@ impl Rules for QueueRecord {
 
 impl QueueTable {
     pub(super) fn dead_letter_sources(&self, name: &Name, after: QueueId) -> Page<QueueRecord> {
-        let target = self.by_name(name).map(|record| record.queue);
-        let is_source = |definition: &Definition| match definition.dead_letter {
-            Some(queue) => Some(queue) == target,
-            None => definition
-                .labels
-                .detached_dead_letter()
-                .is_some_and(|it| it.queue == name.as_str()),
-        };
-        let sources = self
-            .records()
-            .filter(|it| it.queue > after && is_source(&it.definition));
-        Page::of(sources.cloned(), MAX_PAGE)
+        let attached = self.by_name(name).map(|record| Reference::Id(record.queue));
+        let references = attached.into_iter().chain([Reference::Name(name.clone())]);
+        // One more than a page shows that there are more.
+        let mut sources: Vec<_> = references
+            .flat_map(|target| self.referring_to(target, after).take(MAX_PAGE as usize + 1))
+            .collect();
+        sources.sort_unstable_by_key(|source| source.queue);
+        Page::of(sources.into_iter().cloned(), MAX_PAGE)
     }
 
     /// A queue takes no more messages, until [`Self::conclude`] says what becomes of it. One that is gone stays so.

@@ -8,7 +8,10 @@
 //! change is remembered as untold until all of them have it: whoever made it tells them, and the meta shard's
 //! leader does if that node dies.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use super::reply::{MetaRefusal, MetaReply};
 use crate::{
@@ -62,11 +65,24 @@ pub(super) trait Defined: Clone + PartialEq + Encode + Decode {
     fn refusal(name: Name, why: Obstacle) -> MetaRefusal;
 }
 
+/// How one record refers to another.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reference<Id> {
+    Id(Id),
+    /// Whichever record has or gets this name.
+    Name(Name),
+}
+
 /// What one kind of record adds to the rules of a register.
 pub(super) trait Rules: Defined {
     /// True while it is checked for emptiness before its deletion: it cannot be changed, and stays untold.
     fn is_closed(&self) -> bool {
         false
+    }
+
+    /// The record that this one refers to; see [`Register::referring_to`].
+    fn reference(&self) -> Option<Reference<Self::Id>> {
+        None
     }
 
     /// Whether the record of this id, which may be a new one, may get this definition.
@@ -178,6 +194,8 @@ pub(super) struct Register<R: Defined> {
     untold: BTreeMap<R::Id, Option<Name>>,
     /// Those that are taken. Derived.
     names: BTreeMap<Name, R::Id>,
+    /// Each reference, with the record that has it. Derived.
+    references: BTreeSet<(Reference<R::Id>, R::Id)>,
 }
 
 impl<R: Defined> Default for Register<R> {
@@ -188,6 +206,7 @@ impl<R: Defined> Default for Register<R> {
             revision: 0,
             untold: BTreeMap::new(),
             names: BTreeMap::new(),
+            references: BTreeSet::new(),
         }
     }
 }
@@ -226,6 +245,37 @@ impl<R: Rules> Register<R> {
         self.records.values()
     }
 
+    /// The records with this reference and an id above `after`, by id.
+    pub(super) fn referring_to(
+        &self,
+        target: Reference<R::Id>,
+        after: R::Id,
+    ) -> impl Iterator<Item = &R> {
+        let from = Bound::Excluded((target.clone(), after));
+        self.references
+            .range((from, Bound::Unbounded))
+            .take_while(move |(reference, _)| *reference == target)
+            .filter_map(|(_, id)| self.records.get(id))
+    }
+
+    fn insert(&mut self, record: R) {
+        let id = record.id();
+        self.take(id);
+        self.references
+            .extend(record.reference().map(|target| (target, id)));
+        self.names.insert(record.name().clone(), id);
+        self.records.insert(id, record);
+    }
+
+    /// Removes a record, but not its name.
+    fn take(&mut self, id: R::Id) -> Option<R> {
+        let record = self.records.remove(&id)?;
+        if let Some(target) = record.reference() {
+            self.references.remove(&(target, id));
+        }
+        Some(record)
+    }
+
     /// Puts what `record` makes of the next revision in the place of the one with its id.
     pub(super) fn put(&mut self, record: impl FnOnce(u64) -> R) -> u64 {
         self.revision += 1;
@@ -233,8 +283,7 @@ impl<R: Rules> Register<R> {
         let id = record.id();
         self.last = self.last.max(id);
         self.untold.insert(id, None);
-        self.names.insert(record.name().clone(), id);
-        self.records.insert(id, record);
+        self.insert(record);
         self.revision
     }
 
@@ -247,8 +296,7 @@ impl<R: Rules> Register<R> {
             return false;
         }
         self.revision = self.revision.max(record.revision());
-        self.names.insert(record.name().clone(), record.id());
-        self.records.insert(record.id(), record);
+        self.insert(record);
         true
     }
 
@@ -311,7 +359,7 @@ impl<R: Rules> Register<R> {
 
     /// Takes one out. Its name stays taken until all shards have heard of it.
     pub(super) fn remove(&mut self, id: R::Id) -> MetaReply {
-        if let Some(record) = self.records.remove(&id) {
+        if let Some(record) = self.take(id) {
             self.untold.insert(id, Some(record.name().clone()));
             self.revision += 1;
         }
@@ -387,6 +435,7 @@ impl<R: Rules> Decode for Register<R> {
             revision: Decode::decode_from(input)?,
             untold: Decode::decode_from(input)?,
             names: BTreeMap::new(),
+            references: BTreeSet::new(),
         };
         let highest = R::raise(R::Id::default(), LAST_COUNT);
         if register.last > highest || register.revision > LAST_COUNT {
@@ -399,6 +448,9 @@ impl<R: Rules> Decode for Register<R> {
                 && *id <= register.last
                 && record.revision() <= register.revision;
             let first = register.names.insert(record.name().clone(), *id).is_none();
+            register
+                .references
+                .extend(record.reference().map(|target| (target, *id)));
             if !is_sound || !first {
                 return Err(DecodeError::Inconsistent {
                     what: "a definition contradicts its register",

@@ -240,3 +240,45 @@ fn what_a_recovered_cluster_defines_is_newer_than_all_that_shards_know() {
     let bytes = encode_versioned(&next);
     assert_eq!(decode_versioned::<Meta>(&bytes), Ok(next));
 }
+
+#[test]
+fn the_index_of_dead_letter_sources_follows_every_change() {
+    use crate::queue::{Labels, labels::DetachedDeadLetter};
+
+    let sources = |meta: &Meta, of: &str, after: u64| -> Vec<u64> {
+        // Decoding builds the index anew.
+        assert_eq!(
+            decode_versioned::<Meta>(&encode_versioned(meta)).as_ref(),
+            Ok(meta)
+        );
+        let (name, after) = (name(of), QueueId(after));
+        let answer = meta.query(&Query::Meta(MetaQuery::DeadLetterSources { name, after }));
+        let Answer::Meta(MetaAnswer::Queues(page)) = answer else {
+            panic!("{answer:?}");
+        };
+        page.rows.iter().map(|record| record.queue.0).collect()
+    };
+    let mut meta = founded();
+    run(&mut meta, define("dead", None, None));
+    for source in ["a", "b", "c"] {
+        run(&mut meta, define(source, Some(1), None));
+    }
+    let label = (DetachedDeadLetter::LABEL.to_owned(), "3 dead".to_owned());
+    let detach = MetaCommand::DefineQueue {
+        name: name("b"),
+        manager: String::new(),
+        definition: Definition {
+            labels: Labels::new([label]).unwrap(),
+            ..Definition::default()
+        },
+        expected: Some(3),
+    };
+    assert_eq!(run(&mut meta, detach), queue(3, 5));
+    assert_eq!(sources(&meta, "dead", 0), [2, 3, 4]);
+    assert_eq!(sources(&meta, "dead", 3), [4]);
+    run(&mut meta, define("a", Some(3), Some(2)));
+    run(&mut meta, delete(4));
+    assert_eq!(run(&mut meta, delete(1)), queue(1, 8));
+    assert_eq!(sources(&meta, "dead", 0), [3]);
+    assert_eq!(sources(&meta, "b", 0), [2]);
+}
