@@ -4,10 +4,7 @@
 
 use std::{collections::HashMap, str::FromStr};
 
-use lockstep_model::rule::{
-    Rule,
-    line::{self, LineError},
-};
+use lockstep_model::rule::{BadRule, Rule, line};
 
 /// Stands for every caller that is known.
 pub(super) const EVERYBODY: &str = "*";
@@ -23,15 +20,7 @@ pub(super) struct Rights(HashMap<String, Vec<Rule>>);
 )]
 pub struct RightsError {
     line: usize,
-    what: Mistake,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-enum Mistake {
-    #[error(transparent)]
-    Rule(LineError),
-    #[error("WHO is one whole name without quotes, or * alone for everybody")]
-    Who,
+    what: BadRule,
 }
 
 impl Rights {
@@ -51,14 +40,19 @@ impl FromStr for Rights {
                 continue;
             }
             let (who, rule) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-            let refuse = |what| RightsError { line: at + 1, what };
             if (who != EVERYBODY && who.contains('*')) || who.starts_with(['"', '\'']) {
-                return Err(refuse(Mistake::Who));
+                tracing::warn!(
+                    "rights, line {}: {who:?} is taken as one caller's name; write a whole name without quotes, or * alone for everybody",
+                    at + 1
+                );
             }
             let is_quoted = rule.contains('"');
-            let rule = line::parse(rule).map_err(|bad| refuse(Mistake::Rule(bad)))?;
+            let (rule, warning) =
+                line::parse(rule).map_err(|what| RightsError { line: at + 1, what })?;
             let [.., name] = rule.words();
-            if !is_quoted && name.contains([' ', ',']) {
+            if let Some(warning) = warning {
+                tracing::warn!("rights, line {}: {warning}", at + 1);
+            } else if !is_quoted && name.contains([' ', ',']) {
                 tracing::warn!(
                     "rights, line {}: {name:?} is one name; write a rule for each name, or put this one in double quotes",
                     at + 1

@@ -20,7 +20,7 @@ pub(crate) enum UserAction {
         roles: Vec<String>,
         /// A permission in addition to its roles, such as 'lock use orders/*'; repeat it for each rule
         #[arg(long = "allow", value_name = "RULE", value_parser = line::parse)]
-        rules: Vec<Rule>,
+        rules: Vec<(Rule, Option<String>)>,
     },
     /// List the users
     Ls,
@@ -48,7 +48,7 @@ pub(crate) enum RoleAction {
         name: String,
         /// What it allows, such as 'lock use orders/*'; repeat it for each rule
         #[arg(long = "allow", value_name = "RULE", required = true, value_parser = line::parse)]
-        rules: Vec<Rule>,
+        rules: Vec<(Rule, Option<String>)>,
     },
     /// List the roles
     Ls,

@@ -26,6 +26,7 @@ pub(crate) async fn user(
     let accounts = client.accounts();
     match action {
         UserAction::Add { name, roles, rules } => {
+            let rules = show_warnings(rules, output);
             let users = accounts.users().await?;
             accounts.put_user(&name, &roles, &rules).await?;
             if let Some(before) = users.iter().find(|user| user.name == name) {
@@ -72,6 +73,7 @@ pub(crate) async fn role(
     let accounts = client.accounts();
     match action {
         RoleAction::Add { name, rules } => {
+            let rules = show_warnings(rules, output);
             let roles = accounts.roles().await?;
             accounts.put_role(&name, &rules).await?;
             if let Some((_, before)) = roles.iter().find(|(role, _)| *role == name) {
@@ -102,6 +104,15 @@ pub(crate) async fn role(
             show(&json!({"roles": rows}), &[table], output)
         }
     }
+}
+
+/// Shows the warnings about misleading rules, and returns the rules.
+fn show_warnings(parsed: Vec<(Rule, Option<String>)>, output: &Output) -> Vec<Rule> {
+    let (rules, warnings): (Vec<_>, Vec<_>) = parsed.into_iter().unzip();
+    for warning in warnings.into_iter().flatten() {
+        output.hint(format_args!("warning: {warning}"));
+    }
+    rules
 }
 
 /// What was there before and is not any more, in words.

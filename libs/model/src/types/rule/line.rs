@@ -1,13 +1,13 @@
 //! A rule as people write it: perhaps with a comment, or with its name in quotes.
 //!
-//! Invariant: a line means what it looks like, or is refused. A name in double quotes is taken as it is.
+//! Invariant: a line means what it looks like, or comes with a warning. A name in double quotes is taken as it is.
 
 use super::{BadRule, Rule, first_word};
 use crate::types::text::{is_control, without_comment};
 
-/// Why a line is refused.
+/// Why a line does not mean what it looks like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LineError {
+enum LineError {
     /// It is no rule.
     #[error(transparent)]
     Rule(#[from] BadRule),
@@ -16,15 +16,25 @@ pub enum LineError {
     Ambiguous(&'static str),
 }
 
-/// Reads `SERVICE VERB NAME # comment`.
+/// Reads `SERVICE VERB NAME # comment`. Release 0.2.0 took all after the verb as the name. A misleading line keeps that
+/// meaning, so that nodes still start after an upgrade, and comes with a warning to show.
 ///
 /// # Errors
-/// If it is no rule, or looks like another one than it would be.
-pub fn parse(line: &str) -> Result<Rule, LineError> {
+/// If it is no rule.
+pub fn parse(line: &str) -> Result<(Rule, Option<String>), BadRule> {
+    let doubt = match parse_strictly(line) {
+        Ok(rule) => return Ok((rule, None)),
+        Err(doubt) => doubt,
+    };
+    let rule: Rule = line.parse()?;
+    let [.., name] = rule.words();
+    let warning = format!("{name:?} is taken as one name: {doubt}");
+    Ok((rule, Some(warning)))
+}
+
+fn parse_strictly(line: &str) -> Result<Rule, LineError> {
     let (service, rest) = first_word(line.trim());
     let (verb, rest) = first_word(rest);
-    // A wrong service or verb explains more than an odd name does.
-    Rule::new(service, verb, "*")?;
     let name = quoted(rest).map_or_else(|| unquoted(rest), Ok);
     Ok(Rule::new(
         service,
@@ -94,14 +104,14 @@ mod tests {
             ("\"*\"", "*"),
         ] {
             assert_eq!(
-                parse(&format!("lock use {written}")).unwrap().words(),
-                ["lock", "use", name]
+                parse(&format!("lock use {written}")),
+                Ok((Rule::new("lock", "use", name).unwrap(), None))
             );
         }
     }
 
     #[test]
-    fn a_line_that_misleads_is_refused() {
+    fn a_line_that_misleads_keeps_its_released_meaning_with_a_warning() {
         for written in [
             "# nothing",
             "order #1",
@@ -121,7 +131,13 @@ mod tests {
             "a/**",
             "a\u{200b}",
         ] {
-            assert!(parse(&format!("lock use {written}")).is_err(), "{written}");
+            let line = format!("lock use {written}");
+            let parsed = parse(&line).map(|(rule, warning)| (rule, warning.is_some()));
+            assert_eq!(
+                parsed,
+                line.parse().map(|rule: Rule| (rule, true)),
+                "{written}"
+            );
         }
     }
 }
