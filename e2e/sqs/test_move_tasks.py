@@ -66,6 +66,33 @@ def test_fifo_messages_keep_their_order_and_stay_behind_one_in_flight(sqs: Any, 
     assert (drain(sqs, queue), length(sqs, dead)) == (list("abcde"), 1)
 
 
+def test_the_delay_applies_to_a_task_and_not_to_a_native_redrive(
+    cluster: Deployment, sqs: Any, name: str, dead: str
+) -> None:
+    fail(sqs, name, dead, "a")
+    sqs.set_queue_attributes(QueueUrl=name, Attributes={"DelaySeconds": "900", "MessageRetentionPeriod": "900"})
+    start(sqs, dead)
+    assert outcome(sqs, dead) == ("OverLimit", 0)
+    sqs.set_queue_attributes(QueueUrl=name, Attributes={"MessageRetentionPeriod": "3600"})
+    cluster.ctl("queue", "redrive", dead)
+    until("it is back", lambda: length(sqs, name))
+    send(sqs, dead, "bc")
+    start(sqs, dead, name)
+    assert (outcome(sqs, dead)[0], sdk.counts(sqs, name)) == ("COMPLETED", [1, 0, 2])
+
+
+def test_a_message_that_is_too_large_stays_with_its_group(sqs: Any, name: str) -> None:
+    dead = create(sqs, f"{name}-dead.fifo")
+    queue = create(sqs, f"{name}.fifo", dead)
+    sqs.set_queue_attributes(QueueUrl=queue, Attributes={"MaximumMessageSize": "1024"})
+    for group, body in [("a", "x" * 1025), ("a", "behind"), ("b", "x" * 1024)]:
+        sqs.send_message(QueueUrl=dead, MessageBody=body, MessageGroupId=group)
+    start(sqs, dead, queue)
+    assert (outcome(sqs, dead), drain(sqs, dead)) == (("OverLimit", 1), ["x" * 1025, "behind"])
+    (moved,) = sqs.receive_message(QueueUrl=queue, AttributeNames=["All"], WaitTimeSeconds=20)["Messages"]
+    assert int(moved["Attributes"]["SentTimestamp"]) >= latest(sqs, dead)["StartedTimestamp"]
+
+
 def test_any_node_lists_and_cancels_a_slow_task(cluster: Deployment, sqs: Any, name: str, dead: str) -> None:
     first, second, third = (sdk.connect(cluster, node=node) for node in range(3))
     send(sqs, dead, MANY)

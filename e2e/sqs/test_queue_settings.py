@@ -67,6 +67,18 @@ def test_the_allow_policy_binds_new_sources_in_every_protocol(cluster: Deploymen
     sqs.set_queue_attributes(QueueUrl=other, Attributes=redrive_policy(dead))
 
 
+def test_a_new_allow_policy_cannot_disable_a_redrive_policy(sqs: Any, name: str) -> None:
+    dead = create(sqs, f"{name}-dead")
+    create(sqs, name, dead)
+    sqs.delete_queue(QueueUrl=dead)
+    for policy in (allow_policy("denyAll"), allow_policy("byQueue", "other")):
+        with pytest.raises(ClientError, match=f"RedriveAllowPolicy excludes {name},"):
+            sqs.create_queue(QueueName=dead, Attributes=policy)
+    sqs.create_queue(QueueName=dead, Attributes=allow_policy("byQueue", name))
+    sqs.set_queue_attributes(QueueUrl=dead, Attributes=allow_policy("denyAll"))
+    fail(sqs, name, dead, "a")
+
+
 def test_a_dead_letter_queue_is_replaced_and_renamed(cluster: Deployment, sqs: Any, name: str) -> None:
     dead = create(sqs, f"{name}-dead")
     create(sqs, name, dead)

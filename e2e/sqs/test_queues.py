@@ -42,11 +42,22 @@ def test_a_name_with_a_slash_is_not_taken_for_its_last_part(cluster: Deployment,
     assert (counts(sqs, url), counts(sqs, short)) == ([2, 0, 0], [0, 0, 0])
 
 
+@pytest.mark.parametrize("verb", ["create", "declare"])
+def test_a_native_fifo_queue_deduplicates_across_groups(cluster: Deployment, sqs: Any, name: str, verb: str) -> None:
+    queue = f"{name}.fifo"
+    cluster.ctl("queue", verb, queue)
+    for group in "abc":
+        sqs.send_message(QueueUrl=queue, MessageBody="x", MessageGroupId=group, MessageDeduplicationId="same")
+    found = sqs.get_queue_attributes(QueueUrl=queue, AttributeNames=["All"])["Attributes"]
+    assert (found["DeduplicationScope"], found["ApproximateNumberOfMessages"]) == ("queue", "1")
+
+
 def test_a_native_fifo_queue_with_several_partitions_deduplicates_by_group(
     cluster: Deployment, sqs: Any, name: str
 ) -> None:
     queue = f"{name}.fifo"
     cluster.ctl("queue", "create", queue, "--partitions", "4")
+    cluster.ctl("queue", "create", queue)  # as a program does at each start
     for group in range(8):
         sqs.send_message(QueueUrl=queue, MessageBody="x", MessageGroupId=str(group), MessageDeduplicationId="same")
     found = sqs.get_queue_attributes(QueueUrl=queue, AttributeNames=["All"])["Attributes"]

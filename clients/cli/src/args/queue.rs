@@ -17,7 +17,7 @@ pub(crate) enum QueueAction {
         /// Its name, 1 to 255 bytes
         name: String,
         /// How many partitions it has, 1 to 1024; cannot be changed. 1 keeps the order of all messages
-        /// [default: the cluster's, usually 4]
+        /// [default: the cluster's, usually 4; 1 for NAME.fifo]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_024))]
         partitions: Option<u32>,
         #[command(flatten)]
@@ -27,7 +27,7 @@ pub(crate) enum QueueAction {
     Declare {
         /// Its name, 1 to 255 bytes
         name: String,
-        /// How many partitions a new queue has, 1 to 1024 [default: the cluster's, usually 4]
+        /// How many partitions a new queue has, 1 to 1024 [default: the cluster's, usually 4; 1 for NAME.fifo]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_024))]
         partitions: Option<u32>,
         #[command(flatten)]

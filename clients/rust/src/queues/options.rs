@@ -49,7 +49,8 @@ impl QueueOptions {
         Self::default()
     }
 
-    /// 1 to 1,024, usually 4 by default. More partitions spread the load over the nodes; a single one keeps the order of
+    /// 1 to 1,024, usually 4 by default, and 1 for a name that ends in `.fifo`.
+    /// More partitions spread the load over the nodes; a single one keeps the order of
     /// all messages. Fixed at creation: a change is refused with [`crate::Reason::FixedPartitions`].
     pub const fn partitions(mut self, count: u32) -> Self {
         self.partitions = Some(count);

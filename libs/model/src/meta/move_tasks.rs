@@ -78,7 +78,7 @@ pub enum MoveOutcome {
     NoOrigin,
     /// Its user may not use the source, or a destination.
     Denied,
-    /// A message exceeds the capacity of its destination.
+    /// A message exceeds a limit of its destination: it is too large, or would expire there during its delay.
     TooLarge,
 }
 

@@ -419,6 +419,11 @@ pub enum MoveCause {
     },
     /// It gets another chance where it came from.
     Redrive,
+    /// A move task sends it anew. Only [`QueueCommand::MoveEach`] begins such a move, so none precedes cluster version 4.
+    Task {
+        /// The destination's delay, up to [`MAX_SPAN`]. Data shards do not know it: the node that delivers fills it in.
+        delay: Millis,
+    },
 }
 
 /// Why a message was given up.

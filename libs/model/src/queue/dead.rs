@@ -86,7 +86,7 @@ impl Queues {
             let standing = match lifted.row.standing {
                 Standing::Moving { cause, .. } => match cause {
                     MoveCause::Dead { reason, .. } => Standing::Dead(reason),
-                    MoveCause::Redrive => Standing::Ready,
+                    MoveCause::Redrive | MoveCause::Task { .. } => Standing::Ready,
                 },
                 other @ (Standing::Ready
                 | Standing::Delayed(_)
@@ -136,7 +136,7 @@ impl Queues {
             }
             // One that is on its way back already keeps the number of its move, or it might be stored twice.
             let order = self.rows.get(&at).and_then(|row| row.order(at));
-            if order.is_none_or(|order| order.cause != MoveCause::Redrive)
+            if order.is_none_or(|order| matches!(order.cause, MoveCause::Dead { .. }))
                 && let Some(lifted) = self.lift(at)
             {
                 self.try_anew(lifted);

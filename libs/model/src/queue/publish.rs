@@ -338,7 +338,13 @@ impl Queues {
                 sequence: message.sequence,
                 cause: message.cause,
             }),
-            MoveCause::Redrive => None,
+            MoveCause::Redrive | MoveCause::Task { .. } => None,
+        };
+        let standing = match message.cause {
+            MoveCause::Task { delay } if delay.0 > 0 => {
+                Standing::Delayed(self.entry.at.plus(delay))
+            }
+            MoveCause::Dead { .. } | MoveCause::Redrive | MoveCause::Task { .. } => Standing::Ready,
         };
         let row = Row {
             body: self.body(ordinal, length),
@@ -348,7 +354,7 @@ impl Queues {
             attempts: 0,
             expires: None,
             origin,
-            standing: Standing::Ready,
+            standing,
         };
         let sequence = self.store_row(storing, row);
         self.remember_number(id, Some((of, number)));

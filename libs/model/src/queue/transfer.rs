@@ -8,6 +8,7 @@ use super::{
     id::{PartitionId, QueueId, Sequence},
     row::{Row, Standing},
 };
+use crate::types::id::Millis;
 
 impl Queues {
     pub(super) fn move_each(
@@ -31,7 +32,7 @@ impl Queues {
                 && let Some(lifted) = self.lift(at)
             {
                 self.forget_failures(at);
-                let (number, cause) = (self.next_move(id), MoveCause::Redrive);
+                let (number, cause) = (self.next_move(id), MoveCause::Task { delay: Millis(0) });
                 self.stand(lifted, Standing::Moving { number, to, cause });
                 count += 1;
             }

@@ -412,7 +412,7 @@ impl Naive {
                         count += 1;
                         message.stand = match cause {
                             MoveCause::Dead { reason, .. } => Stand::Dead(reason),
-                            MoveCause::Redrive => Stand::Ready,
+                            MoveCause::Redrive | MoveCause::Task { .. } => Stand::Ready,
                         };
                     }
                 }

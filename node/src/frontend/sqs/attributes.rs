@@ -21,11 +21,10 @@ use super::{
     request::Pairs,
 };
 use crate::service::queues::dead_letter_sources::{RedriveAllowPolicy, name_in_arn};
-use crate::service::queues::sqs::SCOPE;
+use crate::service::queues::sqs::{DELAY, MAX_DELAY_SECONDS, SCOPE, seconds};
 
 /// The bounds of SQS.
 pub(super) const MAX_VISIBILITY_SECONDS: u32 = 43_200;
-pub(super) const MAX_DELAY_SECONDS: u32 = 900;
 pub(super) const MAX_WAIT_SECONDS: u32 = 20;
 pub(super) const MAX_MESSAGE_BYTES: u32 = 1 << 20;
 const MIN_MESSAGE_BYTES: u32 = 1 << 10;
@@ -42,7 +41,6 @@ const RETENTION_MS: u64 = 345_600_000;
 const MAX_POLICY_BYTES: usize = 512;
 
 const PREFIX: &str = "sqs.";
-const DELAY: &str = "sqs.DelaySeconds";
 const WAIT: &str = "sqs.ReceiveMessageWaitTimeSeconds";
 /// Only for a timeout of 0, which no lease can have.
 const VISIBILITY: &str = "sqs.VisibilityTimeout";
@@ -69,16 +67,6 @@ pub(super) const OPTIONAL: [&str; 12] = [
     "DeduplicationScope",
     "FifoThroughputLimit",
 ];
-
-/// A native client may have written anything into a label.
-fn seconds(label: Option<&str>, max: u32) -> u32 {
-    let seconds = label.and_then(|text| text.parse::<u32>().ok());
-    seconds.filter(|seconds| *seconds <= max).unwrap_or(0)
-}
-
-pub(super) fn delay_seconds(definition: &Definition) -> u32 {
-    seconds(definition.labels.get(DELAY), MAX_DELAY_SECONDS)
-}
 
 pub(super) fn wait_seconds(definition: &Definition) -> u32 {
     seconds(definition.labels.get(WAIT), MAX_WAIT_SECONDS)
@@ -128,10 +116,6 @@ impl<'a> Settings<'a> {
         };
         let mut settings = Self::of(name, native);
         settings.set_all(attributes)?;
-        if is_fifo(name) && settings.label(SCOPE) != Some("messageGroup") {
-            // Each partition knows only the ids of its own messages.
-            settings.native.partitions = 1;
-        }
         settings.labels.insert(CREATED.to_owned(), now.to_string());
         settings.touch(now);
         Ok(settings)

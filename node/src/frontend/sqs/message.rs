@@ -15,10 +15,8 @@ use super::{
     error::{Error, Kind, quoted},
     request::{Attribute, Attributes},
 };
-pub(super) use crate::service::queues::sqs::SENDER;
+pub(super) use crate::service::queues::sqs::{SENDER, SENT};
 
-/// When it was sent, in milliseconds of Unix time.
-pub(super) const SENT: &str = "sqs:sent";
 /// Its group in a standard queue, where that orders nothing.
 pub(super) const GROUP: &str = "sqs:group";
 /// Its deduplication id, where that is not the whole of its id.

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::{
     Call, Reply,
-    attributes::{self, MAX_DELAY_SECONDS, MAX_MESSAGE_BYTES},
+    attributes::{self, MAX_MESSAGE_BYTES},
     batch,
     error::{Error, Kind, bounded},
     is_fifo, message, queue_name, reply,
@@ -246,11 +246,11 @@ impl Envelope<'_> {
 
     fn delay(&self, seconds: Option<i64>) -> Result<u32, Error> {
         match seconds {
-            None => Ok(attributes::delay_seconds(self.definition)),
+            None => Ok(sqs::delay_seconds(self.definition)),
             // Messages of a group with different delays would overtake each other.
-            Some(0) if is_fifo(self.name) => Ok(attributes::delay_seconds(self.definition)),
+            Some(0) if is_fifo(self.name) => Ok(sqs::delay_seconds(self.definition)),
             Some(seconds) if is_fifo(self.name) => Err(wrong_queue_type("DelaySeconds", seconds)),
-            Some(seconds) => bounded("DelaySeconds", seconds, 0, MAX_DELAY_SECONDS),
+            Some(seconds) => bounded("DelaySeconds", seconds, 0, sqs::MAX_DELAY_SECONDS),
         }
     }
 

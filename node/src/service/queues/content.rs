@@ -14,6 +14,8 @@ use lockstep_proto::{
 };
 use prost::Message as _;
 
+use super::sqs;
+
 /// Bytes of the envelope's length.
 const LENGTH: usize = 4;
 
@@ -79,6 +81,7 @@ fn split(mut bytes: Bytes) -> Result<(MessageEnvelope, Bytes), Unreadable> {
 
 /// The body of a message that moves to another queue. A dead letter takes the name of its queue, its last error text
 /// and the time of its first receive along, so that they outlive that queue; they are empty for one that goes back.
+/// `resent` replaces the `SentTimestamp` of a message from an SQS client.
 ///
 /// # Errors
 /// As [`unpack`].
@@ -87,12 +90,16 @@ pub fn repack(
     source: &str,
     error: &str,
     first_received: Option<Timestamp>,
+    resent: Option<Timestamp>,
 ) -> Result<(Body, Bytes), Unreadable> {
     let (mut envelope, data) = split(bytes)?;
     let earliest = envelope
         .first_received_ms
         .or(first_received.map(|time| time.0));
     envelope.first_received_ms = earliest.filter(|_| !source.is_empty());
+    if let Some((sent, now)) = envelope.headers.get_mut(sqs::SENT).zip(resent) {
+        *sent = now.0.to_string();
+    }
     source.clone_into(&mut envelope.source);
     error.clone_into(&mut envelope.error);
     Ok(join(&envelope, &data))

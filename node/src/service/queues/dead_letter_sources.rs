@@ -9,7 +9,9 @@ use lockstep_model::{
     Answer, ClusterVersion, MetaAnswer, MetaCommand, MetaQuery, Query, ShardId,
     meta::QueueRecord,
     queue::{
-        Definition, Labels, definition::UNLIMITED_DELIVERIES, id::QueueName,
+        Definition, Labels,
+        definition::UNLIMITED_DELIVERIES,
+        id::{QueueId, QueueName},
         labels::DetachedDeadLetter,
     },
 };
@@ -70,16 +72,47 @@ pub fn name_in_arn(arn: &str) -> Option<&str> {
     arn.splitn(6, ':').nth(5).filter(|name| !name.is_empty())
 }
 
-/// Checks that `source` may begin to use `target`. A label that is no valid policy allows nobody.
-pub(super) fn check_allowed(source: &QueueName, target: &QueueRecord) -> Result<(), Fault> {
+/// A label that is no valid policy allows nobody.
+fn is_allowed(source: &QueueName, target: &Definition) -> bool {
     let allows =
         |json| RedriveAllowPolicy::parse(json).is_some_and(|policy| policy.allows(source.as_str()));
-    if target
-        .definition
+    target
         .labels
         .get(RedriveAllowPolicy::LABEL)
         .is_none_or(allows)
-    {
+}
+
+/// Checks that a queue may have its `RedriveAllowPolicy`. A new one must not exclude a detached source,
+/// whose `RedrivePolicy` would then look active and do nothing.
+pub(super) async fn check_policy(
+    router: &Router,
+    name: &QueueName,
+    definition: &Definition,
+    is_new: bool,
+) -> Result<(), Fault> {
+    if definition.labels.get(RedriveAllowPolicy::LABEL).is_none() {
+        return Ok(());
+    }
+    if !is_new {
+        return check_version(router);
+    }
+    let sources = Box::pin(list(router, name)).await?;
+    let Some(source) = sources
+        .iter()
+        .find(|source| !is_allowed(&source.name, definition))
+    else {
+        return Ok(());
+    };
+    let words = format!(
+        "the RedriveAllowPolicy excludes {}, whose RedrivePolicy names {name}: allow that queue, or change its RedrivePolicy first",
+        source.name
+    );
+    Err(Fault::invalid("settings.labels", words))
+}
+
+/// Checks that `source` may begin to use `target`.
+pub(super) fn check_allowed(source: &QueueName, target: &QueueRecord) -> Result<(), Fault> {
+    if is_allowed(source, &target.definition) {
         return Ok(());
     }
     let words = format!(
@@ -119,7 +152,12 @@ pub(super) async fn list(router: &Router, name: &QueueName) -> Result<Vec<QueueR
 }
 
 /// Gives the queue of this name back to the sources that were detached from one of its name, if its policy allows them.
-pub(super) async fn reattach(router: &Router, name: &QueueName) -> Result<(), Fault> {
+/// The policy does not bind those in `exempt`, which have used this very queue before.
+pub(super) async fn reattach(
+    router: &Router,
+    name: &QueueName,
+    exempt: &[QueueId],
+) -> Result<(), Fault> {
     if check_version(router).is_err() {
         return Ok(());
     }
@@ -128,14 +166,17 @@ pub(super) async fn reattach(router: &Router, name: &QueueName) -> Result<(), Fa
             continue;
         };
         let target = definitions::look_up(router, name).await?;
-        if check_allowed(&source.name, &target).is_err() {
+        if !exempt.contains(&source.queue) && !is_allowed(&source.name, &target.definition) {
+            tracing::warn!(queue = %source.name, dead_letter_queue = %name, "a RedrivePolicy is inactive: the RedriveAllowPolicy excludes its queue");
             continue;
         }
         source.definition.max_deliveries = detached.max_deliveries;
         source.definition.dead_letter = Some(target.queue);
         source.definition.labels.remove(DetachedDeadLetter::LABEL);
         match update(router, source).await {
-            Err(fault) if fault.reason == Reason::DeadLetterCycle => {}
+            Err(fault) if fault.reason == Reason::DeadLetterCycle => {
+                tracing::warn!(dead_letter_queue = %name, fault.message, "a RedrivePolicy is inactive");
+            }
             updated => updated?,
         }
     }
@@ -190,7 +231,7 @@ impl Queues {
     /// If a shard does not answer.
     pub async fn finish_creation(&self, name: &str) -> Result<(), Fault> {
         let (router, name) = (self.0.entry.router()?, convert::name("name", name)?);
-        Box::pin(reattach(&router, &name)).await
+        Box::pin(reattach(&router, &name, &[])).await
     }
 
     /// Deletes a queue even if it is a dead-letter queue. That changes its sources, so it needs `admin` on them too.
@@ -217,6 +258,7 @@ impl Queues {
             }
             detach(&mut source.definition, name.as_str())?;
         }
+        let detached: Vec<_> = sources.iter().map(|source| source.queue).collect();
         let deleting = async {
             for source in sources {
                 update(&router, source).await?;
@@ -225,7 +267,7 @@ impl Queues {
         };
         let deleted = Box::pin(deleting).await;
         if deleted.is_err()
-            && let Err(fault) = Box::pin(reattach(&router, &name)).await
+            && let Err(fault) = Box::pin(reattach(&router, &name, &detached)).await
         {
             tracing::warn!(%name, fault.message, "queues stay detached from their dead-letter queue");
         }

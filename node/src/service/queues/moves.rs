@@ -23,10 +23,10 @@ use lockstep_model::{
     },
 };
 
-use super::{content, definitions};
+use super::{content, definitions, sqs};
 use crate::{
-    cluster::router::Router, error::fault::Fault, replica::Replica, service::queues::propagate,
-    storage::LastEntry,
+    cluster::router::Router, error::fault::Fault, process::clock, replica::Replica,
+    service::queues::propagate, storage::LastEntry,
 };
 
 /// Messages that are looked at in one round. Those of queues that are not tried are only passed over.
@@ -194,6 +194,7 @@ async fn deliver(
     let Some(record) = target(replica, router, to, &mut orders).await? else {
         return Ok(Outcome::NoQueue);
     };
+    apply_delay(&mut orders, &record);
     let to = record.queue;
     let from = definitions::of_id(router, source.queue).await?;
     let from = from.as_ref().map_or("", |record| record.name.as_str());
@@ -249,6 +250,15 @@ async fn deliver(
     })
 }
 
+/// A move task sends as an SQS client does, so the queue's delay applies. It does not to a native redrive.
+fn apply_delay(orders: &mut [MoveOrder], destination: &QueueRecord) {
+    for order in orders {
+        if let MoveCause::Task { delay } = &mut order.cause {
+            *delay = sqs::delay(&destination.definition);
+        }
+    }
+}
+
 /// Messages by the partition that they go to, of so many.
 fn by_partition(
     orders: Vec<MoveOrder>,
@@ -278,7 +288,9 @@ async fn target(
     if let Some(record) = definitions::of_id(router, to).await? {
         return Ok(Some(record));
     }
-    orders.retain(|order| order.cause == MoveCause::Redrive && is_returning(replica, order));
+    orders.retain(|order| {
+        !matches!(order.cause, MoveCause::Dead { .. }) && is_returning(replica, order)
+    });
     for order in orders.iter() {
         let body = replica.bodies.body(&order.body).await.ok().flatten();
         if let Some(name) = body.and_then(content::source) {
@@ -310,16 +322,21 @@ fn repack(replica: &Replica, order: &MoveOrder, from: &str, bytes: Bytes) -> (Bo
             shard.last_error(order.source, order.sequence).cloned(),
             shard.first_received(order.source, order.sequence),
         ),
-        (MoveCause::Redrive, _) | (_, Machine::Meta(_)) => ("", None, None),
+        (MoveCause::Redrive | MoveCause::Task { .. }, _) | (_, Machine::Meta(_)) => {
+            ("", None, None)
+        }
     };
     let error = error.as_ref().map_or("", |text| text.as_str());
-    content::repack(bytes.clone(), from, error, first_received).unwrap_or_else(|_unreadable| {
-        let body = Body {
-            length: order.body.length,
-            checksum: crc32fast::hash(&bytes),
-        };
-        (body, bytes)
-    })
+    let resent = matches!(order.cause, MoveCause::Task { .. }).then(clock::now);
+    content::repack(bytes.clone(), from, error, first_received, resent).unwrap_or_else(
+        |_unreadable| {
+            let body = Body {
+                length: order.body.length,
+                checksum: crc32fast::hash(&bytes),
+            };
+            (body, bytes)
+        },
+    )
 }
 
 /// The command that stores messages in another queue, as many as fit, with their bodies.

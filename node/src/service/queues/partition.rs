@@ -435,7 +435,7 @@ pub fn moved_from(origin: &Origin) -> pb::MovedFrom {
             };
             (reason, attempts)
         }
-        MoveCause::Redrive => ("REDRIVEN", 0),
+        MoveCause::Redrive | MoveCause::Task { .. } => ("REDRIVEN", 0),
     };
     pb::MovedFrom {
         queue_id: origin.source.queue.0,

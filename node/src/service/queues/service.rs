@@ -28,8 +28,7 @@ use tonic::{Status, Streaming};
 
 use self::publish_stream::publish_all;
 use super::{
-    census, convert, dead_letter_counts,
-    dead_letter_sources::{self, RedriveAllowPolicy},
+    census, convert, dead_letter_counts, dead_letter_sources,
     dead_letters::{self, Action, Tally},
     definitions::{self, Definitions, Queue, view},
     deletion, listing,
@@ -44,7 +43,7 @@ use super::{
 use crate::{
     auth::Call,
     cluster::router::{Router, unexpected},
-    error::fault::Fault,
+    error::{fault::Fault, reason::Reason},
     process::config::QueueDefaults,
     service::{
         context::EntryPoint,
@@ -122,20 +121,28 @@ impl QueueServer {
         };
         let dead_letter_id = dead_letter.as_ref().map(|record| record.queue);
         let (mut defaults, mut dead_letter_before) = (self.defaults, None);
-        if expected.is_some() {
-            let present = definitions::look_up(&router, &name).await?.definition;
-            defaults = convert::defaults_of_update(defaults, &present, &settings);
-            convert::keep_unset(&mut settings, &present);
+        let present = match definitions::look_up(&router, &name).await {
+            Err(fault) if expected.is_none() && fault.reason == Reason::QueueNotFound => None,
+            found => Some(found?.definition),
+        };
+        if sqs::wants_one_partition(name.as_str(), &settings) {
+            defaults.partitions = present.as_ref().map_or(1, |present| present.partitions);
+        }
+        if expected.is_some()
+            && let Some(present) = &present
+        {
+            defaults = convert::defaults_of_update(defaults, present, &settings);
+            convert::keep_unset(&mut settings, present);
             dead_letter_before = present.dead_letter;
         } else if manager.is_empty()
-            && let Ok(present) = definitions::look_up(&router, &name).await
+            && let Some(present) = &present
         {
             // Programs declare their queues at every start, also after the cluster's defaults have changed.
-            defaults = convert::defaults_of_repetition(&present.definition, &settings);
+            defaults = convert::defaults_of_repetition(present, &settings);
             // And while somebody has paused them.
-            settings.paused = present.definition.paused;
-            convert::keep_unset(&mut settings, &present.definition);
-            dead_letter_before = present.definition.dead_letter;
+            settings.paused = present.paused;
+            convert::keep_unset(&mut settings, present);
+            dead_letter_before = present.dead_letter;
         }
         let mut definition = convert::definition(&settings, defaults, dead_letter_id)?;
         if let Some(target) = &dead_letter {
@@ -144,9 +151,8 @@ impl QueueServer {
                 dead_letter_sources::check_allowed(&name, target)?;
             }
         }
-        if definition.labels.get(RedriveAllowPolicy::LABEL).is_some() {
-            dead_letter_sources::check_version(&router)?;
-        }
+        let is_new = present.is_none();
+        dead_letter_sources::check_policy(&router, &name, &definition, is_new).await?;
         if definition.require_encryption {
             self.entry.demand_encryption().await?;
         }
@@ -182,7 +188,7 @@ impl QueueServer {
             tracing::debug!(%queue, fault.message, "not every shard knows of a queue yet");
         }
         if expected.is_none() {
-            Box::pin(dead_letter_sources::reattach(router, &record.name)).await?;
+            Box::pin(dead_letter_sources::reattach(router, &record.name, &[])).await?;
         }
         Ok(record)
     }

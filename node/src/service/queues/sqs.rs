@@ -1,8 +1,11 @@
 //! The rules of Amazon SQS that hold for a message by whichever protocol it arrives.
 //!
-//! Invariant: a queue's delay and deduplication by content are not among them. Only the SQS port applies those.
+//! Invariant: a queue's delay and deduplication by content are not among them. They apply only to what SQS clients send or move.
 
-use lockstep_model::queue::{Definition, command::NewMessage, id::MessageId};
+use lockstep_model::{
+    Millis,
+    queue::{Definition, command::NewMessage, id::MessageId},
+};
 use lockstep_proto::queue::v1 as pb;
 use ring::digest::{SHA256, digest};
 use xxhash_rust::xxh3::xxh3_64;
@@ -11,6 +14,12 @@ use crate::auth::Caller;
 
 /// The header that SQS clients see as `SenderId`.
 pub const SENDER: &str = "sqs:sender";
+/// The header with its `SentTimestamp`, in milliseconds of Unix time.
+pub const SENT: &str = "sqs:sent";
+/// The label with a queue's `DelaySeconds`.
+pub const DELAY: &str = "sqs.DelaySeconds";
+/// The longest delay, as in SQS.
+pub const MAX_DELAY_SECONDS: u32 = 900;
 /// The label with a FIFO queue's `DeduplicationScope`.
 pub const SCOPE: &str = "sqs.DeduplicationScope";
 
@@ -18,6 +27,33 @@ pub const SCOPE: &str = "sqs.DeduplicationScope";
 #[must_use]
 pub fn is_fifo(name: &str) -> bool {
     name.ends_with(".fifo")
+}
+
+/// The seconds in a label, or 0: a native client may have written anything there.
+#[must_use]
+pub fn seconds(label: Option<&str>, max: u32) -> u32 {
+    let seconds = label.and_then(|text| text.parse::<u32>().ok());
+    seconds.filter(|seconds| *seconds <= max).unwrap_or(0)
+}
+
+/// A queue's `DelaySeconds`.
+#[must_use]
+pub fn delay_seconds(definition: &Definition) -> u32 {
+    seconds(definition.labels.get(DELAY), MAX_DELAY_SECONDS)
+}
+
+pub(super) fn delay(definition: &Definition) -> Millis {
+    Millis(u64::from(delay_seconds(definition)) * 1_000)
+}
+
+/// True if a new queue gets one partition by default: a FIFO queue deduplicates across groups, and each partition
+/// knows only the ids of its own messages.
+pub(super) fn wants_one_partition(name: &str, settings: &pb::QueueSettings) -> bool {
+    let scope = settings
+        .labels
+        .as_ref()
+        .and_then(|labels| labels.pairs.get(SCOPE));
+    is_fifo(name) && scope.is_none_or(|scope| scope != "messageGroup")
 }
 
 /// True if messages of different groups in this FIFO queue are never duplicates of each other.

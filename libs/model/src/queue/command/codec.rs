@@ -136,6 +136,7 @@ tagged!(DeathReason, "reason of a death", {
 tagged!(MoveCause, "cause of a move", {
     1 => Dead { reason, attempts },
     2 => Redrive,
+    3 => Task { delay: decode_delay },
 });
 
 tagged!(Head, "head of a partition", {

@@ -4,7 +4,7 @@
 //! run may break off anywhere, and start over on any node.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{HashMap, HashSet, hash_map::Entry},
     sync::Arc,
     time::Duration,
 };
@@ -18,6 +18,7 @@ use lockstep_model::{
         move_tasks::{MoveOutcome, MoveStatus, MoveTask, MoveTaskChange},
     },
     queue::{
+        Definition,
         id::{PartitionId, QueueId, Sequence},
         query::{MessageState, MessageView},
     },
@@ -31,9 +32,10 @@ use crate::{
     cluster::router::{RouteError, Router},
     error::{fault::Fault, reason::Reason},
     service::queues::{
-        content,
+        content, convert,
         definitions::{self, Queue},
         propagate::{self, queue_reply},
+        sqs,
     },
 };
 
@@ -144,8 +146,13 @@ impl Run<'_> {
                 for (destination, sequences) in self.by_destination(partition, &page).await? {
                     match destination {
                         Ok(to) => marked += self.mark(partition, sequences, to).await?,
-                        Err(failure) if self.task.destination.is_some() => return Ok(failure),
-                        // Messages from other queues can still return.
+                        Err(failure)
+                            if self.task.destination.is_some()
+                                && failure != MoveOutcome::TooLarge =>
+                        {
+                            return Ok(failure);
+                        }
+                        // Smaller messages, and those from other queues, can still move.
                         Err(failure) => outcome = failure,
                     }
                 }
@@ -213,11 +220,19 @@ impl Run<'_> {
         let mut runs: Vec<(Destination, Vec<Sequence>)> = Vec::new();
         for view in page {
             let origin = view.origin.map(|origin| origin.source.queue);
-            let destination = match by_origin.get(&origin) {
-                Some(known) => *known,
-                None => Box::pin(self.destination(partition, view)).await?,
+            let queue = match by_origin.entry(origin) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    new.insert(Box::pin(self.destination(partition, view)).await?)
+                }
             };
-            by_origin.insert(origin, destination);
+            let destination = match queue {
+                Ok(record) => {
+                    let fits = Box::pin(self.fits(partition, view, &record.definition)).await?;
+                    fits.then_some(record.queue).ok_or(MoveOutcome::TooLarge)
+                }
+                Err(failure) => Err(*failure),
+            };
             let reach = if view.key.is_some() { 1 } else { runs.len() };
             match runs
                 .iter_mut()
@@ -232,17 +247,45 @@ impl Run<'_> {
         Ok(runs)
     }
 
+    /// Whether a queue would take the message from a sender. One that is never marked holds back the rest of its group.
+    async fn fits(
+        &self,
+        partition: PartitionId,
+        view: &MessageView,
+        queue: &Definition,
+    ) -> Result<bool, Fault> {
+        if queue
+            .retention
+            .is_some_and(|retention| retention <= sqs::delay(queue))
+        {
+            return Ok(false);
+        }
+        let max_data = convert::max_data_bytes(queue);
+        if u64::from(view.body.length) <= queue.max_bytes.min(max_data.into()) {
+            return Ok(true);
+        }
+        let shard = self.source.shard_of(partition.number);
+        let body = self.router.read_body(shard, &view.body).await?;
+        let message = body.and_then(|body| content::unpack(body).ok());
+        // One that is gone meanwhile is no failure.
+        Ok(message.is_none_or(|mut message| {
+            let max_body = queue.max_bytes.min(queue.max_message_bytes.into());
+            message.data.len() <= max_data as usize
+                && u64::from(content::pack(&mut message).0.length) <= max_body
+        }))
+    }
+
     async fn destination(
         &self,
         partition: PartitionId,
         view: &MessageView,
-    ) -> Result<Destination, Fault> {
+    ) -> Result<Result<QueueRecord, MoveOutcome>, Fault> {
         let name = match (&self.task.destination, view.origin) {
             (Some(name), _) => Some(name.clone()),
             (None, None) => return Ok(Err(MoveOutcome::NoOrigin)),
             (None, Some(origin)) => {
                 if let Some(record) = definitions::of_id(self.router, origin.source.queue).await? {
-                    return Ok(self.authorize(&record));
+                    return Ok(self.authorize(record));
                 }
                 // Another queue may have its name by now.
                 let shard = self.source.shard_of(partition.number);
@@ -257,20 +300,18 @@ impl Run<'_> {
             None => None,
         };
         Ok(record.map_or(Err(MoveOutcome::NoDestination), |record| {
-            self.authorize(&record)
+            self.authorize(record)
         }))
     }
 
-    fn authorize(&self, destination: &QueueRecord) -> Destination {
+    fn authorize(&self, destination: QueueRecord) -> Result<QueueRecord, MoveOutcome> {
         let may_use = |queue: &QueueRecord| {
             let user = &self.task.principals;
             self.authorizer
                 .allows(user, Service::Queue, Verb::Use, queue.name.as_str())
         };
-        let is_allowed = may_use(&self.source.record) && may_use(destination);
-        is_allowed
-            .then_some(destination.queue)
-            .ok_or(MoveOutcome::Denied)
+        let is_allowed = may_use(&self.source.record) && may_use(&destination);
+        is_allowed.then_some(destination).ok_or(MoveOutcome::Denied)
     }
 
     /// Returns how many of the messages are moving now.
