@@ -16,6 +16,8 @@ use crate::cache::{
 
 /// Keys that are listed at a time: the shard is locked meanwhile.
 const PAGE: usize = 512;
+/// Fewest that are listed at a time, because some may have no value.
+const MIN_PAGE: usize = 16;
 
 /// All keys of a view's namespace, as they will be once earlier transactions are applied.
 pub trait Keyspace: Send + Sync {
@@ -57,11 +59,11 @@ impl View {
     pub fn keys(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Vec<(CacheKey, Kind)> {
         let after = after.filter(|after| *after >= prefix);
         let mut after = after.map(|after| CacheKey::from_prefix(self.namespace, after));
-        let mut keys = Vec::new();
+        let (mut keys, size) = (Vec::new(), limit.clamp(MIN_PAGE, PAGE));
         while keys.len() < limit {
             let keyspace = self.keyspace.as_ref();
-            let page = keyspace.map_or_else(Vec::new, |it| it.list(prefix, after.as_ref(), PAGE));
-            let last = page.last().filter(|_| page.len() >= PAGE);
+            let page = keyspace.map_or_else(Vec::new, |it| it.list(prefix, after.as_ref(), size));
+            let last = page.last().filter(|_| page.len() >= size);
             let last = last.map(|(key, _)| key.clone());
             let from = after.as_ref().map(CacheKey::name);
             let from = from.map_or(Bound::Included(prefix), Bound::Excluded);
