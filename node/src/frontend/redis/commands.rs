@@ -3,10 +3,22 @@
 //! Invariant: a command on keys is a function of a [`Store`] and its arguments, so it means the same alone, in a
 //! transaction and in a script. Its [`Action`] decides the right that it needs.
 
+mod algebra;
+mod bitfield;
+mod bits;
+mod elements;
 mod expiry;
 mod hashes;
+mod key_spec;
 mod keys;
+mod keyspace;
+mod lists;
+mod pops;
+mod ranges;
 pub(super) mod scan;
+mod sets;
+mod sort;
+mod sorted_sets;
 mod strings;
 mod unserved;
 
@@ -15,15 +27,16 @@ use std::sync::{LazyLock, OnceLock};
 use bytes::Bytes;
 use prometheus_client::metrics::counter::Counter;
 
+pub(super) use self::key_spec::Keys;
 use self::{
     Action::{Eval, EvalSha, Pure, Read, Script, Session, Write},
-    Keys::{All, Counted, First, Nothing, Pairs},
+    Keys::{All, Counted, First, FirstTwo, Nothing, Pairs, Second},
     expiry::Unit::{Millis, Seconds, UnixMillis, UnixSeconds},
 };
 use super::{
     number,
     reply::{Error, Outcome, Reply},
-    store::{Store, check_key},
+    store::{Store, is_key},
 };
 use crate::telemetry::metrics;
 
@@ -51,7 +64,7 @@ pub(super) enum Action {
     Session(SessionCommand),
 }
 
-/// A command that cannot be part of a transaction or a script.
+/// A command that the connection runs itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SessionCommand {
     Auth,
@@ -75,24 +88,14 @@ pub(super) enum SessionCommand {
     Watch,
 }
 
-/// Which arguments are keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Keys {
-    Nothing,
-    First,
-    All,
-    /// Every other one.
-    Pairs,
-    /// The second argument says how many follow.
-    Counted,
-}
-
 pub(super) struct Command {
     pub(super) name: &'static str,
     /// With the name; if negative, at least that many.
     pub(super) arity: i8,
     pub(super) keys: Keys,
     pub(super) action: Action,
+    /// False if it reads what other nodes do not cache: elements, exact TTLs, or the list of keys.
+    is_cacheable: bool,
     calls: OnceLock<Counter>,
 }
 
@@ -134,43 +137,21 @@ const ROWS: &[Row] = &[
     ("strlen", 2, First, Read(strings::strlen)),
     ("substr", 4, First, Read(strings::getrange)),
 
-    ("dbsize", 1, Nothing, Session(SessionCommand::DbSize)),
+    ("copy", -3, FirstTwo, Write(keys::copy)),
     ("del", -2, All, Write(keys::del)),
     ("exists", -2, All, Read(keys::exists)),
     ("expire", -3, First, Write(|store, args| expiry::expire(store, args, Seconds, "expire"))),
     ("expireat", -3, First, Write(|store, args| expiry::expire(store, args, UnixSeconds, "expireat"))),
-    ("expiretime", 2, First, Read(|store, args| expiry::ttl(store, args, UnixSeconds))),
     ("flushall", -1, Nothing, Session(SessionCommand::FlushAll)),
     ("flushdb", -1, Nothing, Session(SessionCommand::FlushDb)),
-    ("keys", 2, Nothing, Session(SessionCommand::Keys)),
     ("persist", 2, First, Write(expiry::persist)),
     ("pexpire", -3, First, Write(|store, args| expiry::expire(store, args, Millis, "pexpire"))),
     ("pexpireat", -3, First, Write(|store, args| expiry::expire(store, args, UnixMillis, "pexpireat"))),
-    ("pexpiretime", 2, First, Read(|store, args| expiry::ttl(store, args, UnixMillis))),
-    ("pttl", 2, First, Read(|store, args| expiry::ttl(store, args, Millis))),
     ("rename", 3, All, Write(|store, args| keys::rename(store, args, true).map(|_| Reply::OK))),
     ("renamenx", 3, All, Write(|store, args| keys::rename(store, args, false).map(Reply::flag))),
-    ("scan", -2, Nothing, Session(SessionCommand::Scan)),
     ("touch", -2, All, Read(keys::exists)),
-    ("ttl", 2, First, Read(|store, args| expiry::ttl(store, args, Seconds))),
     ("type", 2, First, Read(keys::kind)),
     ("unlink", -2, All, Write(keys::del)),
-
-    ("hdel", -3, First, Write(hashes::hdel)),
-    ("hexists", 3, First, Read(hashes::hexists)),
-    ("hget", 3, First, Read(hashes::hget)),
-    ("hgetall", 2, First, Read(hashes::hgetall)),
-    ("hincrby", 4, First, Write(hashes::hincrby)),
-    ("hincrbyfloat", 4, First, Write(hashes::hincrbyfloat)),
-    ("hkeys", 2, First, Read(hashes::hkeys)),
-    ("hlen", 2, First, Read(hashes::hlen)),
-    ("hmget", -3, First, Read(hashes::hmget)),
-    ("hmset", -4, First, Write(|store, args| hashes::hset(store, args, "hmset").map(|_| Reply::OK))),
-    ("hscan", -3, First, Read(hashes::hscan)),
-    ("hset", -4, First, Write(|store, args| hashes::hset(store, args, "hset"))),
-    ("hsetnx", 4, First, Write(hashes::hsetnx)),
-    ("hstrlen", 3, First, Read(hashes::hstrlen)),
-    ("hvals", 2, First, Read(hashes::hvals)),
 
     ("discard", 1, Nothing, Session(SessionCommand::Discard)),
     ("exec", 1, Nothing, Session(SessionCommand::Exec)),
@@ -186,16 +167,46 @@ const ROWS: &[Row] = &[
     ("script", -2, Nothing, Script),
 ];
 
+/// Reads of what only the shard's leader knows exactly.
+#[rustfmt::skip]
+const LEADER_ROWS: &[Row] = &[
+    ("dbsize", 1, Nothing, Session(SessionCommand::DbSize)),
+    ("expiretime", 2, First, Read(|store, args| expiry::ttl(store, args, UnixSeconds))),
+    ("keys", 2, Nothing, Session(SessionCommand::Keys)),
+    ("pexpiretime", 2, First, Read(|store, args| expiry::ttl(store, args, UnixMillis))),
+    ("pttl", 2, First, Read(|store, args| expiry::ttl(store, args, Millis))),
+    ("scan", -2, Nothing, Session(SessionCommand::Scan)),
+    ("ttl", 2, First, Read(|store, args| expiry::ttl(store, args, Seconds))),
+    ("memory", -2, Second, Read(keys::memory)),
+    ("object", -2, Second, Read(keys::object)),
+    ("randomkey", 1, Nothing, Read(keyspace::randomkey)),
+];
+
 /// All commands, by name.
 pub(super) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
-    let command = |&(name, arity, keys, action): &Row| Command {
-        name,
-        arity,
-        keys,
-        action,
-        calls: OnceLock::new(),
-    };
-    let mut commands: Vec<Command> = ROWS.iter().map(command).collect();
+    let cacheable = [ROWS, bits::ROWS];
+    let others = [
+        LEADER_ROWS,
+        algebra::ROWS,
+        hashes::ROWS,
+        lists::ROWS,
+        pops::ROWS,
+        ranges::ROWS,
+        sets::ROWS,
+        sort::ROWS,
+        sorted_sets::ROWS,
+    ];
+    let mut commands = Vec::new();
+    for (rows, is_cacheable) in [(cacheable.concat(), true), (others.concat(), false)] {
+        commands.extend(rows.into_iter().map(|(name, arity, keys, action)| Command {
+            name,
+            arity,
+            keys,
+            action,
+            is_cacheable,
+            calls: OnceLock::new(),
+        }));
+    }
     commands.sort_by_key(|command| command.name);
     commands
 });
@@ -256,32 +267,36 @@ pub(super) fn script_arguments(args: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), E
 }
 
 impl Command {
-    /// The keys among the arguments.
+    /// The keys among the arguments, without names that no key can have.
     pub(super) fn keys_in<'a>(
         &self,
         args: &'a [Bytes],
     ) -> impl Iterator<Item = &'a Bytes> + use<'a> {
-        let (keys, step) = match self.keys {
-            Nothing => (None, 1),
-            First => (args.get(..1), 1),
-            All => (Some(args), 1),
-            Pairs => (Some(args), 2),
-            Counted => (script_arguments(args).ok().map(|(keys, _)| keys), 1),
-        };
-        // Some scripts pass other things as keys, which matters only if they use them.
-        let is_lenient = self.keys == Counted;
-        let keys = keys.unwrap_or_default().iter().step_by(step);
-        keys.filter(move |key| !is_lenient || check_key(key).is_ok())
+        self.keys.select(args).filter(|key| is_key(key))
     }
 
-    pub(super) fn check_keys(&self, args: &[Bytes]) -> Result<(), Error> {
-        self.keys_in(args).try_for_each(|key| check_key(key))
+    /// What it waits for if it finds nothing; none if it never blocks.
+    pub(super) fn blocking<'a>(&self, args: &'a [Bytes]) -> Option<Result<pops::Wait<'a>, Error>> {
+        pops::wait(self.name, args)
+    }
+
+    /// What runs it in a transaction or a script, and whether that may write.
+    pub(super) fn function(&self) -> Option<(Function, bool)> {
+        let function: Function = match self.action {
+            Pure(function) | Read(function) | Write(function) => function,
+            Session(SessionCommand::DbSize) => keyspace::dbsize,
+            Session(SessionCommand::FlushDb) => keyspace::flushdb,
+            Session(SessionCommand::Keys) => keyspace::keys,
+            Session(SessionCommand::Scan) => keyspace::scan,
+            Eval { .. } | EvalSha { .. } | Script | Session(_) => return None,
+        };
+        Some((function, self.writes()))
     }
 
     /// True if it needs the right to write.
     pub(super) const fn writes(&self) -> bool {
         match self.action {
-            Write(_) | Script => true,
+            Write(_) | Script | Session(SessionCommand::FlushDb) => true,
             Eval { may_write } | EvalSha { may_write } => may_write,
             Pure(_) | Read(_) | Session(_) => false,
         }
@@ -292,10 +307,9 @@ impl Command {
         matches!(self.action, Eval { .. } | EvalSha { .. } | Script)
     }
 
-    /// True if it runs on the node that leads the shard. Other nodes only estimate a TTL.
+    /// True if it runs on the node that leads the shard.
     pub(super) fn needs_leader(&self) -> bool {
-        let reads_ttl = matches!(self.name, "ttl" | "pttl" | "expiretime" | "pexpiretime");
-        reads_ttl || self.writes() || self.uses_lua()
+        !self.is_cacheable || self.writes() || self.uses_lua()
     }
 
     /// Counts a call in the metrics.

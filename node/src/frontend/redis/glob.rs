@@ -23,6 +23,11 @@ impl<'a> Glob<'a> {
         Ok(Self(pattern))
     }
 
+    /// Most steps that matching a text takes.
+    pub(super) const fn cost(self, text: &[u8]) -> usize {
+        self.0.len().saturating_mul(text.len())
+    }
+
     /// What every match begins with.
     pub(super) fn prefix(self) -> &'a [u8] {
         let mut parts = self.0.split(|byte| b"*?[\\".contains(byte));

@@ -21,6 +21,45 @@ pub(super) fn argument(text: &[u8]) -> Result<i64, Error> {
     integer(text).ok_or(Error::NOT_INTEGER)
 }
 
+/// An argument that must be an integer of at least `min`.
+pub(super) fn at_least(min: usize, text: &[u8], complaint: &str) -> Result<usize, Error> {
+    let number = integer(text).and_then(|number| usize::try_from(number).ok());
+    number
+        .filter(|number| *number >= min)
+        .ok_or_else(|| Error::new(complaint))
+}
+
+/// How many elements to pop.
+pub(super) fn count(text: &[u8]) -> Result<usize, Error> {
+    at_least(0, text, "value is out of range, must be positive")
+}
+
+pub(super) fn magnitude(number: i64) -> usize {
+    usize::try_from(number.unsigned_abs()).unwrap_or(usize::MAX)
+}
+
+/// A score, a weight or a timeout. None also if it is too large or too small for an `f64`.
+pub(super) fn double(text: &[u8]) -> Option<f64> {
+    let number = parse_double(text)?;
+    let mut mantissa = text.iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
+    let is_out_of_range =
+        (number == 0.0 || number.is_infinite()) && mantissa.any(|byte| matches!(byte, b'1'..=b'9'));
+    (!is_out_of_range).then_some(number)
+}
+
+/// A bound of a range, as C's `strtod` reads it: spaces may precede it, and no text is zero.
+pub(super) fn lenient_double(text: &[u8]) -> Option<f64> {
+    match text {
+        [] => Some(0.0),
+        text => parse_double(text.trim_ascii_start()),
+    }
+}
+
+fn parse_double(text: &[u8]) -> Option<f64> {
+    let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;
+    (!number.is_nan()).then_some(number)
+}
+
 /// A number of `INCRBYFLOAT`. Redis adds in `long double`, which gives 0.3 for 0.1 + 0.2; `f64` would not, so numbers
 /// below 10^21 are added as decimals.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +118,10 @@ fn trimmed(text: &str) -> &str {
 
 /// C's `%.<digits>g`.
 pub(super) fn general(number: f64, digits: u8) -> String {
+    // Most scores are whole, and integers print many times faster.
+    if number.fract() == 0.0 && (1.0..10_f64.powi(digits.min(18).into())).contains(&number.abs()) {
+        return (number as i64).to_string();
+    }
     let decimals = digits.saturating_sub(1);
     let scientific = format!("{number:.*e}", usize::from(decimals));
     let Some((mantissa, exponent)) = scientific.split_once('e') else {

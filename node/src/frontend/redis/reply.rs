@@ -11,6 +11,10 @@ use super::number;
 
 /// Largest reply to a command, a transaction or a script: twice the largest value.
 pub(super) const MAX_REPLY_BYTES: usize = 32 << 20;
+/// About what encoding adds to each part of a reply.
+pub(super) const FRAME_BYTES: usize = 8;
+/// Longest text of a score.
+const MAX_DOUBLE_BYTES: usize = 24;
 /// How much of a client's text an error quotes.
 const MAX_QUOTED_BYTES: usize = 128;
 
@@ -30,6 +34,7 @@ impl Error {
     pub(super) const SYNTAX: Self = Self::fixed("ERR syntax error");
     pub(super) const NOT_INTEGER: Self = Self::fixed("ERR value is not an integer or out of range");
     pub(super) const NOT_FLOAT: Self = Self::fixed("ERR value is not a valid float");
+    pub(super) const NO_SUCH_KEY: Self = Self::fixed("ERR no such key");
     pub(super) const OVERFLOW: Self = Self::fixed("ERR increment or decrement would overflow");
     pub(super) const NOT_IN_TRANSACTION: Self =
         Self::fixed("ERR Command not allowed inside a transaction");
@@ -90,7 +95,10 @@ pub(super) enum Reply {
     /// What an aborted transaction answers.
     NilArray,
     Array(Vec<Self>),
+    Set(Vec<Self>),
     Map(Vec<(Self, Self)>),
+    /// A flat array in RESP2, and an array of arrays in RESP3.
+    Pairs(Vec<(Self, Self)>),
 }
 
 /// A command's reply or error.
@@ -105,6 +113,10 @@ impl Reply {
 
     pub(super) fn bulk(bytes: impl Into<Bytes>) -> Self {
         Self::Bulk(bytes.into())
+    }
+
+    pub(super) fn copy(bytes: &[u8]) -> Self {
+        Self::Bulk(Bytes::copy_from_slice(bytes))
     }
 
     pub(super) fn count(count: impl TryInto<i64>) -> Self {
@@ -122,20 +134,19 @@ impl Reply {
 
     /// About how many bytes its encoding has.
     pub(super) fn size(&self) -> usize {
-        const FRAME: usize = 8;
-        FRAME
+        FRAME_BYTES
             + match self {
                 Self::Status(text) | Self::Error(Error(text)) => text.len(),
                 Self::Bulk(bytes) => bytes.len(),
                 Self::Value(value) => value.as_bytes().len(),
                 Self::Text(text) => text.len(),
-                Self::Integer(_)
-                | Self::Double(_)
-                | Self::Boolean(_)
-                | Self::Nil
-                | Self::NilArray => 0,
-                Self::Array(items) => items.iter().map(Self::size).sum(),
-                Self::Map(pairs) => pairs
+                Self::Integer(number) => {
+                    number.unsigned_abs().checked_ilog10().unwrap_or(0) as usize
+                }
+                Self::Double(_) => MAX_DOUBLE_BYTES,
+                Self::Boolean(_) | Self::Nil | Self::NilArray => 0,
+                Self::Array(items) | Self::Set(items) => items.iter().map(Self::size).sum(),
+                Self::Map(pairs) | Self::Pairs(pairs) => pairs
                     .iter()
                     .map(|(key, value)| key.size() + value.size())
                     .sum(),
@@ -162,17 +173,22 @@ impl Reply {
             Self::Nil | Self::NilArray if is_resp3 => to.extend_from_slice(b"_\r\n"),
             Self::Nil => to.extend_from_slice(b"$-1\r\n"),
             Self::NilArray => to.extend_from_slice(b"*-1\r\n"),
-            Self::Array(items) => {
-                header(b'*', items.len(), to);
+            Self::Array(items) | Self::Set(items) => {
+                let is_set = is_resp3 && matches!(self, Self::Set(_));
+                header(if is_set { b'~' } else { b'*' }, items.len(), to);
                 items.iter().for_each(|item| item.encode(protocol, to));
             }
-            Self::Map(pairs) => {
+            Self::Map(pairs) | Self::Pairs(pairs) => {
+                let is_nested = is_resp3 && matches!(self, Self::Pairs(_));
                 if is_resp3 {
-                    header(b'%', pairs.len(), to);
+                    header(if is_nested { b'*' } else { b'%' }, pairs.len(), to);
                 } else {
                     header(b'*', 2 * pairs.len(), to);
                 }
                 for (key, value) in pairs {
+                    if is_nested {
+                        header(b'*', 2, to);
+                    }
                     key.encode(protocol, to);
                     value.encode(protocol, to);
                 }

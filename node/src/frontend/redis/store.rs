@@ -1,21 +1,27 @@
 //! The keys as a command sees them.
 //!
-//! Invariant: a key that the program did not declare reads as absent, takes no write, and is noted in
-//! [`Store::missing`]. A run that noted one must be discarded.
+//! Invariant: a command that hits a limit which Redis lacks sets [`Store::overflow`], so that its whole transaction or
+//! script is discarded. A key that cannot exist reads as absent.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
-use lockstep_model::cache::{
-    id::{CacheValue, Kind, MAX_KEY_BYTES},
-    operation::Ttl,
+use lockstep_model::{
+    Millis,
+    cache::{
+        collection::{Collection, Edit},
+        id::{CacheValue, Kind, MAX_LONG_KEY_BYTES, max_key_bytes},
+        operation::Ttl,
+        view::{Entry, View, WriteError},
+    },
 };
 
-use super::reply::Error;
-use crate::{
-    process::clock,
-    service::cache::program::{Entry, MAX_KEYS, View, WriteError},
-};
+use super::{commands::scan::Cursors, reply::Error};
+use crate::process::clock;
+
+/// Most elements that a program visits: a few seconds, for which its database waits.
+const MAX_VISITS: usize = 1 << 24;
+/// Most elements that it visits on a worker of the runtime: a few milliseconds.
+const MAX_WORKER_VISITS: usize = 1 << 15;
+/// Hashing or copying so many bytes takes about as long as visiting an element.
+const BYTES_PER_VISIT: usize = 512;
 
 enum Source<'a> {
     /// The one key of a command that only reads.
@@ -25,37 +31,70 @@ enum Source<'a> {
 
 pub(super) struct Store<'a> {
     source: Source<'a>,
-    /// Keys that a script used without declaring them.
-    pub(super) missing: BTreeSet<Bytes>,
-    /// Set once the program writes more than a log entry holds. Such a run must be discarded too.
+    visits: usize,
+    /// The first limit that the program has hit. Such a run must be discarded.
     pub(super) overflow: Option<Error>,
+    /// Makes long commands stop early: see [`Self::needs_thread`].
+    pub(super) is_on_worker: bool,
+    /// Only the node that leads the shard has them.
+    pub(super) cursors: Option<&'a Cursors>,
 }
 
-/// Refuses a key that the cache cannot have.
-pub(super) fn check_key(key: &[u8]) -> Result<(), Error> {
-    if (1..=MAX_KEY_BYTES).contains(&key.len()) {
-        return Ok(());
-    }
-    Err(Error::new(format_args!(
-        "a key must have 1 to {MAX_KEY_BYTES} bytes"
-    )))
+/// False for a name that no key can have.
+pub(super) fn is_key(name: &[u8]) -> bool {
+    (1..=MAX_LONG_KEY_BYTES).contains(&name.len())
 }
 
 impl<'a> Store<'a> {
-    pub(super) const fn of_hit(entry: Entry) -> Self {
+    const fn new(source: Source<'a>) -> Self {
         Self {
-            source: Source::Hit(entry),
-            missing: BTreeSet::new(),
+            source,
+            visits: 0,
             overflow: None,
+            is_on_worker: false,
+            cursors: None,
         }
     }
 
+    pub(super) const fn of_hit(entry: Entry) -> Self {
+        Self::new(Source::Hit(entry))
+    }
+
     pub(super) const fn of_view(view: &'a mut View) -> Self {
-        Self {
-            source: Source::View(view),
-            missing: BTreeSet::new(),
-            overflow: None,
+        Self::new(Source::View(view))
+    }
+
+    pub(super) fn view(&mut self) -> Option<&mut View> {
+        match &mut self.source {
+            Source::Hit(_) => None,
+            Source::View(view) => Some(view),
         }
+    }
+
+    /// Fails the whole transaction or script with this error.
+    pub(super) fn abort(&mut self, error: Error) -> Error {
+        self.overflow.get_or_insert(error).clone()
+    }
+
+    /// Accounts for work that the length of the command does not bound.
+    pub(super) fn visit(&mut self, elements: usize) -> Result<(), Error> {
+        self.visits = self.visits.saturating_add(elements);
+        if self.visits > MAX_VISITS || self.needs_thread() {
+            return Err(self.abort(Error::new(format_args!(
+                "a command, transaction or script may visit {MAX_VISITS} elements: work in batches"
+            ))));
+        }
+        Ok(())
+    }
+
+    /// As [`Self::visit`], for one element of this length.
+    pub(super) fn visit_bytes(&mut self, bytes: usize) -> Result<(), Error> {
+        self.visit(1 + bytes / BYTES_PER_VISIT)
+    }
+
+    /// True if the program was stopped only because it must run on a thread of its own.
+    pub(super) const fn needs_thread(&self) -> bool {
+        self.is_on_worker && self.visits > MAX_WORKER_VISITS
     }
 
     /// The time in milliseconds since 1970.
@@ -67,15 +106,20 @@ impl<'a> Store<'a> {
         i64::try_from(now).unwrap_or(i64::MAX)
     }
 
+    /// Each run of a program draws the same numbers.
+    pub(super) fn random(&mut self) -> u64 {
+        self.view().map_or(0, View::random)
+    }
+
+    pub(super) fn random_below(&mut self, bound: usize) -> usize {
+        (self.random() as usize).checked_rem(bound).unwrap_or(0)
+    }
+
     pub(super) fn entry(&mut self, key: &[u8]) -> Entry {
-        let found = match &self.source {
-            Source::Hit(entry) => Ok(entry.clone()),
-            Source::View(view) => view.get(key),
-        };
-        found.unwrap_or_else(|_| {
-            self.note_missing(key);
-            Entry::default()
-        })
+        match &mut self.source {
+            Source::Hit(entry) => entry.clone(),
+            Source::View(view) => view.get(key).unwrap_or_default(),
+        }
     }
 
     pub(super) fn exists(&mut self, key: &[u8]) -> bool {
@@ -84,67 +128,109 @@ impl<'a> Store<'a> {
 
     /// Unlike [`Self::entry`], it never reads the value from the disk.
     pub(super) fn kind(&mut self, key: &[u8]) -> Option<Kind> {
-        let found = match &self.source {
-            Source::Hit(entry) => Ok(entry.value.as_ref().map(CacheValue::kind)),
-            Source::View(view) => view.kind(key),
-        };
-        found.unwrap_or_else(|_| {
-            self.note_missing(key);
-            None
-        })
+        match &mut self.source {
+            Source::Hit(entry) => entry.value.as_ref().map(CacheValue::kind),
+            Source::View(view) => view.kind(key).unwrap_or_default(),
+        }
     }
 
-    /// The value, which must be of this kind.
-    pub(super) fn value(&mut self, key: &[u8], kind: Kind) -> Result<Option<CacheValue>, Error> {
+    /// None if the key has no TTL.
+    pub(super) fn ttl(&mut self, key: &[u8]) -> Option<Millis> {
+        match &mut self.source {
+            Source::Hit(entry) => entry.ttl,
+            Source::View(view) => view.ttl(key).unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn string(&mut self, key: &[u8]) -> Result<Option<CacheValue>, Error> {
         match self.entry(key).value {
-            Some(value) if value.kind() != kind => Err(Error::WRONG_TYPE),
+            Some(value) if value.kind() != Kind::Bytes => Err(Error::WRONG_TYPE),
             value => Ok(value),
         }
     }
 
-    pub(super) fn put(
+    /// Empty if there is no such key. An edit is cheaper once it is dropped.
+    pub(super) fn collection(&mut self, key: &[u8], kind: Kind) -> Result<Collection, Error> {
+        let found = self.with_view(|view| view.collection(key, kind).map(Some))?;
+        Ok(found.unwrap_or_else(|| Collection::new(kind)))
+    }
+
+    /// Returns how many elements were added or removed.
+    pub(super) fn edit(&mut self, key: &[u8], kind: Kind, edit: Edit<'_>) -> Result<usize, Error> {
+        if !matches!(
+            edit,
+            Edit::Remove { .. } | Edit::RemoveRange { .. } | Edit::RemoveEqual { .. }
+        ) {
+            self.check_new_key(key)?;
+        }
+        self.with_view(|view| view.edit(key, kind, edit))
+    }
+
+    /// As [`Self::edit`], for several.
+    pub(super) fn edit_all<'e>(
         &mut self,
         key: &[u8],
         kind: Kind,
-        bytes: &[u8],
-        ttl: Ttl,
-    ) -> Result<(), Error> {
-        self.write(key, |view| view.put(key, kind, bytes, ttl))
+        edits: impl ExactSizeIterator<Item = Edit<'e>>,
+    ) -> Result<usize, Error> {
+        self.visit(edits.len())?;
+        edits.map(|edit| self.edit(key, kind, edit)).sum()
+    }
+
+    /// Replaces whatever the key holds with a new collection, and returns its length.
+    pub(super) fn replace<'e>(
+        &mut self,
+        key: &[u8],
+        kind: Kind,
+        edits: impl ExactSizeIterator<Item = Edit<'e>>,
+    ) -> Result<usize, Error> {
+        self.delete(key)?;
+        self.edit_all(key, kind, edits)
+    }
+
+    pub(super) fn put(&mut self, key: &[u8], bytes: &[u8], ttl: Ttl) -> Result<(), Error> {
+        self.check_new_key(key)?;
+        self.with_view(|view| view.put(key, Kind::Bytes, bytes, ttl))
     }
 
     pub(super) fn set_ttl(&mut self, key: &[u8], ttl: Ttl) -> Result<(), Error> {
-        self.write(key, |view| view.set_ttl(key, ttl))
+        self.with_view(|view| view.set_ttl(key, ttl))
     }
 
     /// True if the key had a value.
     pub(super) fn delete(&mut self, key: &[u8]) -> Result<bool, Error> {
-        self.write(key, |view| view.delete(key))
+        self.with_view(|view| view.delete(key))
     }
 
-    fn write<T: Default>(
-        &mut self,
-        key: &[u8],
-        write: impl FnOnce(&mut View) -> Result<T, WriteError>,
-    ) -> Result<T, Error> {
-        let Source::View(view) = &mut self.source else {
-            return Err(Error::new("a read-only command tried to write"));
-        };
-        match write(view) {
-            Err(WriteError::Undeclared) => {
-                self.note_missing(key);
-                Ok(T::default())
-            }
-            Err(error @ WriteError::TooMuch) => {
-                Err(self.overflow.insert(Error::new(error)).clone())
-            }
-            written => written.map_err(Error::new),
+    pub(super) fn copy(&mut self, from: &[u8], to: &[u8]) -> Result<bool, Error> {
+        self.check_new_key(to)?;
+        self.with_view(|view| view.copy(from, to))
+    }
+
+    pub(super) fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<bool, Error> {
+        self.check_new_key(to)?;
+        self.with_view(|view| view.rename(from, to))
+    }
+
+    fn check_new_key(&mut self, key: &[u8]) -> Result<(), Error> {
+        let max = self.with_view(|view| Ok(max_key_bytes(view.cluster_version())))?;
+        if (1..=max).contains(&key.len()) {
+            return Ok(());
         }
+        Err(self.abort(Error::new(format_args!("a key must have 1 to {max} bytes"))))
     }
 
-    fn note_missing(&mut self, key: &[u8]) {
-        // One more than a program may have is enough to refuse it.
-        if self.missing.len() <= MAX_KEYS {
-            self.missing.insert(Bytes::copy_from_slice(key));
+    fn with_view<T: Default>(
+        &mut self,
+        access: impl FnOnce(&mut View) -> Result<T, WriteError>,
+    ) -> Result<T, Error> {
+        let elsewhere = Error::fixed("ERR the command must run on the shard's leader");
+        match access(self.view().ok_or(elsewhere)?) {
+            Ok(result) => Ok(result),
+            // Either no key has that name, or the view has noted it and the program runs again.
+            Err(WriteError::Undeclared) => Ok(T::default()),
+            Err(WriteError::WrongKind) => Err(Error::WRONG_TYPE),
+            Err(limit) => Err(self.abort(Error::new(limit))),
         }
     }
 }

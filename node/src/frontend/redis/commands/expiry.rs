@@ -117,12 +117,11 @@ pub(super) fn expire(store: &mut Store<'_>, args: &[Bytes], unit: Unit, command:
         ));
     }
     let left = unit.left(number::argument(time)?, store.unix_ms(), command)?;
-    let entry = store.entry(key);
-    let is_refused = match entry.ttl.map(signed) {
+    let is_refused = match store.ttl(key).map(signed) {
         Some(present) => nx || (gt && left <= present) || (lt && left >= present),
         None => xx || gt,
     };
-    if entry.value.is_none() || is_refused {
+    if !store.exists(key) || is_refused {
         return Ok(Reply::flag(false));
     }
     apply(store, key, after(left))?;
@@ -131,8 +130,8 @@ pub(super) fn expire(store: &mut Store<'_>, args: &[Bytes], unit: Unit, command:
 
 pub(super) fn ttl(store: &mut Store<'_>, args: &[Bytes], unit: Unit) -> Outcome {
     let ([key], _) = split(args)?;
-    let (entry, now) = (store.entry(key), store.unix_ms());
-    Ok(Reply::Integer(match (entry.value, entry.ttl) {
+    let now = store.unix_ms();
+    Ok(Reply::Integer(match (store.kind(key), store.ttl(key)) {
         (None, _) => -2,
         (Some(_), None) => -1,
         (Some(_), Some(left)) => {
@@ -144,8 +143,7 @@ pub(super) fn ttl(store: &mut Store<'_>, args: &[Bytes], unit: Unit) -> Outcome 
 
 pub(super) fn persist(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key], _) = split(args)?;
-    let entry = store.entry(key);
-    let has_ttl = entry.value.is_some() && entry.ttl.is_some();
+    let has_ttl = store.exists(key) && store.ttl(key).is_some();
     if has_ttl {
         store.set_ttl(key, Ttl::Never)?;
     }

@@ -1,12 +1,13 @@
 //! Commands on keys of any type.
 //!
-//! Invariant: a renamed key keeps its type and its TTL.
+//! Invariant: a renamed or copied key keeps its type and its TTL.
 
 use bytes::Bytes;
-use lockstep_model::cache::operation::Ttl;
+use lockstep_model::cache::id::Kind;
 
-use super::{scan::type_name, split};
+use super::{scan::type_name, split, strings::bytes_of, word};
 use crate::frontend::redis::{
+    number,
     reply::{Error, Outcome, Reply},
     store::Store,
 };
@@ -33,16 +34,66 @@ pub(super) fn kind(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 /// True if the key was renamed.
 pub(super) fn rename(store: &mut Store<'_>, args: &[Bytes], replace: bool) -> Result<bool, Error> {
     let ([from, to], _) = split(args)?;
-    let (entry, is_taken) = (store.entry(from), store.exists(to));
-    let value = entry.value.ok_or(Error::fixed("ERR no such key"))?;
-    if from == to || (is_taken && !replace) {
-        return Ok(false);
+    if !store.exists(from) {
+        return Err(Error::NO_SUCH_KEY);
     }
-    store.put(
-        to,
-        value.kind(),
-        value.as_bytes(),
-        entry.ttl.map_or(Ttl::Never, Ttl::After),
-    )?;
-    store.delete(from)
+    Ok(from != to && (replace || !store.exists(to)) && store.rename(from, to)?)
+}
+
+pub(super) fn copy(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([from, to], options) = split(args)?;
+    let (mut options, mut replace) = (options.iter(), false);
+    while let Some(option) = options.next() {
+        match word(option).as_str() {
+            "replace" => replace = true,
+            "db" => {
+                number::argument(options.next().ok_or(Error::SYNTAX)?)?;
+                return Err(store.abort(Error::new(
+                    "Lockstep does not serve COPY to another database: read the key, and write it there",
+                )));
+            }
+            _ => return Err(Error::SYNTAX),
+        }
+    }
+    if from == to {
+        return Err(Error::new("source and destination objects are the same"));
+    }
+    let may_copy = store.exists(from) && (replace || !store.exists(to));
+    Ok(Reply::flag(may_copy && store.copy(from, to)?))
+}
+
+/// `MEMORY USAGE`: the bytes of the key and its value. They are known exactly, so `SAMPLES` changes nothing.
+pub(super) fn memory(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([name], args) = split(args)?;
+    if word(name) != "usage" {
+        return Err(store.abort(Error::subcommand("MEMORY", name)));
+    }
+    let ([key], options) = split(args).map_err(|_| Error::arity("memory|usage"))?;
+    for option in options.chunks(2) {
+        let ([name, samples], _) = split(option)?;
+        if word(name) != "samples" || number::argument(samples)? < 0 {
+            return Err(Error::SYNTAX);
+        }
+    }
+    let bytes = match store.kind(key) {
+        None => return Ok(Reply::Nil),
+        Some(Kind::Bytes) => bytes_of(store.string(key)?.as_ref()).len() as u64,
+        Some(kind) => store.collection(key, kind)?.bytes(),
+    };
+    Ok(Reply::count(key.len() as u64 + bytes))
+}
+
+/// `OBJECT ENCODING` names Lockstep's own encodings. Nothing records when or how often a key was read.
+pub(super) fn object(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([name], args) = split(args)?;
+    match (word(name).as_str(), args) {
+        ("encoding", [key]) => Ok(match store.kind(key) {
+            None => Reply::Nil,
+            Some(Kind::Bytes) => Reply::bulk("raw"),
+            Some(_) => Reply::bulk("btree"),
+        }),
+        ("refcount", [key]) => Ok(store.kind(key).map_or(Reply::Nil, |_| Reply::Integer(1))),
+        (name @ ("encoding" | "refcount"), _) => Err(Error::arity(&format!("object|{name}"))),
+        _ => Err(store.abort(Error::subcommand("OBJECT", name))),
+    }
 }

@@ -1,18 +1,77 @@
-//! The arguments of `SCAN` and `HSCAN`.
+//! The arguments and cursors of `SCAN`, and the scans of collections.
 //!
-//! Invariant: both refuse the same mistakes with the same errors.
+//! Invariant: the same position has the same cursor, so saving it twice does no harm.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
-use lockstep_model::cache::id::Kind;
+use lockstep_model::cache::id::{Kind, NamespaceId};
+use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::word;
-use crate::frontend::redis::{glob::Glob, number, reply::Error};
+use super::{
+    elements::{self, ReplyBuilder},
+    sets, split, word,
+};
+use crate::frontend::redis::{
+    glob::Glob,
+    lru::Lru,
+    number,
+    reply::{Error, MAX_REPLY_BYTES, Outcome, Reply},
+    store::Store,
+};
+
+/// All cursors of a node: some ten thousand.
+const MAX_CURSOR_BYTES: usize = 4 << 20;
+/// What a cursor costs beside its key.
+const CURSOR_BYTES: usize = 128;
+/// Clients in JavaScript and Lua keep a cursor in a float.
+const CURSOR_BITS: u32 = 53;
+/// A page of a collection has about so many bytes at most, whatever its `COUNT`, so that it fits into a reply.
+const PAGE_BYTES: u64 = MAX_REPLY_BYTES as u64 / 8;
+
+type Positions = Lru<(NamespaceId, u64), Arc<[u8]>>;
+
+/// The key after which each `SCAN` continues.
+pub(in crate::frontend::redis) struct Cursors(Mutex<Positions>);
+
+impl Default for Cursors {
+    fn default() -> Self {
+        Self(Mutex::new(Lru::new(MAX_CURSOR_BYTES)))
+    }
+}
+
+impl Cursors {
+    pub(in crate::frontend::redis) fn save(&self, namespace: NamespaceId, after: &[u8]) -> u64 {
+        let (cursor, weight) = (cursor_of(after), after.len() + CURSOR_BYTES);
+        self.0
+            .lock()
+            .insert((namespace, cursor), after.into(), weight);
+        cursor
+    }
+
+    pub(in crate::frontend::redis) fn find(
+        &self,
+        namespace: NamespaceId,
+        cursor: u64,
+    ) -> Option<Arc<[u8]>> {
+        self.0.lock().get((namespace, cursor))
+    }
+}
+
+/// Never 0, which starts and ends a scan.
+pub(in crate::frontend::redis) fn cursor_of(after: &[u8]) -> u64 {
+    (xxh3_64(after) >> (u64::BITS - CURSOR_BITS)).max(1)
+}
 
 /// What `TYPE` calls a kind.
 pub(super) const fn type_name(kind: Kind) -> &'static str {
     match kind {
         Kind::Bytes => "string",
         Kind::Hash => "hash",
+        Kind::Set => "set",
+        Kind::SortedSet => "zset",
+        Kind::List => "list",
     }
 }
 
@@ -25,11 +84,23 @@ pub(in crate::frontend::redis) fn cursor(text: &[u8]) -> Result<u64, Error> {
 pub(in crate::frontend::redis) struct Options<'a> {
     pub(in crate::frontend::redis) pattern: Glob<'a>,
     pub(in crate::frontend::redis) count: usize,
-    pub(super) type_name: Option<String>,
+    type_name: Option<String>,
 }
 
 impl<'a> Options<'a> {
     pub(in crate::frontend::redis) fn parse(args: &'a [Bytes]) -> Result<Self, Error> {
+        Self::parse_with(args, |error| error)
+    }
+
+    /// As [`Self::parse`], in a program, which a pattern beyond the limit aborts.
+    pub(super) fn parse_in(store: &mut Store<'_>, args: &'a [Bytes]) -> Result<Self, Error> {
+        Self::parse_with(args, |error| store.abort(error))
+    }
+
+    fn parse_with(
+        args: &'a [Bytes],
+        mut on_limit: impl FnMut(Error) -> Error,
+    ) -> Result<Self, Error> {
         let mut options = Self {
             pattern: Glob::ALL,
             count: 10,
@@ -40,7 +111,7 @@ impl<'a> Options<'a> {
                 return Err(Error::SYNTAX);
             };
             match word(name).as_str() {
-                "match" => options.pattern = Glob::new(value)?,
+                "match" => options.pattern = Glob::new(value).map_err(&mut on_limit)?,
                 "count" => {
                     let count = usize::try_from(number::argument(value)?).ok();
                     options.count = count.filter(|&count| count > 0).ok_or(Error::SYNTAX)?;
@@ -56,4 +127,41 @@ impl<'a> Options<'a> {
         let wanted = self.type_name.as_deref();
         wanted.is_none_or(|wanted| wanted == type_name(kind)) && self.pattern.matches(key)
     }
+}
+
+pub(super) fn reply(next: u64, found: Vec<Reply>) -> Reply {
+    Reply::Array(vec![Reply::bulk(next.to_string()), Reply::Array(found)])
+}
+
+/// `HSCAN`, `SSCAN` and `ZSCAN`.
+pub(super) fn collection(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outcome {
+    let ([key, position], options) = split(args)?;
+    let (position, collection) = (cursor(position)?, store.collection(key, kind)?);
+    // Redis does not look at the options for a key that does not exist.
+    if collection.is_empty() {
+        return Ok(reply(0, Vec::new()));
+    }
+    let options = Options::parse_in(store, options)?;
+    if options.type_name.is_some() {
+        return Err(Error::SYNTAX);
+    }
+    let fitting = collection.len() as u64 * PAGE_BYTES / collection.bytes();
+    let (next, mut page) = collection.scan(position, options.count.min(fitting as usize));
+    if kind == Kind::Set {
+        sets::order_integers(&mut page);
+    }
+    let mut found = ReplyBuilder::default();
+    for element in page {
+        store.visit_bytes(options.pattern.cost(element.name))?;
+        if !options.pattern.matches(element.name) {
+            continue;
+        }
+        found.push(store, elements::name(element))?;
+        if kind == Kind::Hash {
+            found.push(store, Reply::copy(element.value))?;
+        } else if kind == Kind::SortedSet {
+            found.push(store, Reply::bulk(number::general(element.score, 17)))?;
+        }
+    }
+    Ok(reply(next, found.items))
 }

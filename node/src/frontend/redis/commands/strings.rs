@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use lockstep_model::cache::{
-    id::{CacheValue, Kind, MAX_VALUE_BYTES},
+    id::{CacheValue, MAX_VALUE_BYTES},
     operation::Ttl,
 };
 
@@ -56,36 +56,43 @@ impl<'a> Options<'a> {
     }
 }
 
-fn string(store: &mut Store<'_>, key: &[u8]) -> Result<Option<CacheValue>, Error> {
-    store.value(key, Kind::Bytes)
-}
-
-fn bytes_of(value: Option<&CacheValue>) -> &[u8] {
+pub(super) fn bytes_of(value: Option<&CacheValue>) -> &[u8] {
     value.map_or(&[], CacheValue::as_bytes)
 }
 
 /// Replaces the value, or deletes the key if its deadline has passed.
 fn replace(store: &mut Store<'_>, key: &[u8], value: &[u8], ttl: Option<Ttl>) -> Result<(), Error> {
     match ttl {
-        Some(ttl) => store.put(key, Kind::Bytes, value, ttl),
+        Some(ttl) => store.put(key, value, ttl),
         None => store.delete(key).map(drop),
     }
 }
 
 /// Changes the value, and keeps its TTL.
-fn update(store: &mut Store<'_>, key: &[u8], value: &[u8]) -> Result<(), Error> {
-    store.put(key, Kind::Bytes, value, Ttl::Unchanged)
+pub(super) fn update(store: &mut Store<'_>, key: &[u8], value: &[u8]) -> Result<(), Error> {
+    store.put(key, value, Ttl::Unchanged)
+}
+
+/// A copy of at least this length, with zeros at its end.
+pub(super) fn padded(store: &mut Store<'_>, bytes: &[u8], len: usize) -> Result<Vec<u8>, Error> {
+    if len > MAX_VALUE_BYTES {
+        let words = format!("string exceeds maximum allowed size ({MAX_VALUE_BYTES} bytes)");
+        return Err(store.abort(Error::new(words)));
+    }
+    let mut bytes = bytes.to_vec();
+    bytes.resize(len.max(bytes.len()), 0);
+    Ok(bytes)
 }
 
 pub(super) fn get(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key], _) = split(args)?;
-    string(store, key).map(Reply::value)
+    store.string(key).map(Reply::value)
 }
 
 pub(super) fn mget(store: &mut Store<'_>, keys: &[Bytes]) -> Outcome {
     let values = keys
         .iter()
-        .map(|key| Reply::value(string(store, key).unwrap_or_default()));
+        .map(|key| Reply::value(store.string(key).unwrap_or_default()));
     Ok(Reply::Array(values.collect()))
 }
 
@@ -128,7 +135,7 @@ pub(super) fn getdel(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 pub(super) fn getex(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key], options) = split(args)?;
     let options = Options::parse(options, false)?;
-    let Some(value) = string(store, key)? else {
+    let Some(value) = store.string(key)? else {
         return Ok(Reply::Nil);
     };
     if let Some((unit, time)) = options.time {
@@ -144,10 +151,8 @@ pub(super) fn mset(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let (pairs, []) = args.as_chunks::<2>() else {
         return Err(Error::arity("mset"));
     };
-    // The largest value goes first: if it is refused, nothing is written.
-    let largest = pairs.iter().max_by_key(|[_, value]| value.len());
-    for [key, value] in largest.filter(|_| pairs.len() > 1).into_iter().chain(pairs) {
-        store.put(key, Kind::Bytes, value, Ttl::Usual)?;
+    for [key, value] in pairs {
+        store.put(key, value, Ttl::Usual)?;
     }
     Ok(Reply::OK)
 }
@@ -164,7 +169,9 @@ pub(super) fn msetnx(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 
 pub(super) fn increment(store: &mut Store<'_>, args: &[Bytes], by: i64) -> Outcome {
     let ([key], _) = split(args)?;
-    let old = string(store, key)?.map_or(Ok(0), |old| number::argument(old.as_bytes()))?;
+    let old = store
+        .string(key)?
+        .map_or(Ok(0), |old| number::argument(old.as_bytes()))?;
     let new = old.checked_add(by).ok_or(Error::OVERFLOW)?;
     update(store, key, new.to_string().as_bytes())?;
     Ok(Reply::Integer(new))
@@ -187,7 +194,7 @@ pub(super) fn decrby(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 
 pub(super) fn incrbyfloat(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key, by], _) = split(args)?;
-    let old = string(store, key)?;
+    let old = store.string(key)?;
     let old = Float::parse(old.as_ref().map_or(b"0", CacheValue::as_bytes));
     let (old, by) = old.zip(Float::parse(by)).ok_or(Error::NOT_FLOAT)?;
     let new = old.plus(by)?;
@@ -197,20 +204,20 @@ pub(super) fn incrbyfloat(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
 
 pub(super) fn append(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key, tail], _) = split(args)?;
-    let new = [bytes_of(string(store, key)?.as_ref()), tail].concat();
+    let new = [bytes_of(store.string(key)?.as_ref()), tail].concat();
     update(store, key, &new)?;
     Ok(Reply::count(new.len()))
 }
 
 pub(super) fn strlen(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key], _) = split(args)?;
-    Ok(Reply::count(bytes_of(string(store, key)?.as_ref()).len()))
+    Ok(Reply::count(bytes_of(store.string(key)?.as_ref()).len()))
 }
 
 pub(super) fn getrange(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key, first, last], _) = split(args)?;
     let (first, last) = (number::argument(first)?, number::argument(last)?);
-    let value = string(store, key)?;
+    let value = store.string(key)?;
     let bytes = bytes_of(value.as_ref());
     if first < 0 && last < 0 && first > last {
         return Ok(Reply::bulk(""));
@@ -233,18 +240,16 @@ pub(super) fn setrange(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([key, offset, patch], _) = split(args)?;
     let offset = usize::try_from(number::argument(offset)?);
     let offset = offset.map_err(|_| Error::new("offset is out of range"))?;
-    let mut bytes = bytes_of(string(store, key)?.as_ref()).to_vec();
-    if !patch.is_empty() {
-        let end = offset.saturating_add(patch.len());
-        if end > MAX_VALUE_BYTES {
-            let words = format!("string exceeds maximum allowed size ({MAX_VALUE_BYTES} bytes)");
-            return Err(Error::new(words));
-        }
-        bytes.resize(end.max(bytes.len()), 0);
-        if let Some(place) = bytes.get_mut(offset..end) {
-            place.copy_from_slice(patch);
-        }
-        update(store, key, &bytes)?;
+    let value = store.string(key)?;
+    let old = bytes_of(value.as_ref());
+    if patch.is_empty() {
+        return Ok(Reply::count(old.len()));
     }
+    let end = offset.saturating_add(patch.len());
+    let mut bytes = padded(store, old, end)?;
+    if let Some(place) = bytes.get_mut(offset..end) {
+        place.copy_from_slice(patch);
+    }
+    update(store, key, &bytes)?;
     Ok(Reply::count(bytes.len()))
 }

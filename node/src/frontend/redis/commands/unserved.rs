@@ -13,21 +13,9 @@ const QUOTED_ARGUMENTS: usize = 8;
 /// Commands, and what to use instead.
 const FAMILIES: &[(&str, &str)] = &[
     (
-        "blmove blmpop blpop brpop brpoplpush lindex linsert llen lmove lmpop lpop lpos lpush lpushx lrange lrem lset \
-         ltrim rpop rpoplpush rpush rpushx sort sort_ro",
-        "Lockstep has no lists; use its queues, natively or through SQS",
-    ),
-    (
-        "sadd scard sdiff sdiffstore sinter sintercard sinterstore sismember smembers smismember smove spop \
-         srandmember srem sscan sunion sunionstore",
-        "Lockstep has no sets; use a hash, or keys with a common prefix",
-    ),
-    (
-        "bzmpop bzpopmax bzpopmin zadd zcard zcount zdiff zdiffstore zincrby zinter zintercard zinterstore zlexcount \
-         zmpop zmscore zpopmax zpopmin zrandmember zrange zrangebylex zrangebyscore zrangestore zrank zrem \
-         zremrangebylex zremrangebyrank zremrangebyscore zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan \
-         zscore zunion zunionstore geoadd geodist geohash geopos georadius georadiusbymember geosearch geosearchstore",
-        "Lockstep has no sorted sets; for jobs with delays or priorities, use its queues",
+        "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch \
+         geosearchstore",
+        "Lockstep has no geospatial indexes; keep geohashes in a sorted set",
     ),
     (
         "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim",
@@ -38,8 +26,8 @@ const FAMILIES: &[(&str, &str)] = &[
         "Lockstep has no pub/sub; use its topics, or watch keys with its own client",
     ),
     (
-        "bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfmerge",
-        "Lockstep has no bitmaps or HyperLogLogs; use GETRANGE and SETRANGE, or counters",
+        "pfadd pfcount pfdebug pfmerge pfselftest",
+        "Lockstep has no HyperLogLogs; use a set",
     ),
     (
         "asking cluster readonly readwrite sentinel",
@@ -51,12 +39,12 @@ const FAMILIES: &[(&str, &str)] = &[
     ),
     ("fcall fcall_ro", "Lockstep has no functions; use EVAL"),
     (
-        "acl bgrewriteaof bgsave config debug dump lastsave latency memory migrate module monitor object restore save \
+        "acl bgrewriteaof bgsave config debug dump lastsave latency migrate module monitor restore save \
          shutdown slowlog",
         "Lockstep is administered with lockstepctl and its console",
     ),
     (
-        "copy hrandfield lcs move randomkey swapdb",
+        "lcs move swapdb",
         "Lockstep does not serve it; COMMAND LIST names what it serves",
     ),
 ];
