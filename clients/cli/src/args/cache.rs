@@ -311,7 +311,7 @@ pub(crate) struct NamespaceOptions {
     /// TTL of values that are written without one (500ms, 10s, 2m, 1h), or `forever` [default: forever]
     #[arg(long, value_name = "SPAN", value_parser = lifetime)]
     pub(crate) default_ttl: Option<Lifetime>,
-    /// Largest value, up to 16777216 [default: 1048576]
+    /// Largest value, up to 16777216, which redis-N gets by default [default: 1048576]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_value_bytes: Option<u32>,
     /// Maximum bytes of keys and values per shard; 0 for no limit [default: 0]

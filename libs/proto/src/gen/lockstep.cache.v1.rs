@@ -11,7 +11,8 @@ pub struct NamespaceSettings {
     /// How long a value lives whose writer does not say, in milliseconds: up to a year. 0: for ever.
     #[prost(uint64, tag = "3")]
     pub default_ttl_ms: u64,
-    /// Largest value in bytes: up to 16,777,216, default 1,048,576.
+    /// Largest value in bytes: up to 16,777,216, which is the default of a Redis database (`redis-N`). That of other
+    /// namespaces is 1,048,576.
     #[prost(uint32, tag = "4")]
     pub max_value_bytes: u32,
     /// Most bytes of keys and values in each shard; 0: no bound of its own. With `redis`, only what that lacks counts.

@@ -45,6 +45,12 @@ use crate::{
     },
 };
 
+/// Redis's clients expect large values, however their database was created.
+fn is_redis_database(namespace: &str) -> bool {
+    let number = namespace.strip_prefix("redis-");
+    number.is_some_and(|number| number.parse::<u8>().is_ok())
+}
+
 /// Serves clients' caches.
 #[derive(Clone)]
 pub struct CacheServer {
@@ -87,7 +93,11 @@ impl CacheServer {
             .as_ref()
             .and_then(|settings| settings.redis.clone());
         let eviction = settings.as_ref().map_or(0, |settings| settings.eviction);
+        let has_value_limit = settings.as_ref().is_some_and(|it| it.max_value_bytes > 0);
         let mut definition = convert::definition(settings, self.write_policy)?;
+        if !has_value_limit && is_redis_database(name.as_str()) {
+            definition.max_value_bytes = lockstep_model::cache::id::MAX_VALUE_BYTES as u32;
+        }
         let present = match expected {
             Some(_) => Some(definitions::look_up(&context, &name).await?.definition),
             None => None,

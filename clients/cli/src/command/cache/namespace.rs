@@ -22,6 +22,15 @@ use crate::{
     table::{Table, printable},
 };
 
+fn default_settings(name: &str) -> NamespaceSettings {
+    let mut settings = NamespaceSettings::default();
+    if name.starts_with("redis-") {
+        // The node has a larger default for Redis databases.
+        settings.max_value_bytes = 0;
+    }
+    settings
+}
+
 /// Does what was asked for.
 pub(super) async fn act(
     client: &Client,
@@ -41,7 +50,7 @@ pub(super) async fn act(
             one_shard,
             settings: options,
         } => {
-            let mut settings = NamespaceSettings::default();
+            let mut settings = default_settings(&name);
             options.apply(&mut settings)?;
             let redis = RedisOptions::read(&options, &settings, output)?;
             redis.apply(&mut settings);
