@@ -121,6 +121,7 @@ impl PeerService for PeerServer {
     type HeartbeatStream = Answers<pb::HeartbeatResponse>;
     type ConsumePartitionStream = ReceiverStream<Result<pb::ConsumePartitionResponse, Status>>;
     type ExchangeCacheLinesStream = ReceiverStream<Result<pb::ExchangeCacheLinesResponse, Status>>;
+    type AwaitCacheKeysStream = crate::service::cache::blocking::Notices;
     type ExecuteStream = Served<pb::ExecuteResponse>;
     type FreezeShardStream = frozen::Answers;
     type ReadShardStream = shard_state::Parts;
@@ -315,6 +316,17 @@ impl PeerService for PeerServer {
             }
         });
         Ok(Response::new(ReceiverStream::new(outgoing)))
+    }
+
+    async fn await_cache_keys(
+        &self,
+        request: Request<Streaming<pb::AwaitCacheKeysRequest>>,
+    ) -> Result<Response<Self::AwaitCacheKeysStream>, Status> {
+        let mut reports = request.into_inner();
+        let mut first = reports.message().await?.unwrap_or_default();
+        self.addressed(first.to.take())?;
+        crate::service::cache::blocking::serve(&*self.context()?, &first, reports)
+            .map(Response::new)
     }
 
     async fn exchange_cache_lines(

@@ -7,6 +7,7 @@
 //!
 //! Invariant: it keeps no lines and decides about none.
 
+pub mod blocking;
 pub mod borrow;
 pub mod coherence;
 pub mod convert;

@@ -620,6 +620,45 @@ pub struct ExchangeCacheLinesResponse {
     pub messages: ::prost::alloc::vec::Vec<CacheLineMessage>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AwaitCacheKeysRequest {
+    /// The first message of a stream has these three, and nothing else.
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    #[prost(uint64, tag = "3")]
+    pub namespace: u64,
+    /// Those that begin to wait, or were woken and found nothing.
+    #[prost(message, repeated, tag = "4")]
+    pub waiting: ::prost::alloc::vec::Vec<CacheWaiter>,
+    /// The ids of those that wait no more.
+    #[prost(uint64, repeated, tag = "5")]
+    pub left: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheWaiter {
+    /// Unique in its stream.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The kind of collection that it waits for, in the model's encoding.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub kind: ::prost::bytes::Bytes,
+    /// For how long it has waited, in microseconds. The longest wait is served first.
+    #[prost(uint64, tag = "4")]
+    pub waited_us: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitCacheKeysResponse {
+    /// The ids of the waiters that are to try again.
+    #[prost(uint64, repeated, tag = "1")]
+    pub woken: ::prost::alloc::vec::Vec<u64>,
+    /// In the first answer: how many clients of all nodes wait in this namespace and shard.
+    #[prost(uint64, tag = "2")]
+    pub waiters: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RenewCacheLeasesRequest {
     #[prost(message, optional, tag = "1")]
     pub to: ::core::option::Option<Addressee>,
@@ -2072,6 +2111,36 @@ pub mod peer_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
+        /// Tells a home on the callee which clients wait for its keys to get elements, and hears which are to try again. They
+        /// are forgotten when the stream ends. Needs cluster version 4.
+        pub async fn await_cache_keys(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::AwaitCacheKeysRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AwaitCacheKeysResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/AwaitCacheKeys",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "AwaitCacheKeys"),
+                );
+            self.inner.streaming(req, path, codec).await
+        }
         /// Renews a cache agent's leases from homes on the callee.
         pub async fn renew_cache_leases(
             &mut self,
@@ -2772,6 +2841,21 @@ pub mod peer_service_server {
             request: tonic::Request<tonic::Streaming<super::ExchangeCacheLinesRequest>>,
         ) -> std::result::Result<
             tonic::Response<Self::ExchangeCacheLinesStream>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the AwaitCacheKeys method.
+        type AwaitCacheKeysStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::AwaitCacheKeysResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Tells a home on the callee which clients wait for its keys to get elements, and hears which are to try again. They
+        /// are forgotten when the stream ends. Needs cluster version 4.
+        async fn await_cache_keys(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::AwaitCacheKeysRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::AwaitCacheKeysStream>,
             tonic::Status,
         >;
         /// Renews a cache agent's leases from homes on the callee.
@@ -3835,6 +3919,54 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExchangeCacheLinesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/AwaitCacheKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitCacheKeysSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::StreamingService<super::AwaitCacheKeysRequest>
+                    for AwaitCacheKeysSvc<T> {
+                        type Response = super::AwaitCacheKeysResponse;
+                        type ResponseStream = T::AwaitCacheKeysStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::AwaitCacheKeysRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::await_cache_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitCacheKeysSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

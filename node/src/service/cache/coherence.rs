@@ -20,6 +20,7 @@ pub mod outbox;
 pub mod programs;
 pub mod redis;
 pub mod reports;
+pub mod waiters;
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,6 +31,7 @@ use lockstep_model::{
 
 use self::{
     agent::Agent, downlink::Downlinks, home::Homes, namespaces::Namespaces, programs::Programs,
+    waiters::Waiters,
 };
 
 /// How long an agent's lease is: a writer waits for so long for a reader that is gone.
@@ -45,6 +47,8 @@ pub struct Cache {
     pub agent: Arc<Agent>,
     /// The homes that are here.
     pub homes: Homes,
+    /// Clients that wait for elements.
+    pub waiters: Waiters,
     /// The ways to agents.
     pub downlinks: Arc<Downlinks>,
     /// What is known of namespaces.
@@ -70,6 +74,7 @@ impl Cache {
         Self {
             agent: Arc::new(Agent::new(me, shards, timing, capacity)),
             homes: Homes::new(timing),
+            waiters: Waiters::default(),
             downlinks: Arc::default(),
             namespaces: Namespaces::default(),
             programs: Programs::default(),

@@ -63,6 +63,27 @@ pub async fn current(context: &NodeContext, text: &str) -> Result<Arc<Namespace>
     Ok(context.cache.namespaces.remember(record))
 }
 
+/// The first page of the names that are greater than `after`.
+///
+/// # Errors
+/// If the meta shard does not answer.
+pub async fn names(context: &NodeContext, after: &str) -> Result<Vec<String>, Fault> {
+    let (after, limit) = (
+        NamespaceName::new(after).ok(),
+        lockstep_model::page::MAX_PAGE,
+    );
+    let query = Query::Meta(MetaQuery::Namespaces { after, limit });
+    let Answer::Meta(MetaAnswer::Namespaces(page)) = context.query(ShardId::META, query).await?
+    else {
+        return Ok(Vec::new());
+    };
+    Ok(page
+        .rows
+        .iter()
+        .map(|it| it.name.as_str().to_owned())
+        .collect())
+}
+
 /// Looks at a namespace again.
 async fn check(context: Arc<NodeContext>, known: Arc<Namespace>) {
     let namespaces = &context.cache.namespaces;

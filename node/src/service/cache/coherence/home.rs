@@ -10,6 +10,7 @@ mod leases;
 mod limits;
 mod saving;
 mod transactions;
+mod wakeups;
 
 use std::{
     collections::BTreeMap,
@@ -44,11 +45,13 @@ use self::{
     limits::Limits,
     saving::{Loaded, Savers},
     transactions::Reservations,
+    wakeups::WaitTable,
 };
 pub use self::{
     leases::{LeaseRequest, Renewed},
     limits::EVICTED_KEYS,
     transactions::Reservation,
+    wakeups::{Wait, WaitStream},
 };
 use super::{Cache, downlink::Downlinks, lease::NoRoom, now};
 use crate::{
@@ -87,6 +90,8 @@ pub struct ShardHome {
     limits: Limits,
     /// Transactions that wait for their keys.
     reservations: Reservations,
+    /// Clients that wait for elements. Locked before the state machine.
+    waits: Mutex<WaitTable>,
     departures: Arc<Departures>,
 }
 
@@ -152,6 +157,7 @@ pub async fn run(
         directory,
         limits: Limits::default(),
         reservations: Reservations::default(),
+        waits: Mutex::default(),
         departures: Arc::clone(&homes.departures),
         replica,
     });

@@ -23,7 +23,8 @@ use crate::{
     process::clock,
     service::{
         cache::{
-            coherence::{namespaces::Namespace, programs::Language},
+            blocking,
+            coherence::{namespaces::Namespace, programs::Language, waiters::Waiter},
             convert, definitions, here, scan,
         },
         context::NodeContext,
@@ -136,6 +137,38 @@ impl Database {
         let keys = self.keys(&program.keys)?;
         let code = (Language::FrontEnd, program.code.into(), program.may_block);
         submit(&self.context, &self.namespace, code, keys).await
+    }
+
+    /// Queues a client until one of the keys has elements of this kind. With an `earlier` waiter it keeps its place.
+    ///
+    /// # Errors
+    /// If too many wait, or the cluster has no lists and sorted sets yet.
+    pub fn wait(
+        &self,
+        keys: &[Bytes],
+        kind: Kind,
+        earlier: Option<Waiter>,
+    ) -> Result<Waiter, Fault> {
+        let record = &self.namespace.record;
+        if let Some(waiter) = earlier.filter(|it| it.namespace() == record.namespace) {
+            waiter.wait_again();
+            return Ok(waiter);
+        }
+        blocking::wait(&self.context, record, &self.keys(keys)?, kind)
+    }
+
+    /// How many clients of all nodes wait.
+    ///
+    /// # Errors
+    /// If a shard does not answer.
+    pub async fn waiters(&self) -> Result<u64, Fault> {
+        blocking::count(&self.context, &self.namespace.record).await
+    }
+
+    /// True if it drops keys to make room.
+    #[must_use]
+    pub fn evicts(&self) -> bool {
+        self.namespace.evicts()
     }
 
     /// Up to `limit` keys that begin with `prefix` and are greater than `after`.
