@@ -95,10 +95,14 @@ def test_rights_are_on_databases_and_are_audited(secure: Secure) -> None:
 
 
 def test_the_rate_limit_counts_commands(secure: Secure) -> None:
-    replies = secure.connect("hasty").pipeline([["INCR", "n"]] * (20 * RATE))
+    wire = secure.connect("hasty")
+    replies = wire.pipeline([["INCR", "n"]] * (20 * RATE))
     counts = [reply for reply in replies if isinstance(reply, int)]
     assert counts == list(range(1, len(counts) + 1))
     assert {reply.split()[0] for reply in replies if isinstance(reply, str)} == {"-TRYAGAIN"}
+    assert replies[: len(counts)] == counts, "the pipeline has a hole"
+    assert wire.read() is None
+    assert secure.connect("ops")("GET", "n") == b"%d" % len(counts)
 
 
 def test_a_revoked_token_stops_working_on_an_open_connection(secure: Secure) -> None:

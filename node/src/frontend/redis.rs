@@ -6,9 +6,11 @@
 //! Invariant: neither Lua nor Redis's replies enter the log; only the writes that come of them do.
 
 mod batch;
+mod clients;
 mod commands;
 mod connection;
 mod fault;
+mod frames;
 mod glob;
 pub(super) mod hash_field;
 mod lru;
@@ -28,8 +30,8 @@ use tokio_util::sync::CancellationToken;
 pub use self::program::RedisInterpreter;
 use crate::{net::transport::Acceptor, service::Services};
 
-/// Serves Redis's clients until `stop` is cancelled, and then lets them finish the commands that are running. While the node
-/// cannot serve, connections are closed at once: clients take that for its death, and connect to another.
+/// Serves Redis's clients until the node stops. Then, and while it cannot serve, connections finish the commands that
+/// are running and are closed: clients take that for its death, and connect to another.
 ///
 /// # Errors
 /// Never: a connection that fails is closed.
@@ -41,28 +43,34 @@ pub async fn serve(
     let (mut connections, services) = (JoinSet::new(), Arc::new(services));
     let buffers = Arc::new(Semaphore::new(connection::MAX_NODE_BUFFER_BYTES));
     let sources = Arc::new(script::Sources::default());
-    let mut id = 0;
+    let (clients, drain) = (clients::Clients::new(), services.entry.drain());
+    // Shared by the connections that have not been sent away.
+    let mut dismissal = None::<CancellationToken>;
     loop {
         let stream = tokio::select! {
             () = stop.cancelled() => break,
-            () = services.entry.stops_serving(), if !connections.is_empty() => {
-                connections.shutdown().await;
+            // Earlier than `stop`, which cuts off the peers that running commands need.
+            () = drain.begun() => break,
+            () = services.entry.stops_serving(), if dismissal.is_some() => {
+                dismissal.take().unwrap_or_default().cancel();
                 continue;
             }
             Some(_) = connections.join_next() => continue,
             (stream, _) = acceptor.next() => stream,
         };
-        if services.entry.serves().is_err() {
+        let (Ok(()), Ok(running)) = (services.entry.serves(), drain.guard()) else {
             continue;
-        }
-        id += 1;
+        };
         let scripts = script::LoadedScripts::new(Arc::clone(&sources));
-        let session =
-            session::Session::new(Arc::clone(&services), stream.remote().clone(), id, scripts);
-        let serving = connection::serve(stream, session, Arc::clone(&buffers), stop.child_token());
+        let remote = stream.remote().clone();
+        let client = clients.register(remote.address);
+        let session = session::Session::new(Arc::clone(&services), remote, client, scripts);
+        let dismissed = dismissal.get_or_insert_default().child_token();
+        let serving = connection::serve(stream, session, Arc::clone(&buffers), dismissed, running);
         connections.spawn(Box::pin(serving));
     }
     drop(acceptor);
+    dismissal.unwrap_or_default().cancel();
     while connections.join_next().await.is_some() {}
     Ok(())
 }

@@ -9,24 +9,27 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::{
     fault::may_be_of_a_neighbor,
+    frames,
     program::{self, Call, Finished, Step},
-    reply::{Error, Protocol},
+    reply::{Error, Protocol, Reply},
 };
 use crate::{
     auth::Charge,
     error::{fault::Fault, reason::Reason},
     process::clock,
-    service::cache::program::{Database, MAX_KEYS, Program, Thread, View},
+    service::cache::program::{Database, Program, Thread, View},
     telemetry::metrics,
 };
 
 /// Most commands of a pipeline in one batch, so that other connections get their turn.
 const MAX_CALLS: usize = 1_024;
+/// Most keys of a pipeline in one batch, and of a read on this node. Every release takes that many.
+pub(super) const MAX_KEYS: usize = 4_096;
 /// Most scripts of a pipeline in one batch, for the same reason.
 const MAX_SCRIPTS: usize = 64;
 /// Most bytes of a pipeline in one batch. A larger command is alone in its batch.
 const MAX_BYTES: usize = 1 << 20;
-/// How often a program may turn out to need keys that it has not declared.
+/// How often a leader of release 0.2.0 may ask for keys that a program has not declared. Later ones add them themselves.
 const MAX_DISCOVERIES: usize = 16;
 /// Heavy reads that run at once on a node, each on a thread of its own. More would starve the runtime's workers.
 const MAX_HEAVY_READS: usize = 2;
@@ -78,7 +81,11 @@ pub(super) fn bytes_of(request: &[Bytes]) -> usize {
 /// Commands that wait for the rest of their pipeline.
 #[derive(Default)]
 pub(super) struct Batch {
-    pub(super) steps: Vec<Step>,
+    steps: Vec<Step>,
+    /// For each step, the replies that follow its own and need no program, such as `QUEUED`.
+    tails: Vec<Vec<u8>>,
+    /// Once it was too much for one program: how many steps each part has, the next one last.
+    parts: Vec<usize>,
     size: Size,
     /// Against the caller's limit of bytes in flight.
     charges: Vec<Charge>,
@@ -87,6 +94,20 @@ pub(super) struct Batch {
 impl Batch {
     pub(super) const fn is_empty(&self) -> bool {
         self.steps.is_empty()
+    }
+
+    /// False if it has to run before more is added.
+    pub(super) fn is_open(&self) -> bool {
+        self.parts.is_empty() && self.bytes() < MAX_BYTES
+    }
+
+    fn bytes(&self) -> usize {
+        self.size.bytes + self.tails.last().map_or(0, Vec::len)
+    }
+
+    /// Where a reply goes that follows all steps; none without steps.
+    pub(super) fn tail(&mut self) -> Option<&mut Vec<u8>> {
+        self.tails.last_mut()
     }
 
     pub(super) fn has_room_for(&self, step: &Step) -> bool {
@@ -98,9 +119,52 @@ impl Batch {
     }
 
     pub(super) fn push(&mut self, step: Step, charge: Option<Charge>) {
+        self.size.bytes = self.bytes();
         self.size = self.size.plus(Size::of(&step));
         self.steps.push(step);
+        self.tails.push(Vec::new());
         self.charges.extend(charge);
+    }
+
+    /// The steps that run next.
+    pub(super) fn part(&self) -> &[Step] {
+        let part = self.parts.last().and_then(|&count| self.steps.get(..count));
+        part.unwrap_or(&self.steps)
+    }
+
+    /// Halves that part.
+    pub(super) fn split(&mut self) {
+        let count = self.parts.pop().unwrap_or(self.steps.len());
+        self.parts.extend([count - count / 2, count / 2]);
+    }
+
+    /// Removes that part, and passes its replies on.
+    pub(super) fn answer(&mut self, replies: Vec<u8>, to: &mut Vec<u8>) {
+        if to.is_empty() && self.tails.iter().all(Vec::is_empty) {
+            *to = replies;
+            return self.remove_part(to, |_| {});
+        }
+        let mut rest = &replies[..];
+        self.remove_part(to, |to| to.extend_from_slice(frames::next(&mut rest)));
+    }
+
+    /// Removes that part, with an error for each step.
+    pub(super) fn fail(&mut self, error: &Error, to: &mut Vec<u8>) {
+        let reply = Reply::Error(error.clone());
+        // Errors are the same in both protocols.
+        self.remove_part(to, |to| reply.encode(Protocol::Resp2, to));
+    }
+
+    fn remove_part(&mut self, to: &mut Vec<u8>, mut reply: impl FnMut(&mut Vec<u8>)) {
+        let count = self.parts.pop().unwrap_or(self.steps.len());
+        self.steps.drain(..count);
+        for tail in self.tails.drain(..count) {
+            reply(to);
+            to.extend(tail);
+        }
+        if self.steps.is_empty() {
+            *self = Self::default();
+        }
     }
 }
 
@@ -137,19 +201,8 @@ impl From<Failure> for Error {
     }
 }
 
-pub(super) fn too_many_keys() -> Error {
-    Error::new(format_args!(
-        "a command, transaction or script may use {MAX_KEYS} keys: split it"
-    ))
-}
-
 fn calls(steps: &[Step]) -> impl Iterator<Item = &Call> {
     steps.iter().flat_map(Step::calls)
-}
-
-/// False for such as `PING`.
-pub(super) fn needs_database(step: &Step) -> bool {
-    step.keys().next().is_some() || step.calls().iter().any(|call| call.command.uses_lua())
 }
 
 /// Runs steps that write nothing on this node: at once, or on another thread if they turn out to be heavy.
@@ -175,14 +228,11 @@ pub(super) async fn run(
 ) -> Result<Vec<u8>, Failure> {
     let began = Instant::now();
     let may_block = calls(steps).any(|call| call.command.uses_lua());
-    let is_read = !calls(steps).any(|call| call.command.needs_leader());
     let mut keys: Vec<Bytes> = steps.iter().flat_map(Step::keys).cloned().collect();
+    let is_read = keys.len() <= MAX_KEYS && !calls(steps).any(|call| call.command.needs_leader());
     for _ in 0..=MAX_DISCOVERIES {
         keys.sort_unstable();
         keys.dedup();
-        if keys.len() > MAX_KEYS {
-            return Err(Failure::TooMuch(too_many_keys()));
-        }
         let finished = match database {
             None => read(steps, View::detached(Vec::new(), clock::now().0), protocol).await?,
             Some(database) if is_read => {
@@ -196,8 +246,8 @@ pub(super) async fn run(
                     may_block,
                 };
                 let unknown = || {
-                    Failure::Other(Error::new(
-                        "the shard's leader runs another release: try again",
+                    Failure::TooMuch(Error::new(
+                        "the shard's leader runs a release that lacks this command: finish the upgrade",
                     ))
                 };
                 Finished::decode(database.run(program).await?).ok_or_else(unknown)?

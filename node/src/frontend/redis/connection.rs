@@ -2,17 +2,20 @@
 //!
 //! Invariants: no command runs while earlier replies wait for the client, so replies cannot pile up. Input is still
 //! read meanwhile, because many clients send a whole pipeline before they read. What a connection buffers counts
-//! against its caller's limit and the node's.
+//! against its caller's limit and the node's. A connection that the node ends first gets the replies of all commands that
+//! have begun, and begins no others.
 
-use std::{io, pin::pin, sync::Arc, time::Duration};
+mod blocked;
+
+use std::{io, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, copy, sink, split},
+    io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split},
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
 use super::{
     reply::Error,
@@ -37,6 +40,16 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long input is discarded before closing. Unread input would reset the connection, and lose the last reply.
 const LINGER: Duration = Duration::from_secs(1);
+/// The silence that ends that sooner when the node sends everybody away. Idle clients never close their side.
+const PARTING_SILENCE: Duration = Duration::from_millis(250);
+/// How long a running command may take once the node sends its clients away: enough for a change of leader.
+const GRACE: Duration = Duration::from_secs(3);
+/// The silence after which a pipeline is taken to be complete.
+const PIPELINE_GAP: Duration = Duration::from_millis(50);
+/// For how long the rest of a failed pipeline is read. A shared connection is never silent.
+const MAX_REFUSAL_TIME: Duration = Duration::from_secs(1);
+/// The same in bytes of errors: those of about 100,000 commands.
+const MAX_REFUSAL_BYTES: usize = 16 << 20;
 
 struct Link {
     reader: ReadHalf<Connection>,
@@ -46,14 +59,16 @@ struct Link {
     session: Session,
     node_buffers: Arc<Semaphore>,
     held: Option<(OwnedSemaphorePermit, Option<Charge>)>,
+    stop: CancellationToken,
 }
 
-/// Serves a connection to its end.
+/// Serves a connection to its end. `running` keeps the node from stopping before the last reply is written.
 pub(super) async fn serve(
     mut stream: Connection,
     session: Session,
     node_buffers: Arc<Semaphore>,
     stop: CancellationToken,
+    running: TaskTrackerToken,
 ) {
     stream.allow_idle();
     let (reader, writer) = split(stream);
@@ -65,66 +80,129 @@ pub(super) async fn serve(
         session,
         node_buffers,
         held: None,
+        stop: stop.clone(),
     };
-    link.session.begin().await;
-    if let Err(error) = link.converse(stop).await {
+    let overdue = async {
+        stop.cancelled().await;
+        sleep(GRACE).await;
+    };
+    let ended = tokio::select! {
+        biased;
+        ended = link.converse() => ended,
+        () = overdue => Ok(()),
+    };
+    drop(running);
+    if let Err(error) = ended {
         tracing::debug!(%error, "a Redis connection failed");
-    } else if link.session.is_closing {
-        let parting = async {
-            link.writer.shutdown().await?;
-            copy(&mut link.reader, &mut sink()).await
-        };
-        let _late = timeout(LINGER, parting).await;
+    } else {
+        let _late = timeout(LINGER, link.close()).await;
     }
 }
 
+/// Reads more input. False at its end. Cancel safe.
+async fn receive(reader: &mut ReadHalf<Connection>, input: &mut BytesMut) -> io::Result<bool> {
+    if input.capacity() - input.len() < READ_BYTES / 4 {
+        input.reserve(READ_BYTES);
+    }
+    Ok(reader.read_buf(input).await? > 0)
+}
+
 impl Link {
-    async fn converse(&mut self, stop: CancellationToken) -> io::Result<()> {
-        let mut stopped = pin!(stop.cancelled());
+    async fn converse(&mut self) -> io::Result<()> {
+        self.session.begin().await;
         loop {
             let needs_input = self.execute().await;
-            let has_read = tokio::select! {
-                biased;
-                sent = self.send() => sent?,
-                () = &mut stopped => return Ok(()),
-            };
-            if self.session.is_closing || (!needs_input && stop.is_cancelled()) {
+            if self.session.is_refusing() {
+                Box::pin(self.refuse_pipeline()).await?;
+            }
+            self.session.take_pushes();
+            let has_read = self.send().await?;
+            if self.session.is_closing || self.stop.is_cancelled() {
                 return Ok(());
             }
             if let Err(error) = self.account() {
-                self.session.close_with(error).await;
+                self.session.close_with(error);
+            } else if let Some(blocked) = self.session.blocked.take() {
+                Box::pin(self.block(*blocked)).await?;
             } else if needs_input && !has_read {
-                self.make_room();
                 tokio::select! {
                     biased;
-                    () = &mut stopped => return Ok(()),
-                    read = self.reader.read_buf(&mut self.input) => if read? == 0 {
+                    () = self.stop.cancelled() => return Ok(()),
+                    read = receive(&mut self.reader, &mut self.input) => if !read? {
                         return Ok(());
                     },
+                    () = self.session.subscriptions.ready() => {}
                 }
             }
         }
     }
 
-    /// Runs commands until there are enough replies to write. True if the input ran out first.
+    /// Takes in commands until there is work, and does one piece of it. True if nothing is left but to read.
     async fn execute(&mut self) -> bool {
-        let mut needs_input = false;
-        while self.session.replies.len() < WRITE_BYTES && !self.session.is_closing && !needs_input {
-            let (limits, hint) = match self.session.caller() {
-                Some(_) => (Limits::CLIENT, ""),
-                None => (Limits::STRANGER, " before AUTH"),
-            };
-            match self.parser.next(&mut self.input, limits) {
-                Ok(Some(request)) => self.session.handle(request).await,
-                Ok(None) => needs_input = true,
-                Err(error) => {
-                    let error = Error::new(format_args!("Protocol error: {error}{hint}"));
-                    self.session.close_with(error).await;
-                }
+        // The reply of a blocking command goes out first: what follows it may take long.
+        if !self.session.replies.is_empty() || self.session.is_closing {
+            return false;
+        }
+        let mut has_input = true;
+        while has_input && self.session.takes_commands() && self.session.replies.len() < WRITE_BYTES
+        {
+            has_input = self.take_command().await;
+        }
+        self.session.advance().await;
+        !has_input && self.session.takes_commands()
+    }
+
+    /// False if the input has no whole command.
+    async fn take_command(&mut self) -> bool {
+        let (limits, hint) = match self.session.caller() {
+            Some(_) => (Limits::CLIENT, ""),
+            None => (Limits::STRANGER, " before AUTH"),
+        };
+        match self.parser.next(&mut self.input, limits) {
+            Ok(Some(request)) => self.session.handle(request).await,
+            Ok(None) => return false,
+            Err(error) => {
+                let error = Error::new(format_args!("Protocol error: {error}{hint}"));
+                self.session.close_with(error);
             }
         }
-        self.session.run_batch().await;
-        needs_input
+        true
+    }
+
+    /// Refuses all that the client has sent behind a command that failed for a passing reason.
+    ///
+    /// The error is held back meanwhile, so what arrives cannot be a retry. Closing at once would do too, but many
+    /// clients then send the whole pipeline again, with the part that was applied.
+    async fn refuse_pipeline(&mut self) -> io::Result<()> {
+        let began = Instant::now();
+        while self.session.takes_commands() && self.session.replies.len() < MAX_REFUSAL_BYTES {
+            if self.take_command().await {
+                continue;
+            }
+            if began.elapsed() > MAX_REFUSAL_TIME || self.account().is_err() {
+                break;
+            }
+            let reading = receive(&mut self.reader, &mut self.input);
+            if !timeout(PIPELINE_GAP, reading).await.unwrap_or(Ok(false))? {
+                break;
+            }
+        }
+        let has_more = !self.input.is_empty() || self.parser.is_inside_command();
+        self.session.end_refusal(has_more);
+        Ok(())
+    }
+
+    async fn close(mut self) -> io::Result<()> {
+        drop(self.session);
+        let silence = match self.stop.is_cancelled() {
+            true => PARTING_SILENCE,
+            false => LINGER,
+        };
+        self.writer.shutdown().await?;
+        while timeout(silence, receive(&mut self.reader, &mut self.input)).await?? {
+            self.input.clear();
+        }
+        Ok(())
     }
 
     /// Writes all replies. True if input was read meanwhile.
@@ -143,10 +221,6 @@ impl Link {
                 }
                 writer.write(rest).await.map(Some)
             };
-            let reading = async {
-                input.reserve(READ_BYTES);
-                reader.read_buf(input).await
-            };
             let stalled = async {
                 sleep(if has_room {
                     STALL_TIMEOUT
@@ -158,8 +232,8 @@ impl Link {
             let written = tokio::select! {
                 biased;
                 written = writing => written?,
-                read = reading, if is_open && has_room => {
-                    is_open = read? > 0;
+                read = receive(reader, input), if is_open && has_room => {
+                    is_open = read?;
                     has_read |= is_open;
                     continue;
                 }
@@ -173,12 +247,6 @@ impl Link {
         }
         self.session.replies.shrink_to(FREE_BYTES);
         Ok(has_read)
-    }
-
-    fn make_room(&mut self) {
-        if self.input.capacity() - self.input.len() < READ_BYTES / 4 {
-            self.input.reserve(READ_BYTES);
-        }
     }
 
     /// Counts what the connection buffers.

@@ -11,7 +11,8 @@ use crate::{
 };
 
 const FULL: [Reason; 3] = [Reason::NamespaceFull, Reason::MemoryLow, Reason::DiskLow];
-const TRANSIENT: [Reason; 5] = [
+const TRANSIENT: [Reason; 6] = [
+    Reason::ShuttingDown,
     Reason::Overloaded,
     Reason::NoLeader,
     Reason::NotInCluster,
@@ -43,9 +44,25 @@ impl From<Fault> for Error {
     }
 }
 
+impl Error {
+    /// True if the next command might succeed where this one has failed, for a reason that Redis does not have.
+    pub(super) fn is_transient(&self) -> bool {
+        self.0.starts_with("TRYAGAIN ") || self.0.starts_with("ERR UNKNOWN_OUTCOME ")
+    }
+
+    /// What the commands behind one with this error are told.
+    pub(super) fn for_followers(self) -> Self {
+        if self.0.starts_with("TRYAGAIN ") {
+            return self;
+        }
+        Self::fixed("TRYAGAIN not run, because an earlier command of the pipeline failed")
+    }
+}
+
 /// True if the refusal may be due to another command of the same batch, and nothing was carried out.
 pub(super) fn may_be_of_a_neighbor(fault: &Fault) -> bool {
     FULL.contains(&fault.reason)
+        || fault.code == Code::InvalidArgument
         || matches!(
             fault.reason,
             Reason::NotOneShard | Reason::TransactionTooLarge

@@ -7,7 +7,6 @@
 //! Invariant: a run that does not end in [`Finished::Replies`] has written nothing.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -21,7 +20,7 @@ use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    commands::{self, Action, Command, SessionCommand, arguments},
+    commands::{self, Action, Command, Keys, SessionCommand, arguments},
     lru::Lru,
     reply::{self, Error, MAX_REPLY_BYTES, Protocol, Reply},
     request::{self, Args},
@@ -51,6 +50,13 @@ const MAX_WORKER_CODE_BYTES: usize = 1 << 20;
 pub(super) struct Call {
     pub(super) command: &'static Command,
     pub(super) request: Args,
+}
+
+impl Call {
+    /// False for such as `PING`.
+    pub(super) fn needs_database(&self) -> bool {
+        self.command.needs_leader() || self.command.keys != Keys::Nothing
+    }
 }
 
 /// A key as `WATCH` saw it.
@@ -91,6 +97,10 @@ impl Step {
             Self::Single(_) => &[],
             Self::Transaction { watched, .. } => watched,
         }
+    }
+
+    pub(super) fn needs_database(&self) -> bool {
+        !self.watched().is_empty() || self.calls().iter().any(Call::needs_database)
     }
 
     /// With repetitions.
@@ -295,34 +305,27 @@ pub(super) fn run(
         protocol,
         database: view.namespace(),
         scripts,
-        stopped: BTreeMap::new(),
         position: 0,
         timed_since: None,
         deadline: (thread == Thread::Worker).then(|| Instant::now() + MAX_WORKER_TIME),
     };
-    loop {
-        let (mut store, mut replies) = (Store::of_view(view), Vec::new());
-        runner.position = 0;
-        let ran = steps
-            .iter()
-            .try_for_each(|step| runner.step(step, &mut store, &mut replies));
-        let missing: BTreeSet<Bytes> = store.missing;
-        if missing.is_empty() && ran.is_ok() {
-            return Some(Finished::Replies(replies));
+    let (mut store, mut replies) = (Store::of_view(view), Vec::new());
+    store.is_on_worker = thread == Thread::Worker;
+    let ran = steps
+        .iter()
+        .try_for_each(|step| runner.step(step, &mut store, &mut replies));
+    let finished = match ran {
+        Err(Interrupted::Deadline) => None,
+        _ if !store.missing.is_empty() => {
+            Some(Finished::Needs(store.missing.into_iter().collect()))
         }
-        view.discard();
-        match ran {
-            Err(Interrupted::Deadline) => return None,
-            Err(Interrupted::TooLarge(error)) if missing.is_empty() => {
-                return Some(Finished::TooLarge(error));
-            }
-            // Only all writes can be undone, so everything runs again without that script.
-            Err(Interrupted::Script(Stopped(error))) if missing.is_empty() => {
-                runner.stopped.insert(runner.position, error);
-            }
-            Ok(()) | Err(_) => return Some(Finished::Needs(missing.into_iter().collect())),
+        Ok(()) => return Some(Finished::Replies(replies)),
+        Err(Interrupted::TooLarge(error) | Interrupted::Script(Stopped(error))) => {
+            Some(Finished::TooLarge(error))
         }
-    }
+    };
+    view.discard();
+    finished
 }
 
 enum Interrupted {
@@ -335,8 +338,6 @@ struct Runner<'a> {
     protocol: Protocol,
     database: NamespaceId,
     scripts: Option<&'a Scripts>,
-    /// The errors of scripts that earlier runs stopped, by position.
-    stopped: BTreeMap<usize, Error>,
     /// Counts the calls of a run.
     position: usize,
     /// In the thread's CPU time.
@@ -346,7 +347,30 @@ struct Runner<'a> {
 }
 
 impl Runner<'_> {
+    /// A script that is stopped takes its whole step with it, and no other.
     fn step(
+        &mut self,
+        step: &Step,
+        store: &mut Store<'_>,
+        to: &mut Vec<u8>,
+    ) -> Result<(), Interrupted> {
+        let has_script = step.calls().iter().any(|call| call.command.uses_lua());
+        let savepoint = store.view().filter(|_| has_script).map(View::savepoint);
+        let (replied, published) = (to.len(), store.outbox.len());
+        let ran = self.calls(step, store, to);
+        let Err(Interrupted::Script(Stopped(error))) = ran else {
+            return ran;
+        };
+        if let Some((view, savepoint)) = store.view().zip(savepoint) {
+            view.rollback(savepoint);
+        }
+        store.outbox.truncate(published);
+        to.truncate(replied);
+        Reply::Error(error).encode(self.protocol, to);
+        Ok(())
+    }
+
+    fn calls(
         &mut self,
         step: &Step,
         store: &mut Store<'_>,
@@ -360,7 +384,6 @@ impl Runner<'_> {
             };
             if !watched.iter().all(is_unchanged) {
                 Reply::NilArray.encode(self.protocol, to);
-                self.position += calls.len();
                 return Ok(());
             }
             reply::header(b'*', calls.len(), to);
@@ -370,10 +393,14 @@ impl Runner<'_> {
                 return Err(Interrupted::Deadline);
             }
             self.position += 1;
-            let reply = self.call(call, store)?;
+            let reply = self.call(call, store);
+            if store.needs_thread() {
+                return Err(Interrupted::Deadline);
+            }
             if let Some(error) = store.overflow.take() {
                 return Err(Interrupted::TooLarge(error));
             }
+            let reply = reply?;
             if to.len() + reply.size() > MAX_REPLY_BYTES {
                 return Err(Interrupted::TooLarge(Error::reply_too_large()));
             }
@@ -385,10 +412,10 @@ impl Runner<'_> {
     fn call(&mut self, call: &Call, store: &mut Store<'_>) -> Result<Reply, Interrupted> {
         let args = arguments(&call.request);
         let first = args.first().map_or(&[][..], |first| first);
-        // Reading the clock is a system call, so plain commands share one. A stopped script has its own error.
+        // Reading the clock is a system call, so plain commands share one.
         let is_timed =
             call.command.uses_lua() || self.position.is_multiple_of(COMMANDS_PER_TIME_CHECK);
-        if is_timed && !self.stopped.contains_key(&self.position) {
+        if is_timed {
             let now = cpu_time();
             if now.saturating_sub(*self.timed_since.get_or_insert(now)) > MAX_CPU_TIME {
                 let limit = MAX_CPU_TIME.as_millis();
@@ -397,9 +424,6 @@ impl Runner<'_> {
             }
         }
         let (script, may_write) = match (call.command.action, self.scripts) {
-            (Action::Pure(function) | Action::Read(function) | Action::Write(function), _) => {
-                return Ok(function(store, args).into());
-            }
             (Action::Script, Some(scripts)) => {
                 return Ok(scripts.command(self.database, args).into());
             }
@@ -410,16 +434,15 @@ impl Runner<'_> {
                 (scripts.find(self.database, first), may_write)
             }
             (Action::Session(SessionCommand::Unwatch), _) => return Ok(Reply::OK),
-            (Action::Session(_), _) | (_, None) => {
-                return Ok(Reply::Error(Error::NOT_IN_TRANSACTION));
+            (Action::Pure(_) | Action::Read(_) | Action::Write(_) | Action::Session(_), _)
+            | (_, None) => {
+                let function = call.command.function().ok_or(Error::NOT_IN_TRANSACTION);
+                return Ok(function
+                    .and_then(|(function, _)| function(store, args))
+                    .into());
             }
         };
-        match self
-            .stopped
-            .get(&self.position)
-            .cloned()
-            .map_or(script, Err)
-        {
+        match script {
             Ok(script) => script
                 .run(store, args, may_write)
                 .map_err(Interrupted::Script),

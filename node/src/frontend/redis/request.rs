@@ -66,6 +66,10 @@ impl Parser {
         self.bytes - self.length.unwrap_or(0) + self.args.len() * size_of::<Bytes>()
     }
 
+    pub(super) const fn is_inside_command(&self) -> bool {
+        self.missing > 0
+    }
+
     /// Takes the next whole command out of `input`.
     pub(super) fn next(
         &mut self,

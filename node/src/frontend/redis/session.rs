@@ -1,20 +1,28 @@
 //! The state of a connection, and the way of each command.
 //!
-//! Invariants: replies are in the order of their commands, so whatever is answered here first runs the batch that
-//! waits. No command touches a key before its caller's right to the database was checked.
+//! Invariant: no command touches a key before its caller's right to the database was checked.
 
+mod blocking;
 mod describe;
 mod handshake;
+mod info;
 mod keyspace;
+mod pipeline;
+mod pubsub;
 mod transaction;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use self::{keyspace::Selected, transaction::Transaction};
+pub(super) use self::blocking::Blocked;
+use self::{
+    keyspace::Selected,
+    pipeline::{Deferred, Refusal},
+    pubsub::Subscriptions,
+    transaction::Transaction,
+};
 use super::{
-    batch::{self, Batch, Failure},
+    batch::{self, Batch},
+    clients::Registration,
     commands::{self, Action, Keys, SessionCommand, arguments},
     program::{Call, Step},
     reply::{Error, MAX_REPLY_BYTES, Outcome, Protocol, Reply},
@@ -25,27 +33,25 @@ use super::{
 use crate::{
     auth::{Caller, Charge, Service, Verb},
     net::transport::origin::Remote,
-    service::{
-        Services,
-        cache::program::{Entry, MAX_KEYS},
-    },
+    service::{Services, cache::program::Entry},
 };
-
-/// Replies that may wait for one write. A batch that was split could have far more than any of its steps.
-const MAX_UNSENT_BYTES: usize = 2 * MAX_REPLY_BYTES;
 
 pub(super) struct Session {
     services: Arc<Services>,
     remote: Remote,
-    id: u64,
+    client: Registration,
     /// With the connection's place among the caller's streams.
     caller: Option<(Caller, Option<Charge>)>,
-    name: Option<Bytes>,
     protocol: Protocol,
     selected: Selected,
     transaction: Transaction,
     scripts: LoadedScripts,
+    pub(super) subscriptions: Subscriptions,
     batch: Batch,
+    deferred: Option<(Deferred, Option<Charge>)>,
+    /// For the connection to take, which alone sees its client leave.
+    pub(super) blocked: Option<Box<Blocked>>,
+    refusal: Option<Refusal>,
     /// Encoded, and not yet sent.
     pub(super) replies: Vec<u8>,
     /// The connection ends after these replies.
@@ -56,20 +62,23 @@ impl Session {
     pub(super) fn new(
         services: Arc<Services>,
         remote: Remote,
-        id: u64,
+        client: Registration,
         scripts: LoadedScripts,
     ) -> Self {
         Self {
             services,
             remote,
-            id,
+            client,
             caller: None,
-            name: None,
             protocol: Protocol::Resp2,
             selected: Selected::new(0),
             transaction: Transaction::default(),
             scripts,
+            subscriptions: Subscriptions::default(),
             batch: Batch::default(),
+            deferred: None,
+            blocked: None,
+            refusal: None,
             replies: Vec::new(),
             is_closing: false,
         }
@@ -84,66 +93,80 @@ impl Session {
         self.replies.len() + self.transaction.bytes()
     }
 
-    /// Sends a last error.
-    pub(super) async fn close_with(&mut self, error: Error) {
-        self.answer(Err(error)).await;
-        self.is_closing = true;
-    }
-
-    /// Answers a command, or adds it to the batch.
+    /// Answers a command, adds it to the batch, or defers it. Only while [`Self::takes_commands`].
     pub(super) async fn handle(&mut self, request: Args) {
+        if self.is_refusing() {
+            return self.refuse_follower();
+        }
         let command = match commands::find(&request) {
             Ok(command) => command,
             // A web page can make a browser send commands in the body of a request.
             Err(_) if request.first().is_some_and(|name| is_http(name)) => {
                 return self
-                    .close_with(Error::new("this port speaks the Redis protocol, not HTTP"))
-                    .await;
+                    .close_with(Error::new("this port speaks the Redis protocol, not HTTP"));
             }
-            Err(error) => return self.refuse(error).await,
+            Err(error) => return self.refuse(error),
         };
         command.count();
         if self.caller.is_none()
             && !handshake::is_open_to_strangers(command)
             && let Err(error) = Box::pin(self.identify_by_certificate(command.name)).await
         {
-            return self.refuse(error).await;
+            return self.refuse(error);
         }
         let call = Call { command, request };
-        let charge = match self.admit(&call) {
-            Ok(charge) => charge,
+        match self.admit(&call) {
+            Ok(charge) => self.dispatch(call, charge),
             Err(error) if command.name == "exec" => {
                 // Clients take the transaction to be over, whatever the reply.
                 self.transaction.unwatch();
-                return self.answer(Err(error)).await;
+                self.answer(Err(error));
             }
-            Err(error) => return self.refuse(error).await,
-        };
-        if self.transaction.queues(command) {
-            let queued = self.transaction.queue(&call);
-            return self.answer(queued).await;
-        }
-        if let Action::Session(what) = command.action {
-            self.run_batch().await;
-            if let Some(outcome) = Box::pin(self.control(what, &call, charge))
-                .await
-                .transpose()
-            {
-                self.answer(outcome).await;
-            }
-        } else if let Some(reply) = self.run_at_once(&call) {
-            reply.encode(self.protocol, &mut self.replies);
-        } else if call.request.len() > MAX_KEYS + 1 && command.keys == Keys::All {
-            self.run_batch().await;
-            if let Err(error) = Box::pin(self.run_in_pieces(&call)).await {
-                self.answer(Err(error)).await;
-            }
-        } else {
-            self.push(Step::Single(call), charge).await;
+            Err(error) => self.refuse(error),
         }
     }
 
-    /// Checks a command's keys, and its caller's rights and limits.
+    fn dispatch(&mut self, call: Call, charge: Option<Charge>) {
+        let command = call.command;
+        if let Some(outcome) = self.in_subscribed_mode(&call) {
+            self.answer(outcome);
+        } else if let Some(outcome) = self.transaction.take(&call) {
+            self.answer(outcome);
+        } else if let Action::Session(SessionCommand::Exec) = command.action {
+            if let Err(error) = self.exec(charge) {
+                self.answer(Err(error));
+            }
+        } else if let Action::Session(what) = command.action {
+            self.deferred = Some((Deferred::Control(what, call), charge));
+        } else if let Some(reply) = self.run_at_once(&call) {
+            reply.encode(self.protocol, &mut self.replies);
+        } else if let Some(blocked) = Blocked::of(&call) {
+            self.deferred = Some((Deferred::Blocking(blocked), charge));
+        } else if keyspace::runs_in_pieces(&call) {
+            self.deferred = Some((Deferred::Pieces(call), charge));
+        } else {
+            self.push(Step::Single(call), charge);
+        }
+    }
+
+    /// RESP2 cannot tell replies from messages, so a subscriber has few commands. None if it runs as usual.
+    fn in_subscribed_mode(&self, call: &Call) -> Option<Outcome> {
+        if self.protocol == Protocol::Resp3 || self.subscriptions.count() == 0 {
+            return None;
+        }
+        let pong = |text| Some(Ok(Reply::Array(vec![Reply::bulk("pong"), text])));
+        match (call.command.name, arguments(&call.request)) {
+            ("ping", []) => pong(Reply::bulk("")),
+            ("ping", [text]) => pong(Reply::Bulk(text.clone())),
+            ("ping" | "quit" | "reset", _) => None,
+            (name, _) if name.ends_with("subscribe") => None,
+            (name, _) => Some(Err(Error::new(format_args!(
+                "Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+            )))),
+        }
+    }
+
+    /// Checks the caller's rights and limits.
     fn admit(&self, call: &Call) -> Result<Option<Charge>, Error> {
         let Some(caller) = self
             .caller()
@@ -161,12 +184,11 @@ impl Session {
             return Ok(None);
         }
         let charge = caller.charge_bytes(batch::bytes_of(&call.request))?;
-        if call.command.keys == Keys::Nothing && !call.command.uses_lua() {
+        if !call.needs_database() {
             caller.check_proof()?;
         } else {
             self.may(call.command.name, call.command.writes())?;
         }
-        call.command.check_keys(arguments(&call.request))?;
         Ok(charge)
     }
 
@@ -196,103 +218,45 @@ impl Session {
         Some(bounded(reply))
     }
 
-    /// Runs a command on the connection or on all keys. Nothing, if its reply comes with the batch.
-    async fn control(
-        &mut self,
-        what: SessionCommand,
-        call: &Call,
-        charge: Option<Charge>,
-    ) -> Result<Option<Reply>, Error> {
+    /// Runs a command on the connection or on all keys.
+    async fn control(&mut self, what: SessionCommand, call: &Call) -> Outcome {
         let args = arguments(&call.request);
         let outcome = match what {
             SessionCommand::Auth => self.auth(args).await,
             SessionCommand::Client => self.client(args),
             SessionCommand::Command => describe::command(args),
+            SessionCommand::Config => self.config(args).await,
             SessionCommand::DbSize => self.dbsize().await,
-            SessionCommand::Discard => self.transaction.discard(),
-            SessionCommand::Exec => return self.exec(charge).await.map(|()| None),
             SessionCommand::FlushAll => self.flush(args, true).await,
             SessionCommand::FlushDb => self.flush(args, false).await,
             SessionCommand::Function => describe::function(args),
             SessionCommand::Hello => self.hello(args).await,
-            SessionCommand::Info => Ok(describe::info(args)),
+            SessionCommand::Info => Ok(self.info(args).await),
             SessionCommand::Keys => self.keys(args).await,
-            SessionCommand::Multi => self.transaction.begin(),
             SessionCommand::Quit => {
                 self.is_closing = true;
                 Ok(Reply::OK)
             }
             SessionCommand::Reset => Ok(self.reset().await),
+            SessionCommand::Role => Ok(info::role()),
             SessionCommand::Scan => self.scan(args).await,
             SessionCommand::Select => self.select(args),
             SessionCommand::Unwatch => Ok(self.transaction.unwatch()),
-            SessionCommand::Watch => self.watch(args).await,
+            SessionCommand::Wait => self.wait(args),
+            SessionCommand::Watch => self.watch(call).await,
+            // These have ways of their own, and are never queued.
+            SessionCommand::Discard
+            | SessionCommand::Exec
+            | SessionCommand::Multi
+            | SessionCommand::PubSub => Err(Error::NOT_IN_TRANSACTION),
         };
-        outcome.map(|reply| Some(bounded(reply)))
+        outcome.map(bounded)
     }
 
     /// Answers with an error, which also spoils an open transaction.
-    async fn refuse(&mut self, error: Error) {
+    fn refuse(&mut self, error: Error) {
         self.transaction.spoil();
-        self.answer(Err(error)).await;
-    }
-
-    async fn answer(&mut self, outcome: Outcome) {
-        self.run_batch().await;
-        Reply::from(outcome).encode(self.protocol, &mut self.replies);
-    }
-
-    async fn push(&mut self, mut step: Step, charge: Option<Charge>) {
-        if let Err(error) = self.scripts.expand(step.calls_mut()) {
-            return self.close_with(error).await;
-        }
-        if !self.batch.has_room_for(&step) {
-            self.run_batch().await;
-        }
-        self.batch.push(step, charge);
-    }
-
-    /// Runs the commands that wait, and adds their replies.
-    pub(super) async fn run_batch(&mut self) {
-        if self.batch.is_empty() {
-            return;
-        }
-        let batch = std::mem::take(&mut self.batch);
-        let mut parts = vec![&batch.steps[..]];
-        while let Some(steps) = parts.pop() {
-            let ran = if self.replies.len() < MAX_UNSENT_BYTES {
-                Box::pin(self.run(steps)).await
-            } else {
-                Err(Failure::Other(Error::reply_too_large()))
-            };
-            match ran {
-                Ok(replies) if self.replies.is_empty() => self.replies = replies,
-                Ok(replies) => self.replies.extend(replies),
-                Err(Failure::TooMuch(_)) if steps.len() > 1 => {
-                    let (first, second) = steps.split_at(steps.len() / 2);
-                    parts.extend([second, first]);
-                }
-                Err(failure) => {
-                    let reply = Reply::Error(failure.into());
-                    steps
-                        .iter()
-                        .for_each(|_| reply.encode(self.protocol, &mut self.replies));
-                }
-            }
-        }
-    }
-
-    async fn run(&mut self, steps: &[Step]) -> Result<Vec<u8>, Failure> {
-        let protocol = self.protocol;
-        if !steps.iter().any(batch::needs_database) {
-            return batch::run(steps, None, protocol).await;
-        }
-        let ran = batch::run(steps, Some(&self.database().await?), protocol).await;
-        let Err(Failure::Gone(_)) = ran else {
-            return ran;
-        };
-        self.selected.forget();
-        batch::run(steps, Some(&self.database().await?), protocol).await
+        self.answer(Err(error));
     }
 }
 

@@ -1,4 +1,4 @@
-//! `INFO`, `COMMAND` and `FUNCTION`: what the server says of itself.
+//! `COMMAND` and `FUNCTION`: what the server says of itself.
 //!
 //! Invariant: no answer needs the cluster or a right, because clients ask before they use a connection.
 
@@ -13,32 +13,6 @@ use crate::frontend::redis::{
 pub(super) const REDIS_VERSION: &str = "7.0.0";
 /// Most names that `COMMAND INFO` looks up: more than Redis has commands.
 const MAX_DESCRIBED: usize = 1_024;
-
-pub(super) fn info(args: &[Bytes]) -> Reply {
-    let server = format!(
-        "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nlockstep_version:{}\r\nos:Linux\r\narch_bits:{}",
-        crate::build_info::version(),
-        usize::BITS
-    );
-    let sections = [
-        ("Server", server.as_str()),
-        ("Persistence", "loading:0"),
-        ("Replication", "role:master\r\nconnected_slaves:0"),
-        ("Cluster", "cluster_enabled:0"),
-    ];
-    let is_wanted = |name: &str| {
-        let names = [name, "default", "all", "everything"].map(str::as_bytes);
-        args.is_empty()
-            || args
-                .iter()
-                .any(|asked| names.iter().any(|name| asked.eq_ignore_ascii_case(name)))
-    };
-    let wanted = sections.iter().filter(|(name, _)| is_wanted(name));
-    let texts: Vec<String> = wanted
-        .map(|(name, lines)| format!("# {name}\r\n{lines}\r\n"))
-        .collect();
-    Reply::Text(texts.join("\r\n"))
-}
 
 pub(super) fn command(args: &[Bytes]) -> Outcome {
     let all = || Reply::Array(COMMANDS.iter().map(description).collect());

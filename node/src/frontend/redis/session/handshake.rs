@@ -2,16 +2,17 @@
 //!
 //! Invariant: a command that fails changes nothing about the connection.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use tonic::Code;
 
-use super::{Session, describe::REDIS_VERSION};
+use super::{Selected, Session, Subscriptions, describe::REDIS_VERSION};
 use crate::{
     auth::Caller,
     error::fault::Fault,
     frontend::redis::{
+        clients::Profile,
         commands::{Action, Command, SessionCommand, split, word},
         number,
         reply::{Error, Outcome, Protocol, Reply, quote},
@@ -81,6 +82,8 @@ impl Session {
 
     fn adopt(&mut self, caller: Caller) -> Result<(), Error> {
         let stream = caller.stream()?;
+        self.client
+            .with_profile(|it| it.user = caller.name().cloned());
         self.caller = Some((caller, stream));
         Ok(())
     }
@@ -169,7 +172,7 @@ impl Session {
                 "proto",
                 Reply::Integer(if protocol == Protocol::Resp3 { 3 } else { 2 }),
             ),
-            ("id", Reply::count(self.id)),
+            ("id", Reply::count(self.client.id)),
             ("mode", Reply::bulk("standalone")),
             ("role", Reply::bulk("master")),
             ("modules", Reply::Array(Vec::new())),
@@ -181,47 +184,63 @@ impl Session {
         ))
     }
 
-    fn set_name(&mut self, name: &[u8]) {
-        self.name = (!name.is_empty()).then(|| Bytes::copy_from_slice(name));
+    fn set_name(&self, name: &[u8]) {
+        let name = String::from_utf8_lossy(name).into_owned();
+        self.client.with_profile(|it| it.name = name);
     }
 
     pub(super) async fn reset(&mut self) -> Reply {
-        let replies = std::mem::take(&mut self.replies);
-        *self = Self::new(
-            Arc::clone(&self.services),
-            self.remote.clone(),
-            self.id,
-            self.scripts.take(),
-        );
-        self.replies = replies;
+        self.caller = None;
+        self.protocol = Protocol::Resp2;
+        self.selected = Selected::new(0);
+        self.subscriptions = Subscriptions::default();
+        self.transaction.unwatch();
+        self.client.with_profile(|it| *it = Profile::default());
         self.begin().await;
         Reply::status("RESET")
     }
 
-    pub(super) fn client(&mut self, args: &[Bytes]) -> Outcome {
-        let ([name], args) = split(args)?;
+    pub(super) fn client(&self, args: &[Bytes]) -> Outcome {
+        let (([name], args), client) = (split(args)?, &self.client);
         match (word(name).as_str(), args) {
-            ("id", []) => Ok(Reply::count(self.id)),
-            ("getname", []) => Ok(self.name.clone().map_or(Reply::Nil, Reply::Bulk)),
+            ("id", []) => Ok(Reply::count(client.id)),
+            ("getname", []) => Ok(match client.with_profile(|it| it.name.clone()) {
+                name if name.is_empty() => Reply::Nil,
+                name => Reply::bulk(name),
+            }),
             ("setname", [name]) => {
                 check_name(name)?;
                 self.set_name(name);
                 Ok(Reply::OK)
             }
-            ("setinfo", [what, value]) if matches!(word(what).as_str(), "lib-name" | "lib-ver") => {
-                tracing::debug!(
-                    self.id,
-                    what = word(what),
-                    value = quote(value),
-                    "a Redis client"
-                );
+            ("setinfo", [what, value]) => {
+                let value = quote(value).replace(char::is_whitespace, "_");
+                match word(what).as_str() {
+                    "lib-name" => client.with_profile(|it| it.library = value),
+                    "lib-ver" => client.with_profile(|it| it.library_version = value),
+                    _ => {
+                        let what = quote(what);
+                        return Err(Error::new(format_args!("Unrecognized option '{what}'")));
+                    }
+                }
                 Ok(Reply::OK)
             }
-            ("setinfo", [what, _]) => Err(Error::new(format_args!(
-                "Unrecognized option '{}'",
-                quote(what)
-            ))),
-            (known @ ("id" | "getname" | "setname" | "setinfo"), _) => {
+            ("info", []) => Ok(Reply::Text(client.list(|id| id == client.id))),
+            ("list", []) => Ok(Reply::Text(client.list(|_| true))),
+            ("list", [filter, ids @ ..]) if word(filter) == "id" => {
+                let ids = ids.iter().map(|id| number::argument(id));
+                let ids = ids.collect::<Result<BTreeSet<i64>, _>>()?;
+                Ok(Reply::Text(
+                    client.list(|id| ids.contains(&id.cast_signed())),
+                ))
+            }
+            ("list", [filter, ..]) => Err(Error::subcommand("CLIENT LIST", filter)),
+            // Clients are never evicted.
+            ("no-evict", [mode]) => match word(mode).as_str() {
+                "on" | "off" => Ok(Reply::OK),
+                _ => Err(Error::SYNTAX),
+            },
+            (known @ ("id" | "getname" | "setname" | "setinfo" | "info" | "no-evict"), _) => {
                 Err(Error::arity(&format!("client|{known}")))
             }
             _ => Err(Error::subcommand("CLIENT", name)),

@@ -13,26 +13,46 @@ use crate::{
     auth::{Service, Verb},
     error::{fault::Fault, reason::Reason},
     frontend::redis::{
+        batch::MAX_KEYS,
         commands::{arguments, is_flush_mode, scan, split},
+        frames,
         glob::Glob,
         number,
         program::{self, Call, Step},
         reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
     },
-    service::cache::program::{Database, MAX_KEYS, Page, Program},
+    service::cache::program::{Database, Page, Program},
 };
 
 /// Each is a namespace once it is used.
-const DATABASES: u8 = 64;
+pub(super) const DATABASES: u8 = 64;
 /// The keys that one `SCAN` looks at. Its `COUNT` is a hint, and each page costs up to three round trips.
 const PAGE_KEYS: std::ops::RangeInclusive<usize> = 100..=1_000;
 
-fn namespace_of(number: u8) -> String {
+pub(super) fn namespace_of(number: u8) -> String {
     format!("redis-{number}")
+}
+
+/// The database that `SELECT` names.
+pub(super) fn database_number(args: &[Bytes]) -> Result<u8, Error> {
+    let ([number], _) = split(args)?;
+    let number = u8::try_from(number::argument(number)?).ok();
+    let number = number.filter(|&number| number < DATABASES);
+    number.ok_or(Error::fixed("ERR DB index is out of range"))
+}
+
+/// True for a command with so many keys that others would wait long for it, if it treats each by itself.
+pub(super) fn runs_in_pieces(call: &Call) -> bool {
+    arguments(&call.request).len() > MAX_KEYS
+        && matches!(
+            call.command.name,
+            "del" | "unlink" | "exists" | "touch" | "mget"
+        )
 }
 
 /// The database that a connection uses.
 pub(super) struct Selected {
+    pub(super) number: u8,
     pub(super) namespace: String,
     database: Option<Database>,
 }
@@ -40,6 +60,7 @@ pub(super) struct Selected {
 impl Selected {
     pub(super) fn new(number: u8) -> Self {
         Self {
+            number,
             namespace: namespace_of(number),
             database: None,
         }
@@ -81,7 +102,7 @@ async fn ask_leader(database: &Database, code: Vec<u8>) -> Result<Vec<u8>, Fault
 
 impl Session {
     /// None if there is no such namespace.
-    async fn open(&self, namespace: &str) -> Result<Option<Database>, Fault> {
+    pub(super) async fn open(&self, namespace: &str) -> Result<Option<Database>, Fault> {
         match Database::open(&self.services.entry.context()?, namespace).await {
             Err(fault) if fault.reason == Reason::NamespaceNotFound => Ok(None),
             opened => opened.map(Some),
@@ -126,18 +147,10 @@ impl Session {
     }
 
     pub(super) fn select(&mut self, args: &[Bytes]) -> Outcome {
-        let ([number], _) = split(args)?;
-        let number = u8::try_from(number::argument(number)?)
-            .ok()
-            .filter(|&number| number < DATABASES);
-        let selected = Selected::new(number.ok_or(Error::fixed("ERR DB index is out of range"))?);
-        if selected.namespace != self.selected.namespace {
-            if self.transaction.is_watching() {
-                return Err(Error::new(
-                    "a transaction works on one database: send UNWATCH before SELECT",
-                ));
-            }
-            self.selected = selected;
+        let number = database_number(args)?;
+        if number != self.selected.number {
+            self.selected = Selected::new(number);
+            self.client.with_profile(|it| it.database = number);
         }
         Ok(Reply::OK)
     }
@@ -231,21 +244,18 @@ impl Session {
         ]))
     }
 
-    /// Answers `DEL`, `EXISTS`, `MGET` and the like with more keys than one program may have.
+    /// Answers a command that [`runs_in_pieces`].
     pub(super) async fn run_in_pieces(&mut self, call: &Call) -> Result<(), Error> {
         let (mut total, mut items) = (0, Vec::new());
         for keys in arguments(&call.request).chunks(MAX_KEYS) {
             let request = call.request.iter().take(1).chain(keys).cloned().collect();
             let reply = self.run(&[Step::Single(Call { request, ..*call })]).await?;
             // A count, or the length of an array and its items.
-            let end = memchr::memchr(b'\n', &reply).map_or(0, |end| end + 1);
-            let (head, rest) = reply.split_at(end);
-            let head = head.trim_ascii_end();
-            let Some(count) = head.get(1..).and_then(number::integer) else {
+            let (_, Some(count), rest) = frames::header(&reply) else {
                 self.replies.extend(reply);
                 return Ok(());
             };
-            total += usize::try_from(count).unwrap_or_default();
+            total += count;
             items.extend_from_slice(rest);
             if items.len() > MAX_REPLY_BYTES {
                 return Err(Error::reply_too_large());

@@ -6,20 +6,25 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::Session;
+use super::{Deferred, Selected, Session, keyspace::database_number};
 use crate::{
-    auth::Charge,
+    auth::{Charge, Service},
+    error::fault::Fault,
     frontend::redis::{
-        batch::{self, too_many_keys},
-        commands::{Action, Command, SessionCommand},
+        batch::{self, MAX_KEYS},
+        commands::{Action, SessionCommand, arguments},
+        frames,
         program::{Call, Step, Watched},
-        reply::{Error, Outcome, Reply},
+        reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
     },
-    service::cache::program::MAX_KEYS,
 };
 
-/// The commands of a transaction: a log entry's worth of values, and room for their keys.
-const MAX_TRANSACTION_BYTES: usize = 20 << 20;
+/// The commands of a transaction: a log entry's worth of values, and room for their keys and options.
+const MAX_TRANSACTION_BYTES: usize = 32 << 20;
+/// The keys that a connection watches: some ten thousand.
+const MAX_WATCHED_BYTES: usize = 8 << 20;
+const TWO_DATABASES: Error =
+    Error::fixed("ERR a transaction may watch and use keys of only one database: split it");
 
 /// What a connection has watched and queued.
 #[derive(Default)]
@@ -27,6 +32,36 @@ pub(super) struct Transaction {
     state: State,
     watched: BTreeMap<Bytes, Watched>,
     watched_bytes: usize,
+    /// The database of the watched keys.
+    database: Option<u8>,
+    /// A `WATCH` has failed.
+    is_unguarded: bool,
+}
+
+/// A transaction at its `EXEC`.
+pub(super) struct Queued {
+    database: u8,
+    watched: Vec<Watched>,
+    calls: Vec<Call>,
+}
+
+/// The command, if it needs no key but the connection. It runs here, once the rest of its transaction is committed.
+fn on_connection(call: &Call) -> Option<SessionCommand> {
+    use SessionCommand::{Client, Command, Config, Function, Info, Role, Select, Wait};
+    if let Action::Session(
+        what @ (Client | Command | Config | Function | Info | Role | Select | Wait),
+    ) = call.command.action
+    {
+        return Some(what);
+    }
+    None
+}
+
+const fn is_flush(call: &Call) -> bool {
+    matches!(
+        call.command.action,
+        Action::Session(SessionCommand::FlushDb)
+    )
 }
 
 #[derive(Default)]
@@ -53,21 +88,18 @@ impl Transaction {
         !matches!(self.state, State::Closed)
     }
 
-    pub(super) fn is_watching(&self) -> bool {
-        !self.watched.is_empty()
-    }
-
-    /// True if the command waits for `EXEC`.
-    pub(super) const fn queues(&self, command: &Command) -> bool {
+    /// Answers `MULTI`, `DISCARD` and what waits for `EXEC`. None of these waits for the commands before it.
+    pub(super) fn take(&mut self, call: &Call) -> Option<Outcome> {
         use SessionCommand::{Discard, Exec, Multi, Quit, Reset, Watch};
-        self.is_open()
-            && !matches!(
-                command.action,
-                Action::Session(Discard | Exec | Multi | Quit | Reset | Watch)
-            )
+        match (call.command.action, self.is_open()) {
+            (Action::Session(Multi), _) => Some(self.begin()),
+            (Action::Session(Discard), _) => Some(self.discard()),
+            (Action::Session(Exec | Quit | Reset | Watch), _) | (_, false) => None,
+            (_, true) => Some(self.queue(call)),
+        }
     }
 
-    pub(super) fn begin(&mut self) -> Outcome {
+    fn begin(&mut self) -> Outcome {
         if self.is_open() {
             return Err(Error::new("MULTI calls can not be nested"));
         }
@@ -78,8 +110,9 @@ impl Transaction {
         Ok(Reply::OK)
     }
 
-    pub(super) fn queue(&mut self, call: &Call) -> Outcome {
-        if matches!(call.command.action, Action::Session(what) if what != SessionCommand::Unwatch) {
+    fn queue(&mut self, call: &Call) -> Outcome {
+        use SessionCommand::{Auth, FlushAll, Hello, PubSub};
+        if let Action::Session(Auth | FlushAll | Hello | PubSub) = call.command.action {
             self.spoil();
             return Err(Error::NOT_IN_TRANSACTION);
         }
@@ -108,7 +141,7 @@ impl Transaction {
         }
     }
 
-    pub(super) fn discard(&mut self) -> Outcome {
+    fn discard(&mut self) -> Outcome {
         if !self.is_open() {
             return Err(Error::new("DISCARD without MULTI"));
         }
@@ -123,17 +156,37 @@ impl Transaction {
 }
 
 impl Session {
-    pub(super) async fn watch(&mut self, keys: &[Bytes]) -> Outcome {
+    pub(super) async fn watch(&mut self, call: &Call) -> Outcome {
         if self.transaction.is_open() {
             return Err(Error::new("WATCH inside MULTI is not allowed"));
         }
+        let keys = call.command.keys_in(arguments(&call.request));
+        let keys: Vec<Bytes> = keys.cloned().collect();
+        for keys in keys.chunks(MAX_KEYS) {
+            if let Err(error) = self.watch_keys(keys).await {
+                // A pipeline goes on to its `EXEC`, which must not run unguarded.
+                self.transaction.is_unguarded |= !error.is_transient();
+                return Err(error);
+            }
+        }
+        Ok(Reply::OK)
+    }
+
+    async fn watch_keys(&mut self, keys: &[Bytes]) -> Result<(), Error> {
+        let number = self.selected.number;
+        if self.transaction.database.is_some_and(|it| it != number) {
+            return Err(TWO_DATABASES);
+        }
         let is_new = |key: &&Bytes| !self.transaction.watched.contains_key(*key);
         let keys: Vec<&[u8]> = keys.iter().filter(is_new).map(|key| &key[..]).collect();
-        if self.transaction.watched.len() + keys.len() > MAX_KEYS {
-            return Err(too_many_keys());
-        }
-        let view = self.database().await?.read(&keys).await?;
+        let mut view = self.database().await?.read(&keys).await?;
+        self.transaction.database = Some(number);
         for key in keys {
+            if self.transaction.watched_bytes > MAX_WATCHED_BYTES {
+                return Err(Error::new(format_args!(
+                    "a connection may watch {MAX_WATCHED_BYTES} bytes of keys: watch fewer"
+                )));
+            }
             let entry = view.get(key).map_err(Error::new)?;
             let key = Bytes::copy_from_slice(key);
             self.transaction.watched_bytes += key.len() + size_of::<Watched>();
@@ -144,28 +197,110 @@ impl Session {
             };
             self.transaction.watched.insert(key, watched);
         }
-        Ok(Reply::OK)
+        Ok(())
     }
 
-    /// Adds the transaction to the batch.
-    pub(super) async fn exec(&mut self, charge: Option<Charge>) -> Result<(), Error> {
+    /// Adds the transaction to the batch, or defers it.
+    pub(super) fn exec(&mut self, charge: Option<Charge>) -> Result<(), Error> {
         if !self.transaction.is_open() {
             return Err(Error::new("EXEC without MULTI"));
         }
-        let Transaction { state, watched, .. } = std::mem::take(&mut self.transaction);
-        let State::Open { calls, .. } = state else {
+        let ended = std::mem::take(&mut self.transaction);
+        let (State::Open { calls, .. }, false) = (ended.state, ended.is_unguarded) else {
             return Err(Error::fixed(
                 "EXECABORT Transaction discarded because of previous errors.",
             ));
         };
-        let writes = calls.iter().any(|call| call.command.writes());
-        let watched = watched.into_values().collect();
-        let step = Step::Transaction { watched, calls };
-        // The right may have been taken away since the commands were queued.
-        if batch::needs_database(&step) {
-            self.may("exec", writes)?;
+        let database = self.database_of(&calls, ended.database)?;
+        let watched = ended.watched.into_values().collect();
+        let is_plain = |call: &Call| on_connection(call).is_none() && !is_flush(call);
+        if database == self.selected.number && calls.iter().all(is_plain) {
+            let step = Step::Transaction { watched, calls };
+            self.may_exec(&step)?;
+            self.push(step, charge);
+        } else {
+            let queued = Queued {
+                database,
+                watched,
+                calls,
+            };
+            self.deferred = Some((Deferred::Transaction(queued), charge));
         }
-        self.push(step, charge).await;
         Ok(())
+    }
+
+    /// The one database whose keys a transaction uses.
+    fn database_of(&self, calls: &[Call], mut used: Option<u8>) -> Result<u8, Error> {
+        let mut selected = self.selected.number;
+        for call in calls {
+            if on_connection(call) == Some(SessionCommand::Select) {
+                selected = database_number(arguments(&call.request)).unwrap_or(selected);
+            } else if call.needs_database() && *used.get_or_insert(selected) != selected {
+                return Err(TWO_DATABASES);
+            }
+        }
+        Ok(used.unwrap_or(self.selected.number))
+    }
+
+    /// The right may have been taken away since the commands were queued, or be that to another database.
+    fn may_exec(&self, step: &Step) -> Result<(), Error> {
+        if !step.needs_database() {
+            return Ok(());
+        }
+        let writes = |call: &Call| call.command.writes();
+        self.may("exec", step.calls().iter().any(writes))
+    }
+
+    /// Runs a transaction that cannot join a batch.
+    pub(super) async fn exec_alone(&mut self, queued: Queued) -> Result<(), Error> {
+        let Queued {
+            database,
+            watched,
+            calls: all,
+        } = queued;
+        let calls = all.iter().filter(|call| on_connection(call).is_none());
+        let mut step = Step::Transaction {
+            watched,
+            calls: calls.cloned().collect(),
+        };
+        if let Err(error) = self.scripts.expand(step.calls_mut()) {
+            self.close_with(error);
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut self.selected, Selected::new(database));
+        let reply = self.run_audited(step).await;
+        self.selected = before;
+        let reply = reply?;
+        let (b'*', Some(_), mut items) = frames::header(&reply) else {
+            self.replies.extend(reply);
+            return Ok(());
+        };
+        reply::header(b'*', all.len(), &mut self.replies);
+        for call in &all {
+            let Some(what) = on_connection(call) else {
+                self.replies.extend_from_slice(frames::next(&mut items));
+                continue;
+            };
+            let outcome = match self.replies.len() < 2 * MAX_REPLY_BYTES {
+                true => Box::pin(self.control(what, call)).await,
+                false => Err(Error::reply_too_large()),
+            };
+            Reply::from(outcome).encode(self.protocol, &mut self.replies);
+        }
+        Ok(())
+    }
+
+    async fn run_audited(&mut self, step: Step) -> Result<Vec<u8>, Error> {
+        self.may_exec(&step)?;
+        let flusher = self.caller().filter(|_| step.calls().iter().any(is_flush));
+        let audit = flusher.map(|caller| {
+            let access = caller.access(Service::Cache, "flushdb");
+            access.audit(|| serde_json::json!({ "namespaces": [&self.selected.namespace] }))
+        });
+        let reply = self.run(&[step]).await?;
+        if let Some(audit) = audit {
+            audit.finish(&Ok::<(), Fault>(()));
+        }
+        Ok(reply)
     }
 }

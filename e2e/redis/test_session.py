@@ -1,0 +1,86 @@
+"""Pipelines, transactions, and what the server says of itself."""
+
+import json
+from typing import Any
+
+import pytest
+from cluster import Cluster, until
+
+from wire import Wire
+
+MIB = 1 << 20
+
+
+def transact(wire: Wire, *commands: list[Any]) -> Any:
+    return wire.pipeline([["MULTI"], *commands, ["EXEC"]])[-1]
+
+
+def info(wire: Wire) -> dict[str, str]:
+    return dict(line.split(":", 1) for line in wire("INFO").decode().splitlines() if ":" in line)
+
+
+def test_pipelined_transactions_share_log_entries(cluster: Cluster, wires: list[Wire]) -> None:
+    def log_index() -> int:
+        shard = json.loads(cluster.ctl("status", "-o", "json"))["shards"][-1]
+        return int(shard["committed_index"])
+
+    before = until("the shard reports its log", log_index)
+    replies = wires[0].pipeline([["MULTI"], ["INCR", "n"], ["EXPIRE", "n", 5_000], ["EXEC"]] * 1_000)
+    assert replies == [reply for n in range(1, 1_001) for reply in ["+OK", "+QUEUED", "+QUEUED", [n, 1]]]
+    assert until("the shard reports its log", log_index) - before < 200
+
+
+@pytest.mark.parametrize(
+    "excess",
+    [["SETRANGE", "big", 17 * MIB, "v"], ["SET", "k" * 70_000, 1], ["EVAL", "while true do end", 0]],
+    ids=["value", "key", "script"],
+)
+def test_a_limit_undoes_its_whole_transaction_and_no_other(wires: list[Wire], excess: list[Any]) -> None:
+    good = [["MULTI"], ["INCR", "n"], ["HGETALL", "h"], ["EXEC"]]
+    wires[0].pipeline([["HELLO", 3], ["HSET", "h", "f", "*1\r\n"]])
+    replies = wires[0].pipeline([*good, ["MULTI"], ["DEL", "n", "h"], excess, ["EXEC"], *good])
+    assert [replies[3], replies[7][:2], replies[11]] == [[1, {b"f": b"*1\r\n"}], "-E", [2, {b"f": b"*1\r\n"}]]
+
+
+def test_a_transaction_may_have_thousands_of_keys(wires: list[Wire]) -> None:
+    keys = [f"k{number}" for number in range(5_000)]
+    assert transact(wires[0], *(["SET", key, 1, "EX", 5_000] for key in keys)) == ["+OK"] * len(keys)
+    assert transact(wires[1], *(["GET", key] for key in keys)) == [b"1"] * len(keys)
+    assert transact(wires[2], *(["DEL", key] for key in keys)) == [1] * len(keys)
+
+
+def test_a_pipeline_may_have_more_replies_than_a_node_buffers(wires: list[Wire]) -> None:
+    wires[0]("SETRANGE", "large", MIB - 1, "v")
+    replies = wires[0].pipeline([["MGET", "large", "absent"]] * 110)
+    assert [len(reply[0]) for reply in replies] == [MIB] * 110
+
+
+def test_a_transaction_may_select_but_uses_one_database(wires: list[Wire]) -> None:
+    wire = wires[0]
+    commands: list[Any] = [["SELECT", 21], ["SET", "k", 1], ["CLIENT", "GETNAME"], ["GET", "k"], ["SELECT", 0]]
+    assert transact(wire, *commands) == ["+OK", "+OK", "$-1", b"1", "+OK"]
+    assert "one database" in transact(wire, ["SET", "k", 2], ["SELECT", 21], ["SET", "k", 2])
+    assert wire.pipeline([["GET", "k"], ["WATCH", "k"], ["SET", "k", 3], ["SELECT", 21]])[0] == "$-1"
+    assert transact(wire, ["SELECT", 0]) == "*-1"
+    assert wire("GET", "k") == b"1"
+    commands = [["SADD", "s", 1], ["KEYS", "*"], ["FLUSHDB"], ["DBSIZE"]]
+    assert transact(wire, *commands) == [1, [b"k", b"s"], "+OK", 0]
+
+
+def test_a_database_made_by_hand_takes_large_values_and_shows_in_info(cluster: Cluster, wires: list[Wire]) -> None:
+    wire = wires[0]
+    cluster.ctl("cache", "ns", "create", "redis-22", "--one-shard", "--max-bytes", "9000000", "--eviction", "lru")
+    assert wire("CONFIG", "GET", "*-POLICY", "databases") == [b"maxmemory-policy", b"noeviction", b"databases", b"64"]
+    assert wire.pipeline([["SELECT", 22], ["SETRANGE", "k", MIB, "v"], ["RPUSH", "l", 1]]) == ["+OK", MIB + 1, 1]
+    until("INFO shows the policy", lambda: info(wire).get("maxmemory_policy") == "allkeys-lru")
+    until("INFO counts the keys", lambda: info(wire).get("db22", "").startswith("keys=2,"))
+    assert min(int(info(wire)[name]) for name in ["used_memory", "connected_clients"]) > 0
+    assert wire.pipeline([["WAIT", 1, 0], ["FLUSHDB"], ["DBSIZE"]]) == [1, "+OK", 0]
+
+
+def test_clients_are_listed_until_they_leave(cluster: Cluster, wires: list[Wire]) -> None:
+    other = Wire(cluster.redis_addresses[0])
+    number = other.pipeline([["CLIENT", "SETNAME", "worker"], ["SELECT", 3], ["CLIENT", "ID"]])[-1]
+    assert {b"id=%d" % number, b"name=worker", b"db=3"} <= set(wires[0]("CLIENT", "LIST", "ID", number).split())
+    other("QUIT")
+    until("it is gone", lambda: b"name=worker " not in wires[0]("CLIENT", "LIST"))

@@ -1,0 +1,75 @@
+//! A connection whose command waits for an element.
+//!
+//! Invariant: no attempt begins once the timeout, the client's disconnection or the node's stop has been seen. An attempt
+//! that has begun is answered even after the timeout, because it may have taken an element.
+
+use std::{future::pending, io, time::Duration};
+
+use tokio::time::{sleep, sleep_until};
+
+use super::{FREE_BYTES, Link, MAX_AHEAD_BYTES, receive};
+use crate::frontend::redis::{reply::Reply, session::Blocked};
+
+/// How long the first attempt goes on after the input has ended: `echo BLPOP ... | nc` still reads its reply.
+const HALF_CLOSE_GRACE: Duration = Duration::from_millis(250);
+
+impl Link {
+    /// Returns once the command has its reply, or the connection is to be closed.
+    pub(super) async fn block(&mut self, mut blocked: Blocked) -> io::Result<()> {
+        let mut grace = Some(HALF_CLOSE_GRACE);
+        while self.attempt(&mut blocked, grace.take()).await && self.wait(&blocked).await? {}
+        Ok(())
+    }
+
+    /// True if there was no element. During a failover this takes seconds, in which many clients give up.
+    async fn attempt(&mut self, blocked: &mut Blocked, grace: Option<Duration>) -> bool {
+        let (reader, input) = (&mut self.reader, &mut self.input);
+        let disconnected = async {
+            while receive(reader, input).await.unwrap_or(false) {
+                if input.len() > FREE_BYTES {
+                    pending::<()>().await;
+                }
+            }
+            if let Some(grace) = grace {
+                sleep(grace).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = disconnected => {}
+            is_answered = self.session.try_pop(blocked) => return !is_answered,
+        }
+        self.session.is_closing = true;
+        false
+    }
+
+    /// True if it is time for another attempt.
+    async fn wait(&mut self, blocked: &Blocked) -> io::Result<bool> {
+        while !self.session.is_closing {
+            let expired = async {
+                match blocked.deadline {
+                    Some(deadline) => sleep_until(deadline).await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = self.stop.cancelled() => self.session.is_closing = true,
+                () = expired => {
+                    self.session.answer(Ok(Reply::NilArray));
+                    break;
+                }
+                read = receive(&mut self.reader, &mut self.input) => {
+                    let is_flooded = self.input.len() > MAX_AHEAD_BYTES || self.account().is_err();
+                    self.session.is_closing = !read? || is_flooded;
+                }
+                () = blocked.woken() => return Ok(true),
+                () = self.session.subscriptions.ready() => {
+                    self.session.take_pushes();
+                    self.send().await?;
+                }
+            }
+        }
+        Ok(false)
+    }
+}

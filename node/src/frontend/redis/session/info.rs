@@ -1,0 +1,215 @@
+//! `INFO`, `CONFIG GET`, `ROLE` and `WAIT`: the state of the server, in Redis's terms.
+//!
+//! Invariant: they show only databases that the caller may read, and create none. A plain `INFO` is answered also
+//! without the cluster, because clients ask before they use a connection.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{join_all, try_join_all};
+use lockstep_model::rule::What;
+use tokio::time::timeout;
+
+use super::{
+    Session,
+    describe::REDIS_VERSION,
+    keyspace::{DATABASES, namespace_of},
+};
+use crate::{
+    auth::Service,
+    error::fault::Fault,
+    frontend::redis::{
+        commands::{split, word},
+        glob::Glob,
+        number,
+        reply::{Error, Outcome, Reply},
+        request::Limits,
+    },
+    service::cache::{definitions, program::Database},
+};
+
+/// How long `INFO` waits for the cluster before it leaves out what only that knows. Clients' handshakes allow 5 s.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(3);
+const SECTIONS: [&str; 8] = [
+    "Server",
+    "Clients",
+    "Memory",
+    "Persistence",
+    "Stats",
+    "Replication",
+    "Cluster",
+    "Keyspace",
+];
+const SECONDS_PER_DAY: u64 = 86_400;
+
+impl Session {
+    pub(super) async fn info(&self, args: &[Bytes]) -> Reply {
+        let is_wanted = |section: &&str| {
+            let names = [*section, "default", "all", "everything"].map(str::as_bytes);
+            let names_it = |asked: &Bytes| names.iter().any(|it| asked.eq_ignore_ascii_case(it));
+            args.is_empty() || args.iter().any(names_it)
+        };
+        let mut sections = Vec::new();
+        for name in SECTIONS.into_iter().filter(is_wanted) {
+            sections.push(self.section(name));
+        }
+        Reply::Text(join_all(sections).await.join("\r\n"))
+    }
+
+    async fn section(&self, name: &str) -> String {
+        let (own, shared) = (self.node_lines(name), self.cluster_lines(name));
+        let shared = timeout(CLUSTER_TIMEOUT, shared).await.ok();
+        let shared = shared.and_then(Result::ok).unwrap_or_default();
+        format!("# {name}\n{own}{shared}").replace('\n', "\r\n")
+    }
+
+    fn node_lines(&self, section: &str) -> String {
+        let clients = &self.client.clients;
+        let uptime = clients.started.elapsed().as_secs();
+        match section {
+            "Server" => format!(
+                "redis_version:{REDIS_VERSION}\nredis_mode:standalone\nlockstep_version:{}\nos:Linux\narch_bits:{}\n\
+                 uptime_in_seconds:{uptime}\nuptime_in_days:{}\n",
+                crate::build_info::version(),
+                usize::BITS,
+                uptime / SECONDS_PER_DAY,
+            ),
+            "Clients" => format!("connected_clients:{}\n", clients.connected()),
+            "Memory" => {
+                let node = self.services.entry.resources().unwrap_or_default();
+                let sizes = [
+                    size_lines("used_memory", node.memory_bytes),
+                    size_lines("used_memory_rss", node.memory_bytes),
+                    size_lines("maxmemory", node.memory_watermark_bytes),
+                ];
+                sizes.concat()
+            }
+            "Persistence" => "loading:0\naof_enabled:1\n".to_owned(),
+            "Stats" => format!("total_connections_received:{}\n", clients.accepted()),
+            "Replication" => "role:master\nconnected_slaves:0\n".to_owned(),
+            "Cluster" => "cluster_enabled:0\n".to_owned(),
+            _ => String::new(),
+        }
+    }
+
+    async fn cluster_lines(&self, section: &str) -> Result<String, Fault> {
+        Ok(match section {
+            "Clients" => match self.readable(&self.selected.namespace).await? {
+                Some(database) => format!("blocked_clients:{}\n", database.waiters().await?),
+                None => "blocked_clients:0\n".to_owned(),
+            },
+            "Memory" => format!("maxmemory_policy:{}\n", self.eviction_policy().await?),
+            "Keyspace" => {
+                let context = self.services.entry.context()?;
+                let names = definitions::names(&context, "redis-").await?;
+                let mut lines = Vec::new();
+                for number in 0..DATABASES {
+                    if names.contains(&namespace_of(number)) {
+                        lines.push(self.keyspace_line(number));
+                    }
+                }
+                try_join_all(lines).await?.concat()
+            }
+            _ => String::new(),
+        })
+    }
+
+    async fn keyspace_line(&self, number: u8) -> Result<String, Fault> {
+        let Ok(Some(database)) = self.readable(&namespace_of(number)).await else {
+            return Ok(String::new());
+        };
+        Ok(match database.count().await? {
+            0 => String::new(),
+            // Keys with a TTL are not counted, but parsers need the fields.
+            keys => format!("db{number}:keys={keys},expires=0,avg_ttl=0\n"),
+        })
+    }
+
+    /// None if there is no such database, or the caller may not read it.
+    async fn readable(&self, namespace: &str) -> Result<Option<Database>, Fault> {
+        let access = self.caller().map(|it| it.access(Service::Cache, "info"));
+        if !access.is_some_and(|it| it.may_see(&What::Name(namespace.as_bytes()))) {
+            return Ok(None);
+        }
+        self.open(namespace).await
+    }
+
+    async fn eviction_policy(&self) -> Result<&'static str, Fault> {
+        Ok(match self.readable(&self.selected.namespace).await? {
+            Some(database) if database.evicts() => "allkeys-lru",
+            Some(_) | None => "noeviction",
+        })
+    }
+
+    pub(super) async fn config(&self, args: &[Bytes]) -> Outcome {
+        let ([name], patterns) = split(args)?;
+        if word(name) != "get" {
+            return Err(Error::subcommand("CONFIG", name));
+        }
+        if patterns.is_empty() {
+            return Err(Error::arity("config|get"));
+        }
+        let policy = self.eviction_policy().await?;
+        let node = self.services.entry.resources().unwrap_or_default();
+        let mut settings = vec![
+            ("appendfsync", Reply::bulk("always")),
+            ("appendonly", Reply::bulk("yes")),
+            ("cluster-enabled", Reply::bulk("no")),
+            ("databases", Reply::bulk(DATABASES.to_string())),
+            (
+                "maxmemory",
+                Reply::bulk(node.memory_watermark_bytes.to_string()),
+            ),
+            ("maxmemory-policy", Reply::bulk(policy)),
+            ("notify-keyspace-events", Reply::bulk("")),
+            (
+                "proto-max-bulk-len",
+                Reply::bulk(Limits::CLIENT.bytes.to_string()),
+            ),
+            ("save", Reply::bulk("")),
+            ("timeout", Reply::bulk("0")),
+        ];
+        let mut found = Vec::new();
+        for pattern in patterns {
+            let pattern = pattern.to_ascii_lowercase();
+            let pattern = Glob::new(&pattern)?;
+            let matching = settings.extract_if(.., |(name, _)| pattern.matches(name.as_bytes()));
+            found.extend(matching.map(|(name, value)| (Reply::bulk(name), value)));
+        }
+        Ok(Reply::Map(found))
+    }
+
+    /// `WAIT`, or with three arguments `WAITAOF`. An acknowledged write is on a majority's disks, so neither waits.
+    pub(super) fn wait(&self, args: &[Bytes]) -> Outcome {
+        for argument in args {
+            if number::argument(argument)? < 0 {
+                return Err(Error::new("value is out of range, must be positive"));
+            }
+        }
+        let context = self.services.entry.context()?;
+        let directory = context.directory();
+        let copies = directory
+            .data_shards()
+            .map(|it| directory.replicas(it).len());
+        let followers = Reply::count(copies.min().unwrap_or(1) / 2);
+        Ok(match args {
+            [_, _] => followers,
+            _ => Reply::Array(vec![Reply::Integer(1), followers]),
+        })
+    }
+}
+
+/// Every node takes writes.
+pub(super) fn role() -> Reply {
+    let no_replicas = Reply::Array(Vec::new());
+    Reply::Array(vec![Reply::bulk("master"), Reply::Integer(0), no_replicas])
+}
+
+fn size_lines(name: &str, bytes: u64) -> String {
+    let (unit, size) = match bytes >> 30 {
+        0 => ('M', 1 << 20),
+        _ => ('G', 1 << 30),
+    };
+    let scaled = bytes as f64 / f64::from(size);
+    format!("{name}:{bytes}\n{name}_human:{scaled:.2}{unit}\n")
+}

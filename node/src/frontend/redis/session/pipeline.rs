@@ -1,0 +1,175 @@
+//! Keeps a connection's commands and replies in order.
+//!
+//! Invariant: a pipeline has no holes. After a command that failed for a passing reason, none runs that the client sent
+//! before it could see the error.
+
+use super::{Blocked, Session, transaction::Queued};
+use crate::{
+    auth::Charge,
+    frontend::redis::{
+        batch::{self, Failure},
+        commands::SessionCommand,
+        program::{Call, Step},
+        reply::{Error, Outcome, Reply},
+    },
+};
+
+/// A command that waits until the batch before it has run.
+pub(super) enum Deferred {
+    /// The batch had no room for it.
+    Step(Step),
+    Control(SessionCommand, Call),
+    Pieces(Call),
+    Blocking(Box<Blocked>),
+    /// One with commands on the connection.
+    Transaction(Queued),
+    Fail(Error),
+    Close(Error),
+}
+
+/// The error that the rest of a pipeline gets.
+pub(super) struct Refusal {
+    error: Error,
+    has_followers: bool,
+}
+
+impl Session {
+    /// False while there is work for [`Self::advance`] that no command can join.
+    pub(in crate::frontend::redis) fn takes_commands(&self) -> bool {
+        self.deferred.is_none()
+            && self.blocked.is_none()
+            && self.batch.is_open()
+            && !self.is_closing
+    }
+
+    /// Runs a part of the batch, or else what waits behind it. Replies are written between two calls.
+    pub(in crate::frontend::redis) async fn advance(&mut self) {
+        if !self.batch.is_empty() {
+            return Box::pin(self.run_batch()).await;
+        }
+        let Some((deferred, charge)) = self.deferred.take() else {
+            return;
+        };
+        let done = match deferred {
+            Deferred::Step(step) => return self.batch.push(step, charge),
+            Deferred::Control(SessionCommand::PubSub, call) => Box::pin(self.pubsub(&call)).await,
+            Deferred::Control(what, call) => {
+                let outcome = Box::pin(self.control(what, &call)).await;
+                return self.answer(outcome);
+            }
+            Deferred::Pieces(call) => Box::pin(self.run_in_pieces(&call)).await,
+            Deferred::Blocking(blocked) => {
+                self.blocked = Some(blocked);
+                Ok(())
+            }
+            Deferred::Transaction(queued) => Box::pin(self.exec_alone(queued)).await,
+            Deferred::Fail(error) => Err(error),
+            Deferred::Close(error) => return self.close_with(error),
+        };
+        if let Err(error) = done {
+            self.answer(Err(error));
+        }
+    }
+
+    /// Adds a reply behind those of all earlier commands.
+    pub(in crate::frontend::redis) fn answer(&mut self, outcome: Outcome) {
+        match outcome {
+            Err(error) if error.is_transient() && !self.batch.is_empty() => {
+                self.deferred = Some((Deferred::Fail(error), None));
+            }
+            Err(error) if error.is_transient() => {
+                Reply::Error(error.clone()).encode(self.protocol, &mut self.replies);
+                self.begin_refusal(error, false);
+            }
+            outcome => {
+                let to = self.batch.tail().unwrap_or(&mut self.replies);
+                Reply::from(outcome).encode(self.protocol, to);
+            }
+        }
+    }
+
+    /// Sends a last error, after the replies of the batch.
+    pub(in crate::frontend::redis) fn close_with(&mut self, error: Error) {
+        if self.batch.is_empty() {
+            Reply::Error(error).encode(self.protocol, &mut self.replies);
+            self.is_closing = true;
+        } else {
+            self.deferred = Some((Deferred::Close(error), None));
+        }
+    }
+
+    pub(super) fn push(&mut self, mut step: Step, charge: Option<Charge>) {
+        if let Err(error) = self.scripts.expand(step.calls_mut()) {
+            self.close_with(error);
+        } else if self.batch.is_empty() || self.batch.has_room_for(&step) {
+            self.batch.push(step, charge);
+        } else {
+            self.deferred = Some((Deferred::Step(step), charge));
+        }
+    }
+
+    async fn run_batch(&mut self) {
+        let mut batch = std::mem::take(&mut self.batch);
+        let count = batch.part().len();
+        match self.run(batch.part()).await {
+            Ok(replies) => batch.answer(replies, &mut self.replies),
+            Err(Failure::TooMuch(_)) if count > 1 => batch.split(),
+            Err(failure) => {
+                let error = Error::from(failure);
+                batch.fail(&error, &mut self.replies);
+                if error.is_transient() {
+                    self.begin_refusal(error, count > 1 || !batch.is_empty());
+                }
+            }
+        }
+        if let Some(refusal) = &self.refusal {
+            while !batch.is_empty() {
+                batch.fail(&refusal.error, &mut self.replies);
+            }
+            if self.deferred.take().is_some() {
+                self.refuse_follower();
+            }
+        }
+        self.batch = batch;
+    }
+
+    /// Runs steps together on the selected database, and returns their replies.
+    pub(super) async fn run(&mut self, steps: &[Step]) -> Result<Vec<u8>, Failure> {
+        let protocol = self.protocol;
+        if !steps.iter().any(Step::needs_database) {
+            return batch::run(steps, None, protocol).await;
+        }
+        let ran = batch::run(steps, Some(&self.database().await?), protocol).await;
+        let Err(Failure::Gone(_)) = ran else {
+            return ran;
+        };
+        self.selected.forget();
+        batch::run(steps, Some(&self.database().await?), protocol).await
+    }
+
+    fn begin_refusal(&mut self, error: Error, has_followers: bool) {
+        // A `MULTI` may have been answered behind the command that failed.
+        self.transaction.spoil();
+        self.refusal = Some(Refusal {
+            error: error.for_followers(),
+            has_followers,
+        });
+    }
+
+    pub(in crate::frontend::redis) const fn is_refusing(&self) -> bool {
+        self.refusal.is_some()
+    }
+
+    pub(super) fn refuse_follower(&mut self) {
+        if let Some(refusal) = &mut self.refusal {
+            refusal.has_followers = true;
+            Reply::Error(refusal.error.clone()).encode(self.protocol, &mut self.replies);
+        }
+    }
+
+    /// Only the connection of a lone command goes on: more of a pipeline may be on its way.
+    pub(in crate::frontend::redis) fn end_refusal(&mut self, has_more: bool) {
+        let refusal = self.refusal.take();
+        self.is_closing |= has_more || refusal.is_some_and(|refusal| refusal.has_followers);
+    }
+}
