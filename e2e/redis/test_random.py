@@ -18,7 +18,8 @@ from wire import Wire, Word
 ROUNDS = int(os.environ.get("ROUNDS", "400"))
 # TTLs are multiples of this many seconds, so that the time between two replies does not matter.
 STEP = 1_000
-TEMPLATES = """
+# Tokens that WORDS has are replaced by one of their words, and those of BULK by many.
+STRINGS = """
 GET k|SET k v|SET k v o|SET k v o o|SET k v EX t|SET k v o PX t000|SET k v EX n0000|SETNX k v|SETEX k t v
 GETSET k v|GETDEL k|GETEX k|GETEX k PERSIST|GETEX k EX t|GETEX k o|MGET k k k|MSET k v k v|MSET k v k|MSETNX k v k v
 INCR k|DECR k|INCRBY k v|DECRBY k v|APPEND k v|STRLEN k|GETRANGE k n n|SETRANGE k n v|DEL k k|UNLINK k|EXISTS k k k
@@ -27,6 +28,51 @@ RENAME k k|RENAMENX k k|HSET k f v|HSET k f v f v|HSET k f v f|HMSET k f v|HSETN
 HDEL k f f|HEXISTS k f|HLEN k|HKEYS k|HVALS k|HSTRLEN k f|HINCRBY k f v|HSCAN k 0 MATCH p|INCRBYFLOAT real x
 HINCRBYFLOAT reals f x|PING|PING v|ECHO v|GET|GET k k|SET k|PSETEX k t000 v
 """
+BITS = """
+SETBIT k at bit|GETBIT k at|BITCOUNT k|BITCOUNT k n n|BITCOUNT k n n unit|BITPOS k bit|BITPOS k bit n|BITPOS k bit n n
+BITPOS k bit n n unit|BITOP op k k|BITOP op k k k k|BITFIELD k GET int at SET int at by|BITFIELD_RO k GET int at|GET k
+BITFIELD k OVERFLOW mode INCRBY int at by SET int at by|BITFIELD_RO k SET int at by|SET k v|DEL k
+"""
+LISTS = """
+LPUSH l m m m|RPUSH l m m|RPUSH l members|LPUSHX l m|RPUSHX l m m|LPOP l|RPOP l|LPOP l i|RPOP l i|LLEN l|LINDEX l i
+LRANGE l i i|LRANGE l 0 -1|LSET l i m|LTRIM l i i|LREM l i m|LINSERT l side m m|LPOS l m|LPOS l m RANK n COUNT i
+LPOS l m MAXLEN i RANK n|RPOPLPUSH l l|LMOVE l l end end|LMPOP 2 l l end|LMPOP n l end COUNT i|BLPOP l l wait
+BRPOP l wait|BRPOPLPUSH l l wait|BLMOVE l l end end wait|BLMPOP wait 2 l l end COUNT i
+"""
+SETS = """
+SADD s m m m|SADD s n n|SADD s members|SREM s m m|SREM s members|SCARD s|SISMEMBER s m|SMISMEMBER s m m|SMEMBERS s
+SMOVE s s m|SPOP s all|SRANDMEMBER s all|SUNION s s|SINTER s s|SDIFF s s s|SUNIONSTORE s s s|SINTERSTORE s s s
+SDIFFSTORE s s s|SINTERCARD 2 s s|SINTERCARD n s LIMIT i|SSCAN s 0 MATCH p COUNT 9999
+"""
+SORTED_SETS = """
+ZADD z y m y m|ZADD z n m n m n m|ZADD z scored|ZADD z flag y m|ZADD z flag flag y m|ZADD z flag y m y m|ZINCRBY z y m
+ZREM z m m|ZCARD z|ZSCORE z m|ZMSCORE z m m|ZRANK z m|ZREVRANK z m|ZCOUNT z r r|ZRANGE z 0 -1 WITHSCORES|ZRANGE z i i
+ZRANGE z i i how|ZRANGE z r r BYSCORE how LIMIT i i|ZRANGE z n n LIMIT n n|ZREVRANGE z i i how|ZRANGEBYSCORE z r r
+ZRANGEBYSCORE z r r WITHSCORES LIMIT i i|ZREVRANGEBYSCORE z r r LIMIT i i|ZRANGESTORE z z i i|ZREMRANGEBYRANK z i i
+ZRANGESTORE z z r r BYSCORE how|ZREMRANGEBYSCORE z r r|ZPOPMIN z|ZPOPMAX z|ZPOPMIN z i|ZPOPMAX z i|ZMPOP 2 z z top
+ZMPOP n z top COUNT i|BZPOPMIN z z wait|BZPOPMAX z wait|BZMPOP wait 2 z z top COUNT i|ZUNION 2 z s how|ZDIFF 2 z s how
+ZUNION 2 z z WEIGHTS w w AGGREGATE sum WITHSCORES|ZINTER 2 z z WEIGHTS w w AGGREGATE sum WITHSCORES|ZINTER n z z s
+ZUNIONSTORE z 2 z s|ZINTERSTORE z 2 z z AGGREGATE sum|ZDIFFSTORE z 2 z z|ZINTERCARD 2 z z LIMIT i|ZRANDMEMBER z all
+ZADD names 0 m 0 m 0 m|ZRANGEBYLEX names e e|ZREVRANGEBYLEX names e e LIMIT i i|ZRANGE names e e BYLEX how
+ZLEXCOUNT names e e|ZREMRANGEBYLEX names e e|ZSCAN z 0 MATCH p COUNT 9999
+"""
+ANY_KIND = """
+TYPE any|EXISTS any any|DEL any|RENAME any any|RENAMENX any any|COPY any any|COPY any any REPLACE|EXPIRE any t|TTL any
+PERSIST any|GET any|MGET any any|SET any v o|KEYS p|DBSIZE|SCAN 0 COUNT 1000 TYPE kind|HRANDFIELD k all|SORT any order
+SORT any ALPHA order LIMIT n n|SORT any BY rank* GET # GET *->f order|SORT_RO any ALPHA GET *|RPUSH l n n n|SADD s n m
+SORT any BY none order LIMIT n n STORE l|SORT any order STORE l|ZADD z n m n n|HSET k f v|SET k n|LRANGE l 0 -1
+MSET rank1 n rank3 n ranka i
+"""
+FAMILIES = [
+    family.strip().replace("\n", "|").split("|") for family in [STRINGS, BITS, LISTS, SETS, SORTED_SETS, ANY_KIND]
+]
+UNORDERED = {"KEYS", "SMEMBERS", "SPOP", "SRANDMEMBER", "SUNION", "SINTER", "SDIFF", "ZRANDMEMBER", "HRANDFIELD"}
+SCANS = {"SCAN", "SSCAN", "ZSCAN"}
+# Redis 7.0 refuses most blocking commands in scripts, and later releases allow them.
+UNSCRIPTED = {"TTL", "BLPOP", "BRPOP", "BRPOPLPUSH", "BLMOVE", "BZPOPMIN", "BZPOPMAX", *UNORDERED, *SCANS}
+# Words for each element. The larger sizes take a collection past its small form.
+BULK = {"members": 1, "scored": 2}
+BULK_SIZES = [5, 5, 40, 900]
 SCRIPTS = [
     "return redis.call(unpack(ARGV))",
     "return {redis.pcall(unpack(ARGV)), 'end'}",
@@ -45,6 +91,34 @@ WORDS: dict[str, list[Word]] = {
     "c": ["NX", "XX", "GT", "LT", "bad"],
     "x": ["1.5", "-0.25", "3", "1e2", ".5", "x", ""],
     "p": ["*", "a*", "?", "*b", "[a-f]", "[^a]*", "key:\\1", "*[0-9]"],
+    "l": [*["l1", "l2"] * 5, "a"],
+    "s": [*["s1", "s2", "s3"] * 4, "a"],
+    "z": [*["z1", "z2"] * 5, "a"],
+    "any": ["a", "b", "l1", "s1", "z1"],
+    "m": ["a", "b", "ab", "", "1", "3", "10", "-2", "500"],
+    "i": [-600, -3, -2, -1, -1, 0, 0, 1, 1, 2, 3, 300, 2**63 - 1, "x"],
+    "all": [0, 9_999, 9_999, "x"],
+    # None overflows: that leaves errno set in Redis 7.0, and fails its next SORT.
+    "y": [0, 1, 1, -3, "0.1", "2.5", "1.7e+12", "7366768523587586", "1e17", "1e-7", "+inf", "-inf", "nan", ""],
+    "r": ["-inf", "-inf", "+inf", "inf", "(inf", 0, 1, "(1", "(3", "2.5", "(-2", 400, "(", "x"],
+    "e": ["-", "-", "+", "+", "[a", "(a", "[b", "(10", "[", "(", "a"],
+    "w": [1, 2, "0.5", "inf", "x"],
+    "flag": ["NX", "XX", "GT", "LT", "CH", "incr"],
+    "how": ["REV", "WITHSCORES"],
+    "sum": ["SUM", "MIN", "max", "bad"],
+    "side": ["BEFORE", "after", "bad"],
+    "end": ["LEFT", "RIGHT", "left", "right", "MIN"],
+    "top": ["MIN", "MAX", "min", "max", "LEFT"],
+    "wait": ["0.001", "0.001", "1e-3", -1, "x"],
+    "order": ["ASC", "DESC"],
+    "kind": ["string", "hash", "list", "set", "ZSET", "bad"],
+    "at": [0, 1, 7, 8, 13, 70, "#1", -1],
+    "bit": [0, 1, 0, 1, 2],
+    "unit": ["BIT", "bit", "BYTE", "bad"],
+    "op": ["AND", "OR", "xor", "NOT", "bad"],
+    "int": ["u1", "i1", "i5", "u8", "u16", "i32", "u63", "i64", "u64"],
+    "by": [0, 1, -1, 100, -200, 70_000, 2**40, -(2**40)],
+    "mode": ["WRAP", "SAT", "fail", "bad"],
 }
 
 
@@ -55,8 +129,8 @@ def real(tmp_path: Path) -> Iterator[Wire]:
         pytest.skip("it needs Redis 7.0: set LOCKSTEP_REDIS")
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    command = [program, "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--logfile", "log"]
-    server = subprocess.Popen(command, cwd=tmp_path)
+    command = [program, "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--logfile", "log", "--hz", "500"]
+    server = subprocess.Popen(command, cwd=tmp_path, env={**os.environ, "LC_ALL": "C"})
 
     def is_ready() -> bool:
         with suppress(FileNotFoundError):
@@ -82,25 +156,36 @@ class Programs:
             return f"{self.ttls.pop()}{token[1:]}"
         return self.random.choice(WORDS.get(token, [token]))
 
-    def plain(self) -> list[Word]:
-        template = self.random.choice(TEMPLATES.strip().replace("\n", "|").split("|"))
-        return [self.word(token) for token in template.split()]
+    def words(self, token: str) -> list[Word]:
+        if token in BULK:
+            return [self.random.randrange(1_000) for _ in range(BULK[token] * self.random.choice(BULK_SIZES))]
+        return [self.word(token)]
 
-    def command(self) -> list[Word]:
-        command = self.plain()
-        if self.random.random() > 0.15 or command[0] == "TTL" or b"\xff\x00" in command:
+    def plain(self, family: list[str]) -> list[Word]:
+        command = [word for token in self.random.choice(family).split() for word in self.words(token)]
+        if family is not FAMILIES[0] and self.random.random() < 0.03:
+            command.append("extra")
+        return command
+
+    def command(self, family: list[str]) -> list[Word]:
+        command = self.plain(family)
+        if self.random.random() > 0.15 or command[0] in UNSCRIPTED or b"\xff\x00" in command:
             return command
         keys = WORDS["k"][: self.random.randrange(6)]
         return ["EVAL", self.random.choice(SCRIPTS), len(keys), *keys, *command]
 
     def pipeline(self) -> list[list[Word]]:
-        commands = [self.command() for _ in range(self.random.randrange(1, 12))]
+        families = self.random.choices(FAMILIES, [len(family) for family in FAMILIES], k=2)
+        commands = [self.command(self.random.choice(families)) for _ in range(self.random.randrange(1, 24))]
         kind = self.random.random()
         if kind < 0.3:
             return [["MULTI"], *commands, [self.random.choice(["EXEC"] * 5 + ["DISCARD"])]]
         if kind < 0.45:
             key = self.word("k")
             between = self.random.choice([["SET", key, "7"], ["GET", key], ["SET", "other", "1"], ["UNWATCH"]])
+            if kind < 0.37:
+                key, name = self.random.choice([("l1", "LPUSHX"), ("s1", "SADD"), ("s1", "SREM"), ("z1", "ZREM")])
+                between = [name, key, self.word("m")]
             return [["WATCH", key], between, ["MULTI"], *commands, ["EXEC"]]
         return [*commands, ["KEYS", self.word("p")], ["DBSIZE"]]
 
@@ -111,7 +196,14 @@ def comparable(command: list[Word], reply: Any) -> Any:
     if command[0] == "EVAL":
         # Redis casts Lua's 2^63 to an integer, which C leaves undefined. Lockstep gives the largest one.
         return repr(reply).replace(str(-(2**63)), str(2**63 - 1))
-    return sorted(reply) if command[0] == "KEYS" else reply
+    if not isinstance(reply, list):
+        return reply
+    if command[0] == "ZSCAN":
+        # Redis spells a large whole score in two ways here, depending on the set's encoding.
+        return reply[0], sorted(zip(reply[1][::2], map(float, reply[1][1::2]), strict=True))
+    if command[0] in SCANS:
+        return reply[0], sorted(reply[1])
+    return sorted(reply) if command[0] in UNORDERED else reply
 
 
 def replies(wire: Wire, commands: list[list[Word]]) -> list[Any]:

@@ -48,4 +48,6 @@ class Wire:
             return [self.read() for _ in range(int(rest))]
         if mark == "%":
             return {self.read(): self.read() for _ in range(int(rest))}
+        if mark == "~":
+            return ("set", *sorted(self.read() for _ in range(int(rest))))
         return line or None
