@@ -27,12 +27,12 @@ use std::sync::{LazyLock, OnceLock};
 use bytes::Bytes;
 use prometheus_client::metrics::counter::Counter;
 
-pub(super) use self::key_spec::Keys;
 use self::{
     Action::{Eval, EvalSha, Pure, Read, Script, Session, Write},
     Keys::{All, Counted, First, FirstTwo, Nothing, Pairs, Second},
     expiry::Unit::{Millis, Seconds, UnixMillis, UnixSeconds},
 };
+pub(super) use self::{key_spec::Keys, keys::omit_own_database};
 use super::{
     number,
     reply::{Error, Outcome, Reply},

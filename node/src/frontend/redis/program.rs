@@ -6,22 +6,19 @@
 //!
 //! Invariant: a run that does not end in [`Finished::Replies`] has written nothing.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use lockstep_model::{
     cache::id::{NamespaceId, Version},
     codec::{decode_versioned, encode_versioned},
 };
-use parking_lot::Mutex;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    commands::{self, Action, Command, Keys, SessionCommand, arguments},
-    lru::Lru,
+    commands::{
+        self, Action, Command, Keys, SessionCommand, arguments,
+        scan::{Cursors, cursor_of},
+    },
     reply::{self, Error, MAX_REPLY_BYTES, Protocol, Reply},
     request::{self, Args},
     script::{Scripts, Stopped, cpu_time},
@@ -29,12 +26,6 @@ use super::{
 };
 use crate::service::cache::program::{Interpreter, Thread, View};
 
-/// All cursors of a node: some ten thousand.
-const MAX_CURSOR_BYTES: usize = 4 << 20;
-/// What a cursor costs beside its key.
-const CURSOR_BYTES: usize = 128;
-/// Clients in JavaScript and Lua keep a cursor in a float.
-const CURSOR_BITS: u32 = 53;
 /// The CPU time after which a program starts no more commands.
 const MAX_CPU_TIME: Duration = Duration::from_secs(1);
 /// The costliest command copies 16 MiB, so these take a tenth of that.
@@ -176,13 +167,9 @@ fn decode(requests: impl Iterator<Item = Args>) -> Option<Vec<Step>> {
     Some(steps)
 }
 
-/// The code that saves a position of `SCAN`, and the cursor that names it. The same position has the same cursor, so
-/// saving it twice does no harm.
+/// The code that saves a position of `SCAN`, and the cursor that names it.
 pub(super) fn save_cursor(after: &[u8]) -> (Vec<u8>, u64) {
-    let (mut code, cursor) = (
-        Vec::new(),
-        (xxh3_64(after) >> (u64::BITS - CURSOR_BITS)).max(1),
-    );
+    let (mut code, cursor) = (Vec::new(), cursor_of(after));
     request::encode(&[&b"scan"[..], &cursor.to_be_bytes(), after], &mut code);
     (code, cursor)
 }
@@ -231,22 +218,11 @@ impl Finished {
     }
 }
 
-/// The key after which each scan continues, by its namespace and cursor.
-type Cursors = Lru<(NamespaceId, u64), Arc<[u8]>>;
-
 /// Runs the programs of Redis's clients on the node that leads their shard.
+#[derive(Default)]
 pub struct RedisInterpreter {
     scripts: Scripts,
-    cursors: Mutex<Cursors>,
-}
-
-impl Default for RedisInterpreter {
-    fn default() -> Self {
-        Self {
-            scripts: Scripts::default(),
-            cursors: Mutex::new(Lru::new(MAX_CURSOR_BYTES)),
-        }
-    }
+    cursors: Cursors,
 }
 
 impl Interpreter for RedisInterpreter {
@@ -267,58 +243,49 @@ impl RedisInterpreter {
         let head = requests.next()?;
         let ([name, first], rest) = head.split_first_chunk()?;
         if name == "scan" {
-            let key = (
-                view.namespace(),
-                u64::from_be_bytes(first[..].try_into().ok()?),
-            );
-            let mut cursors = self.cursors.lock();
+            let cursor = u64::from_be_bytes(first[..].try_into().ok()?);
             if let [after] = rest {
-                cursors.insert(key, after[..].into(), after.len() + CURSOR_BYTES);
+                self.cursors.save(view.namespace(), after);
             }
-            return cursors.get(key).map(|after| Some(after.to_vec()));
+            let after = self.cursors.find(view.namespace(), cursor)?;
+            return Some(Some(after.to_vec()));
         }
         let protocol = if first == "3" {
             Protocol::Resp3
         } else {
             Protocol::Resp2
         };
-        let finished = run(
-            &decode(requests)?,
-            view,
-            protocol,
-            Some(&self.scripts),
-            thread,
-        );
+        let finished = run(&decode(requests)?, view, protocol, Some(self), thread);
         Some(finished.map(Finished::encode))
     }
 }
 
-/// Runs the steps in order. Without `scripts`, none may use Lua. None if they take too long for the thread.
+/// Runs the steps in order. Without `leader`, none may use Lua or `SCAN`. None if they take too long for the thread.
 pub(super) fn run(
     steps: &[Step],
     view: &mut View,
     protocol: Protocol,
-    scripts: Option<&Scripts>,
+    leader: Option<&RedisInterpreter>,
     thread: Thread,
 ) -> Option<Finished> {
     let mut runner = Runner {
         protocol,
         database: view.namespace(),
-        scripts,
+        scripts: leader.map(|it| &it.scripts),
         position: 0,
         timed_since: None,
         deadline: (thread == Thread::Worker).then(|| Instant::now() + MAX_WORKER_TIME),
     };
     let (mut store, mut replies) = (Store::of_view(view), Vec::new());
+    store.cursors = leader.map(|it| &it.cursors);
     store.is_on_worker = thread == Thread::Worker;
     let ran = steps
         .iter()
         .try_for_each(|step| runner.step(step, &mut store, &mut replies));
+    let missing = store.missing();
     let finished = match ran {
         Err(Interrupted::Deadline) => None,
-        _ if !store.missing.is_empty() => {
-            Some(Finished::Needs(store.missing.into_iter().collect()))
-        }
+        _ if !missing.is_empty() => Some(Finished::Needs(missing)),
         Ok(()) => return Some(Finished::Replies(replies)),
         Err(Interrupted::TooLarge(error) | Interrupted::Script(Stopped(error))) => {
             Some(Finished::TooLarge(error))

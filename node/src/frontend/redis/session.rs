@@ -126,8 +126,11 @@ impl Session {
         }
     }
 
-    fn dispatch(&mut self, call: Call, charge: Option<Charge>) {
+    fn dispatch(&mut self, mut call: Call, charge: Option<Charge>) {
         let command = call.command;
+        if command.name == "copy" && !self.transaction.selects {
+            commands::omit_own_database(&mut call.request, self.selected.number);
+        }
         if let Some(outcome) = self.in_subscribed_mode(&call) {
             self.answer(outcome);
         } else if let Some(outcome) = self.transaction.take(&call) {

@@ -3,13 +3,14 @@
 //! Invariant: a command that hits a limit which Redis lacks sets [`Store::overflow`], so that its whole transaction or
 //! script is discarded. A key that cannot exist reads as absent.
 
+use bytes::Bytes;
 use lockstep_model::{
     Millis,
     cache::{
         collection::{Collection, Edit},
         id::{CacheValue, Kind, MAX_LONG_KEY_BYTES, max_key_bytes},
         operation::Ttl,
-        view::{Entry, View, WriteError},
+        view::{Entry, Undeclared, View, WriteError},
     },
 };
 
@@ -32,6 +33,8 @@ enum Source<'a> {
 pub(super) struct Store<'a> {
     source: Source<'a>,
     visits: usize,
+    /// True if the view has denied it a key.
+    lacks_keys: bool,
     /// The first limit that the program has hit. Such a run must be discarded.
     pub(super) overflow: Option<Error>,
     /// Makes long commands stop early: see [`Self::needs_thread`].
@@ -50,6 +53,7 @@ impl<'a> Store<'a> {
         Self {
             source,
             visits: 0,
+            lacks_keys: false,
             overflow: None,
             is_on_worker: false,
             cursors: None,
@@ -68,6 +72,18 @@ impl<'a> Store<'a> {
         match &mut self.source {
             Source::Hit(_) => None,
             Source::View(view) => Some(view),
+        }
+    }
+
+    /// The undeclared keys that read as absent and took no write, as in a namespace with several shards. If there are any,
+    /// the run must be discarded.
+    pub(super) fn missing(&self) -> Vec<Bytes> {
+        match &self.source {
+            Source::View(view) if self.lacks_keys => {
+                let keys = view.undeclared().iter();
+                keys.map(|key| Bytes::copy_from_slice(key.name())).collect()
+            }
+            Source::View(_) | Source::Hit(_) => Vec::new(),
         }
     }
 
@@ -116,9 +132,9 @@ impl<'a> Store<'a> {
     }
 
     pub(super) fn entry(&mut self, key: &[u8]) -> Entry {
-        match &mut self.source {
+        match &self.source {
             Source::Hit(entry) => entry.clone(),
-            Source::View(view) => view.get(key).unwrap_or_default(),
+            Source::View(_) => self.read(key, View::get),
         }
     }
 
@@ -128,17 +144,17 @@ impl<'a> Store<'a> {
 
     /// Unlike [`Self::entry`], it never reads the value from the disk.
     pub(super) fn kind(&mut self, key: &[u8]) -> Option<Kind> {
-        match &mut self.source {
+        match &self.source {
             Source::Hit(entry) => entry.value.as_ref().map(CacheValue::kind),
-            Source::View(view) => view.kind(key).unwrap_or_default(),
+            Source::View(_) => self.read(key, View::kind),
         }
     }
 
     /// None if the key has no TTL.
     pub(super) fn ttl(&mut self, key: &[u8]) -> Option<Millis> {
-        match &mut self.source {
+        match &self.source {
             Source::Hit(entry) => entry.ttl,
-            Source::View(view) => view.ttl(key).unwrap_or_default(),
+            Source::View(_) => self.read(key, View::ttl),
         }
     }
 
@@ -151,7 +167,7 @@ impl<'a> Store<'a> {
 
     /// Empty if there is no such key. An edit is cheaper once it is dropped.
     pub(super) fn collection(&mut self, key: &[u8], kind: Kind) -> Result<Collection, Error> {
-        let found = self.with_view(|view| view.collection(key, kind).map(Some))?;
+        let found = self.with_view(key, |view| view.collection(key, kind).map(Some))?;
         Ok(found.unwrap_or_else(|| Collection::new(kind)))
     }
 
@@ -163,7 +179,7 @@ impl<'a> Store<'a> {
         ) {
             self.check_new_key(key)?;
         }
-        self.with_view(|view| view.edit(key, kind, edit))
+        self.with_view(key, |view| view.edit(key, kind, edit))
     }
 
     /// As [`Self::edit`], for several.
@@ -190,45 +206,57 @@ impl<'a> Store<'a> {
 
     pub(super) fn put(&mut self, key: &[u8], bytes: &[u8], ttl: Ttl) -> Result<(), Error> {
         self.check_new_key(key)?;
-        self.with_view(|view| view.put(key, Kind::Bytes, bytes, ttl))
+        self.with_view(key, |view| view.put(key, Kind::Bytes, bytes, ttl))
     }
 
     pub(super) fn set_ttl(&mut self, key: &[u8], ttl: Ttl) -> Result<(), Error> {
-        self.with_view(|view| view.set_ttl(key, ttl))
+        self.with_view(key, |view| view.set_ttl(key, ttl))
     }
 
     /// True if the key had a value.
     pub(super) fn delete(&mut self, key: &[u8]) -> Result<bool, Error> {
-        self.with_view(|view| view.delete(key))
+        self.with_view(key, |view| view.delete(key))
     }
 
     pub(super) fn copy(&mut self, from: &[u8], to: &[u8]) -> Result<bool, Error> {
         self.check_new_key(to)?;
-        self.with_view(|view| view.copy(from, to))
+        self.with_view(to, |view| view.copy(from, to))
     }
 
     pub(super) fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<bool, Error> {
         self.check_new_key(to)?;
-        self.with_view(|view| view.rename(from, to))
+        self.with_view(to, |view| view.rename(from, to))
     }
 
     fn check_new_key(&mut self, key: &[u8]) -> Result<(), Error> {
-        let max = self.with_view(|view| Ok(max_key_bytes(view.cluster_version())))?;
+        let max = self.with_view(key, |view| Ok(max_key_bytes(view.cluster_version())))?;
         if (1..=max).contains(&key.len()) {
             return Ok(());
         }
         Err(self.abort(Error::new(format_args!("a key must have 1 to {max} bytes"))))
     }
 
+    fn read<T: Default>(
+        &mut self,
+        key: &[u8],
+        read: impl FnOnce(&mut View, &[u8]) -> Result<T, Undeclared>,
+    ) -> T {
+        self.with_view(key, |view| Ok(read(view, key)?))
+            .unwrap_or_default()
+    }
+
     fn with_view<T: Default>(
         &mut self,
+        key: &[u8],
         access: impl FnOnce(&mut View) -> Result<T, WriteError>,
     ) -> Result<T, Error> {
         let elsewhere = Error::fixed("ERR the command must run on the shard's leader");
         match access(self.view().ok_or(elsewhere)?) {
             Ok(result) => Ok(result),
-            // Either no key has that name, or the view has noted it and the program runs again.
-            Err(WriteError::Undeclared) => Ok(T::default()),
+            Err(WriteError::Undeclared) => {
+                self.lacks_keys |= is_key(key);
+                Ok(T::default())
+            }
             Err(WriteError::WrongKind) => Err(Error::WRONG_TYPE),
             Err(limit) => Err(self.abort(Error::new(limit))),
         }

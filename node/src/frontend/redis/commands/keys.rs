@@ -40,6 +40,15 @@ pub(super) fn rename(store: &mut Store<'_>, args: &[Bytes], replace: bool) -> Re
     Ok(from != to && (replace || !store.exists(to)) && store.rename(from, to)?)
 }
 
+/// Removes `DB` from a `COPY` if it names the selected database, as go-redis always does. Programs do not know its number.
+pub(in crate::frontend::redis) fn omit_own_database(request: &mut Vec<Bytes>, selected: u8) {
+    const OPTIONS: usize = 3;
+    let names_it = |option: &[Bytes]| matches!(option, [name, value] if word(name) == "db" && number::integer(value) == Some(selected.into()));
+    if let Some(at) = request.windows(2).skip(OPTIONS).position(names_it) {
+        request.drain(OPTIONS + at..OPTIONS + at + 2);
+    }
+}
+
 pub(super) fn copy(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
     let ([from, to], options) = split(args)?;
     let (mut options, mut replace) = (options.iter(), false);

@@ -34,12 +34,12 @@ const FAMILIES: &[(&str, &str)] = &[
         "Lockstep has no cluster mode or Sentinel; use a standalone client with any node",
     ),
     (
-        "failover psync replconf replicaof role slaveof sync wait waitaof",
+        "failover psync replconf replicaof slaveof sync",
         "Lockstep replicates by itself; every acknowledged write is on a majority's disks",
     ),
     ("fcall fcall_ro", "Lockstep has no functions; use EVAL"),
     (
-        "acl bgrewriteaof bgsave config debug dump lastsave latency migrate module monitor restore save \
+        "acl bgrewriteaof bgsave debug dump lastsave latency migrate module monitor restore save \
          shutdown slowlog",
         "Lockstep is administered with lockstepctl and its console",
     ),

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use crate::frontend::redis::{
-    commands::{self, Action, COMMANDS, Command, Keys, arguments, is_flush_mode, split, word},
+    commands::{self, Action, COMMANDS, Command, arguments, is_flush_mode, split, word},
     reply::{Error, Outcome, Reply},
 };
 
@@ -52,19 +52,18 @@ fn description(command: &Command) -> Reply {
     let flag = match command.action {
         Action::Read(_) => Some("readonly"),
         Action::Write(_) => Some("write"),
-        Action::Eval { .. } | Action::EvalSha { .. } => Some("movablekeys"),
-        Action::Pure(_) | Action::Script | Action::Session(_) => None,
+        Action::Eval { .. }
+        | Action::EvalSha { .. }
+        | Action::Pure(_)
+        | Action::Script
+        | Action::Session(_) => None,
     };
-    let (first, last, step) = match command.keys {
-        Keys::Nothing | Keys::Counted => (0, 0, 0),
-        Keys::First => (1, 1, 1),
-        Keys::All => (1, (command.arity - 1).max(-1), 1),
-        Keys::Pairs => (1, -1, 2),
-    };
+    let movable = command.keys.are_movable().then_some("movablekeys");
+    let (first, last, step) = command.keys.positions(command.arity);
     let mut fields = vec![
         Reply::bulk(command.name),
         Reply::Integer(command.arity.into()),
-        Reply::Array(flag.map(Reply::status).into_iter().collect()),
+        Reply::Array(flag.into_iter().chain(movable).map(Reply::status).collect()),
     ];
     fields.extend([first, last, step].map(|position: i8| Reply::Integer(position.into())));
     // ACL categories, tips, key specifications and subcommands.

@@ -34,6 +34,8 @@ pub(super) struct Transaction {
     watched_bytes: usize,
     /// The database of the watched keys.
     database: Option<u8>,
+    /// It has queued a `SELECT`.
+    pub(super) selects: bool,
     /// A `WATCH` has failed.
     is_unguarded: bool,
 }
@@ -131,6 +133,7 @@ impl Transaction {
                 .map(|part| Bytes::copy_from_slice(part))
                 .collect();
             calls.push(Call { request, ..*call });
+            self.selects |= on_connection(call) == Some(SessionCommand::Select);
         }
         Ok(Reply::status("QUEUED"))
     }
