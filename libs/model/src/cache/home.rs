@@ -45,6 +45,8 @@ pub struct Home {
     last_grant: GrantNumber,
     /// How many keys each reservation still waits for.
     reserving: BTreeMap<ReservationId, usize>,
+    /// The keys that nobody used when they were reserved, ascending. They get an entry only if somebody asks for them.
+    uncontended: BTreeMap<ReservationId, Vec<CacheKey>>,
 }
 
 /// What happens to a home.
@@ -155,6 +157,7 @@ impl Home {
             sweep: None,
             last_grant: GrantNumber(0),
             reserving: BTreeMap::new(),
+            uncontended: BTreeMap::new(),
         }
     }
 
@@ -179,6 +182,11 @@ impl Home {
     /// True if somebody has a line, or wants it.
     #[must_use]
     pub fn is_used(&self, key: &CacheKey) -> bool {
+        let mut reserved = self.uncontended.values();
+        self.has_entry(key) || reserved.any(|keys| keys.binary_search(key).is_ok())
+    }
+
+    fn has_entry(&self, key: &CacheKey) -> bool {
         self.busy.contains_key(key) || self.idle.contains_key(key)
     }
 
@@ -257,7 +265,7 @@ impl Home {
                     self.go_on(now, &key, &mut effects);
                 }
             }
-            HomeEvent::Reserve(id, keys) => self.reserve(now, id, &keys, &mut effects),
+            HomeEvent::Reserve(id, keys) => self.reserve(now, id, keys, &mut effects),
             HomeEvent::Unreserve(id, keys) => self.unreserve(now, id, &keys, &mut effects),
             HomeEvent::Tick => {
                 self.agents.tick(now, &mut effects);
@@ -272,12 +280,19 @@ impl Home {
         &mut self,
         now: BootTime,
         id: ReservationId,
-        keys: &[CacheKey],
+        mut keys: Vec<CacheKey>,
         effects: &mut Vec<HomeEffect>,
     ) {
+        let is_waiting = self.agents.is_waiting(now);
+        let contended = keys.extract_if(.., |key| is_waiting || self.has_entry(key));
+        let contended: Vec<_> = contended.collect();
+        if !keys.is_empty() {
+            keys.sort_unstable();
+            self.uncontended.insert(id, keys);
+        }
         // One more, so that it is not complete before its last key has been asked for.
         self.reserving.insert(id, 1);
-        for key in keys {
+        for key in &contended {
             if self.wake(key).reserve(id) {
                 *self.reserving.entry(id).or_default() += 1;
             }
@@ -294,11 +309,12 @@ impl Home {
         effects: &mut Vec<HomeEffect>,
     ) {
         self.reserving.remove(&id);
+        self.uncontended.remove(&id);
         for key in keys {
             if let Some(entry) = self.busy.get_mut(key) {
                 entry.unreserve(id);
+                self.go_on(now, key, effects);
             }
-            self.go_on(now, key, effects);
         }
     }
 
@@ -372,7 +388,12 @@ impl Home {
 
     /// The entry of a key. [`Self::go_on`] has to follow: it moves the key back if nothing is under way.
     fn wake(&mut self, key: &CacheKey) -> &mut DirectoryEntry {
-        let held = || DirectoryEntry::held_by(self.idle.remove(key).unwrap_or_default());
+        let held = || {
+            let reserved = self.uncontended.iter();
+            let reserved = reserved.filter(|(_, keys)| keys.binary_search(key).is_ok());
+            let holders = self.idle.remove(key).unwrap_or_default();
+            DirectoryEntry::held_by(holders, reserved.map(|(id, _)| *id).collect())
+        };
         self.busy.entry(key.clone()).or_insert_with(held)
     }
 

@@ -101,9 +101,10 @@ impl Request {
 }
 
 impl DirectoryEntry {
-    pub(super) fn held_by(holders: Vec<(AgentId, Holder)>) -> Self {
+    pub(super) fn held_by(holders: Vec<(AgentId, Holder)>, reserved: Vec<ReservationId>) -> Self {
         Self {
             holders: holders.into_iter().collect(),
+            reserved,
             ..Self::default()
         }
     }
