@@ -266,6 +266,7 @@ impl Shard {
         queues.encode_first_receives(out);
         locks.encode_limits(out);
         locks.encode_records(out);
+        cache.encode_receipts(out);
     }
 
     /// Reads the rows of all links, and the rest of the last.
@@ -279,7 +280,7 @@ impl Shard {
             });
         }
         let queues = Queues::decode_from(input)?;
-        let cache = Decode::decode_from(input)?;
+        let mut cache = Memory::decode_from(input)?;
         let clock: Clock = sections::decode(CLOCK_SECTION, input)?;
         let mut queues = queues.resume_at(kernel.now().max(clock.time))?;
         queues.decode_failures(input)?;
@@ -288,6 +289,7 @@ impl Shard {
         queues.decode_first_receives(input)?;
         locks.decode_limits(input)?;
         locks.decode_records(input)?;
+        cache.decode_receipts(input)?;
         Ok(Self {
             kernel,
             locks,

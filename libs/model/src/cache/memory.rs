@@ -17,6 +17,7 @@ mod expire;
 pub mod history;
 pub mod limit;
 pub mod query;
+pub mod receipt;
 pub mod redis;
 pub mod reply;
 mod row;
@@ -42,6 +43,7 @@ use crate::{
     types::id::{LogIndex, Millis, ShardTime},
 };
 use history::History;
+use receipt::{Receipts, SlotId};
 use row::Row;
 
 /// How long answers are kept for those who ask again. Clients give up before.
@@ -66,6 +68,7 @@ pub struct Memory {
     /// Keys whose present state the Redis behind them may lack, each with its last change.
     unsaved: CowMap<CacheKey, Change>,
     last_change: Change,
+    receipts: Receipts,
     index: Index,
     history: History,
     /// See [`Self::take_garbage`].
@@ -105,6 +108,8 @@ enum Due {
     Sweep(NamespaceId),
     /// The answers of a key, and the key if it holds nothing.
     Answers(CacheKey),
+    /// The reply of a program, or its slot.
+    Receipt(SlotId),
 }
 
 /// What a namespace takes up in a shard.

@@ -271,6 +271,7 @@ impl View {
     /// If the key is not declared.
     pub fn get(&mut self, key: &[u8]) -> Result<Entry, Undeclared> {
         let at = self.declared(key)?;
+        self.load_on_demand(at);
         let found = self.slot(at)?.state.found.clone();
         let value = found.value.map(|value| match value {
             Value::Loaded(value) => value,

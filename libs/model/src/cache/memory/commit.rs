@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 
 use super::{
     CacheCommand, CacheRefusal, Memory, Place,
+    receipt::{MAX_SLOTS, Receipt, SlotId},
     row::{Row, Stored},
     transact::{MAX_KEYS, MAX_KEYS_V3, Transaction},
 };
 use crate::{
     cache::{
         collection::{Collection, Edit, Edits},
-        id::{CacheKey, Kind},
+        id::{CacheKey, Kind, Version},
     },
     codec::{Decode, DecodeError, Encode, Reader, count_within, fields, tagged},
 };
@@ -29,6 +30,8 @@ pub struct Commit {
     pub transaction: Transaction,
     /// At most one for a step.
     pub collections: Vec<CollectionWrite>,
+    /// Of its programs. It is refused if one of them has run before.
+    pub receipts: BTreeMap<SlotId, Receipt>,
 }
 
 /// How a key gets its collection. If that ends up empty, the key is deleted.
@@ -57,7 +60,8 @@ impl Commit {
     /// The command for it: that of cluster version 3 where that suffices.
     #[must_use]
     pub fn into_command(self) -> CacheCommand {
-        if self.collections.is_empty() && self.transaction.0.len() <= MAX_KEYS_V3 {
+        let is_plain = self.collections.is_empty() && self.receipts.is_empty();
+        if is_plain && self.transaction.0.len() <= MAX_KEYS_V3 {
             CacheCommand::Transact(self.transaction)
         } else {
             CacheCommand::Commit(Box::new(self))
@@ -66,13 +70,25 @@ impl Commit {
 
     pub(super) fn weight(&self) -> usize {
         let edits = self.collections.iter().map(|write| write.edits.bytes());
-        self.transaction.weight() + edits.sum::<usize>()
+        let receipts = self
+            .receipts
+            .values()
+            .map(|it| size_of_val(it) + it.bytes());
+        self.transaction.weight() + edits.chain(receipts).sum::<usize>()
     }
 }
 
 impl Memory {
     pub(super) fn commit(&mut self, place: Place, commit: Commit) -> Result<(), CacheRefusal> {
-        self.transact(place, commit.transaction, commit.collections)
+        if !self.receipts.are_new(&commit.receipts) {
+            let version = Version::NONE;
+            return Err(CacheRefusal::Outdated { version });
+        }
+        self.transact(place, commit.transaction, commit.collections)?;
+        for (slot, receipt) in commit.receipts {
+            self.store_receipt(place.at, slot, receipt);
+        }
+        Ok(())
     }
 
     /// The edits for each step, with the collection that they start from unless it is the key's own.
@@ -145,7 +161,8 @@ fn many_steps(input: &mut Reader<'_>) -> Result<Transaction, DecodeError> {
 
 fields!(Commit {
     transaction: many_steps,
-    collections: count_within("number of collections", 0..=MAX_KEYS)
+    collections: count_within("number of collections", 0..=MAX_KEYS),
+    receipts: count_within("number of receipts", 0..=MAX_SLOTS)
 });
 
 fields!(CollectionWrite {

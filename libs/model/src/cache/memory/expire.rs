@@ -75,6 +75,7 @@ impl Memory {
             match due.clone() {
                 Due::Sweep(namespace) => self.sweep_one(namespace),
                 Due::Answers(key) => self.forget_answers(&key),
+                Due::Receipt(slot) => self.expire_receipt(now, slot),
             }
             count += 1;
         }

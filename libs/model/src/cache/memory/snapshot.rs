@@ -26,6 +26,8 @@ impl Encode for Memory {
             terms_before,
             unsaved,
             last_change,
+            // In a section of their own.
+            receipts: _,
             index: _,
             history: _,
             garbage: _,
@@ -78,6 +80,7 @@ impl Memory {
             terms_before: self.terms_before,
             unsaved: self.unsaved.freeze(),
             last_change: self.last_change,
+            receipts: self.receipts.freeze(),
             ..Self::default()
         }
     }

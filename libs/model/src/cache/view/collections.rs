@@ -62,6 +62,9 @@ impl View {
     }
 
     fn collection_at(&mut self, at: usize, kind: Kind) -> Result<Collection, WriteError> {
+        if kind == Kind::Hash {
+            self.load_on_demand(at);
+        }
         let state = &mut self.slot(at)?.state;
         match &state.found.value {
             None => {}
@@ -136,6 +139,7 @@ impl View {
         // Both first, so that one run notes both if they are undeclared.
         let (source, target) = (self.declared(from), self.declared(to));
         let (source, target) = (source?, target?);
+        self.load_on_demand(source);
         let state = &self.slot(source)?.state;
         let (found, mut lineage) = (state.found.clone(), state.lineage);
         match found.value {

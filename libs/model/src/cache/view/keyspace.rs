@@ -8,10 +8,13 @@ use std::{
     ops::Bound,
 };
 
-use super::{Found, Undeclared, View};
-use crate::cache::{
-    id::{CacheKey, Kind, max_key_bytes},
-    memory::transact::{MAX_KEYS, MAX_NAME_BYTES},
+use super::{Found, Undeclared, Value, View};
+use crate::{
+    cache::{
+        id::{CacheKey, CacheValue, Kind, max_key_bytes},
+        memory::transact::{MAX_KEYS, MAX_NAME_BYTES},
+    },
+    types::body::BodyRef,
 };
 
 /// Keys that are listed at a time: the shard is locked meanwhile.
@@ -27,6 +30,16 @@ pub trait Keyspace: Send + Sync {
     /// The next keys with a prefix, ascending; fewer than `limit` only at the end. They need not have a live value.
     fn list(&self, prefix: &[u8], after: Option<&CacheKey>, limit: usize)
     -> Vec<(CacheKey, Found)>;
+
+    /// A value from the log; none if it cannot be read here and now.
+    fn load(&self, _body: BodyRef) -> Option<CacheValue> {
+        None
+    }
+
+    /// False if other shards have keys of the namespace too. Programs may then use only those that they declare.
+    fn is_complete(&self) -> bool {
+        true
+    }
 }
 
 impl fmt::Debug for dyn Keyspace {
@@ -46,6 +59,19 @@ impl View {
     #[must_use]
     pub const fn undeclared(&self) -> &BTreeSet<CacheKey> {
         &self.undeclared
+    }
+
+    /// Lets the present run count: its undeclared keys are reserved now, have not changed since it found them, and are
+    /// older than the view. False if it has discarded some of them, and has to run again.
+    pub fn adopt_undeclared(&mut self) -> bool {
+        let has_all = self
+            .undeclared
+            .iter()
+            .all(|key| self.places.contains_key(key.name()));
+        if has_all {
+            self.reserved = self.slots.len();
+        }
+        has_all
     }
 
     /// True if the view was made or extended with this key.
@@ -91,8 +117,9 @@ impl View {
     /// The slot of a key that the present program may use.
     pub(super) fn declared(&mut self, name: &[u8]) -> Result<usize, Undeclared> {
         let program = self.version.sequence;
+        let is_open = self.keyspace.as_ref().is_some_and(|it| it.is_complete());
         if let Some(at) = self.places.get(name).copied()
-            && (self.keyspace.is_some() || self.slot(at)?.declared_by == program)
+            && (is_open || self.slot(at)?.declared_by == program)
         {
             return Ok(at);
         }
@@ -104,9 +131,20 @@ impl View {
         if self.undeclared.insert(key.clone()) {
             self.undeclared_bytes += name.len();
         }
-        let found = self.keyspace.as_ref().ok_or(Undeclared)?.find(&key);
+        let keyspace = self.keyspace.as_ref().filter(|_| is_open);
+        let found = keyspace.ok_or(Undeclared)?.find(&key);
         self.add_slot(key, found);
         Ok(self.slots.len() - 1)
+    }
+
+    /// Reads a value during the run, so that a chain of keys which name each other takes one run and not one for each.
+    pub(super) fn load_on_demand(&mut self, at: usize) {
+        if let Some(slot) = self.slots.get_mut(at)
+            && let Some(Value::Stored(body, kind)) = slot.state.found.value
+            && let Some(value) = self.keyspace.as_ref().and_then(|it| it.load(body))
+        {
+            slot.state.found.value = Some(Value::Loaded(value.with_kind(kind)));
+        }
     }
 
     /// The program needs a value that is not loaded. Only those of declared keys get loaded.
