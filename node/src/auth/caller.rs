@@ -351,10 +351,16 @@ impl Access {
     /// Whether the caller may be shown this. Nothing is audited: it has not asked for it.
     #[must_use]
     pub fn may_see(&self, what: &What<'_>) -> bool {
+        self.allows(Verb::Read, what)
+    }
+
+    /// Whether a rule allows this. Nothing is audited.
+    #[must_use]
+    pub fn allows(&self, verb: Verb, what: &What<'_>) -> bool {
         self.known().is_none_or(|known| {
             let rules = known.gate.rules.borrow();
             let mut own = rules.of(known.identity.names());
-            own.any(|rule| rule.allows(self.service, Verb::Read, what))
+            own.any(|rule| rule.allows(self.service, verb, what))
         })
     }
 

@@ -4,6 +4,7 @@
 //! `execute` hands operations to this node's agent (`here`), or to the agent where the home
 //! is (`through`); a `stream` brings many requests. An `uplink` connects the agent with the homes on one node. `definitions` looks namespaces up, and near
 //! caches `borrow` lines. A `program` changes several keys at once; `transact` is the native one.
+//! Both reach another node through `forward`.
 //!
 //! Invariant: it keeps no lines and decides about none.
 
@@ -16,6 +17,7 @@ pub mod definitions;
 mod elements;
 pub mod entry;
 pub mod execute;
+mod forward;
 pub mod here;
 mod import;
 pub mod inspect;

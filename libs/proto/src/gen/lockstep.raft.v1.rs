@@ -798,7 +798,7 @@ pub struct RunCacheProgramsRequest {
 pub struct CacheProgram {
     #[prost(enumeration = "CacheLanguage", tag = "1")]
     pub language: i32,
-    /// All that it may touch.
+    /// Those that it declares.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(bytes = "bytes", tag = "3")]
@@ -809,6 +809,15 @@ pub struct CacheProgram {
     /// After so many milliseconds it is not begun any more.
     #[prost(uint64, tag = "5")]
     pub patience_ms: u64,
+    /// With `sequence`, the id under which the reply of a program that writes is stored. From cluster version 4 on.
+    #[prost(fixed64, tag = "6")]
+    pub slot: u64,
+    /// Ascending in the slot; 0 if it has no id.
+    #[prost(uint64, tag = "7")]
+    pub sequence: u64,
+    /// True if an earlier attempt may have taken effect.
+    #[prost(bool, tag = "8")]
+    pub is_repeat: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunCacheProgramsResponse {
@@ -818,7 +827,7 @@ pub struct RunCacheProgramsResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CacheProgramOutcome {
-    #[prost(oneof = "cache_program_outcome::Outcome", tags = "1, 2, 3")]
+    #[prost(oneof = "cache_program_outcome::Outcome", tags = "1, 2, 3, 4")]
     pub outcome: ::core::option::Option<cache_program_outcome::Outcome>,
 }
 /// Nested message and enum types in `CacheProgramOutcome`.
@@ -832,6 +841,9 @@ pub mod cache_program_outcome {
         NotDone(bool),
         #[prost(message, tag = "3")]
         Failure(super::super::super::cache::v1::Failure),
+        /// It may have taken effect. Release 0.2.0 concludes the same from an outcome that it cannot read.
+        #[prost(bool, tag = "4")]
+        Unknown(bool),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1408,6 +1420,8 @@ pub enum CacheLanguage {
     Read = 3,
     /// No code: it deletes its keys.
     Delete = 4,
+    /// It deletes a page of keys after the one in the code. From cluster version 4 on.
+    Flush = 5,
     /// The code is a `lockstep.cache.v1.GetElementsRequest`.
     Elements = 10,
     /// The code is a `lockstep.cache.v1.ImportKeysRequest`.
@@ -1425,6 +1439,7 @@ impl CacheLanguage {
             Self::Transact => "CACHE_LANGUAGE_TRANSACT",
             Self::Read => "CACHE_LANGUAGE_READ",
             Self::Delete => "CACHE_LANGUAGE_DELETE",
+            Self::Flush => "CACHE_LANGUAGE_FLUSH",
             Self::Elements => "CACHE_LANGUAGE_ELEMENTS",
             Self::Import => "CACHE_LANGUAGE_IMPORT",
         }
@@ -1437,6 +1452,7 @@ impl CacheLanguage {
             "CACHE_LANGUAGE_TRANSACT" => Some(Self::Transact),
             "CACHE_LANGUAGE_READ" => Some(Self::Read),
             "CACHE_LANGUAGE_DELETE" => Some(Self::Delete),
+            "CACHE_LANGUAGE_FLUSH" => Some(Self::Flush),
             "CACHE_LANGUAGE_ELEMENTS" => Some(Self::Elements),
             "CACHE_LANGUAGE_IMPORT" => Some(Self::Import),
             _ => None,

@@ -244,6 +244,7 @@ pub(super) async fn run(
                     keys: keys.iter().map(|key| key.to_vec()).collect(),
                     code: program::encode(steps, protocol),
                     may_block,
+                    only_reads: !calls(steps).any(|call| call.command.writes()),
                 };
                 let unknown = || {
                     Failure::TooMuch(Error::new(

@@ -1,6 +1,6 @@
 //! Compare-and-set of one field of a hash, for the console.
 //!
-//! Invariant: the hash's other fields and its TTL stay as they are. Nothing here checks rights.
+//! Invariant: the hash's other fields and its TTL stay as they are.
 
 use super::{program::Finished, request};
 use crate::{
@@ -34,6 +34,7 @@ pub(crate) async fn replace(
         keys: vec![key],
         code,
         may_block: true,
+        only_reads: false,
     };
     match Finished::decode(database.run(program).await?) {
         Some(Finished::Replies(reply)) => match reply.strip_prefix(b"-") {

@@ -31,9 +31,15 @@ use super::{
     store::Store,
 };
 use crate::{
-    auth::{Caller, Charge, Service, Verb},
+    auth::{Caller, Charge},
     net::transport::origin::Remote,
-    service::{Services, cache::program::Entry},
+    service::{
+        Services,
+        cache::{
+            entry::{self, Caches},
+            program::Entry,
+        },
+    },
 };
 
 pub(super) struct Session {
@@ -186,23 +192,31 @@ impl Session {
         ) {
             return Ok(None);
         }
-        let charge = caller.charge_bytes(batch::bytes_of(&call.request))?;
-        if !call.needs_database() {
-            caller.check_proof()?;
-        } else {
-            self.may(call.command.name, call.command.writes())?;
-        }
-        Ok(charge)
+        let command = call
+            .needs_database()
+            .then(|| self.on_selected(call.command.name, call.command.writes()));
+        Ok(Caches::admit(
+            caller,
+            batch::bytes_of(&call.request),
+            command,
+        )?)
     }
 
     /// Checks the right to the selected database.
     fn may(&self, command: &'static str, writes: bool) -> Result<(), Error> {
-        let access = self
-            .caller()
-            .ok_or(handshake::NO_AUTH)?
-            .access(Service::Cache, command);
-        let verb = if writes { Verb::Use } else { Verb::Read };
-        Ok(access.may(verb, [self.selected.namespace.as_str()])?)
+        let caller = self.caller().ok_or(handshake::NO_AUTH)?;
+        Ok(Caches::authorize(
+            caller,
+            self.on_selected(command, writes),
+        )?)
+    }
+
+    fn on_selected(&self, name: &'static str, writes: bool) -> entry::Command<'_> {
+        entry::Command {
+            name,
+            namespace: &self.selected.namespace,
+            writes,
+        }
     }
 
     /// The fast path: a command that needs no key, or reads one that this node has cached.

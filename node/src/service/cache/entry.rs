@@ -1,11 +1,19 @@
 //! The operations on the cache, and the rights that they need.
 //!
+//! Redis's commands are no rows of the table. Each is admitted here, and reaches keys only through a [`Database`].
+//!
 //! Invariant: rights are on namespaces, never on single keys.
 
+use futures::future::join_all;
 use lockstep_proto::cache::v1 as pb;
 
-use super::service::CacheServer;
-use crate::{net::transport::MAX_CACHE_MESSAGE_BYTES, service::operation::operations};
+use super::{program::Database, service::CacheServer};
+use crate::{
+    auth::{AuditGuard, Caller, Charge, Service, Verb},
+    error::{fault::Fault, reason::Reason},
+    net::transport::MAX_CACHE_MESSAGE_BYTES,
+    service::operation::operations,
+};
 
 operations! {
     /// The entry to the cache. Cheap to clone.
@@ -56,4 +64,89 @@ operations! {
         Read, |it, need| need.name(&it.namespace);
     unary GetActivity get_activity(pb::GetActivityRequest) -> pb::GetActivityResponse:
         Read, |_, need| need.any();
+}
+
+/// What a front end's command does with a namespace.
+#[derive(Clone, Copy, Debug)]
+pub struct Command<'a> {
+    /// As the audit log shows it.
+    pub name: &'static str,
+    /// Whose keys or channels it uses.
+    pub namespace: &'a str,
+    /// True if it may change something.
+    pub writes: bool,
+}
+
+impl Caches {
+    /// Counts a request against its caller's limits, and checks the right for its `command`, if it uses a namespace.
+    ///
+    /// # Errors
+    /// If the caller lacks the right or is over a limit.
+    pub fn admit(
+        caller: &Caller,
+        bytes: usize,
+        command: Option<Command<'_>>,
+    ) -> Result<Option<Charge>, Fault> {
+        let charge = caller.charge_bytes(bytes)?;
+        command.map_or_else(|| caller.check_proof(), |it| Self::authorize(caller, it))?;
+        Ok(charge)
+    }
+
+    /// Checks and audits the right alone, for a command that was admitted earlier.
+    ///
+    /// # Errors
+    /// If the caller lacks it.
+    pub fn authorize(caller: &Caller, command: Command<'_>) -> Result<(), Fault> {
+        let verb = if command.writes {
+            Verb::Use
+        } else {
+            Verb::Read
+        };
+        let access = caller.access(Service::Cache, command.name);
+        access.may(verb, [command.namespace])
+    }
+
+    /// A namespace that does only what this caller may do.
+    ///
+    /// # Errors
+    /// If there is none, or it has no transactions.
+    pub async fn database(&self, caller: &Caller, name: &str) -> Result<Database, Fault> {
+        Database::open(&self.0.entry.context()?, caller, name).await
+    }
+
+    /// Empties those of the namespaces that exist.
+    ///
+    /// # Errors
+    /// If the caller may not write one of them: none is changed then. If a shard does not answer.
+    pub async fn flush(
+        &self,
+        caller: &Caller,
+        command: &'static str,
+        names: &[String],
+    ) -> Result<(), Fault> {
+        let opened = join_all(names.iter().map(|name| self.database(caller, name))).await;
+        let (mut databases, mut flushed) = (Vec::new(), Vec::new());
+        for (name, database) in names.iter().zip(opened) {
+            if !database
+                .as_ref()
+                .is_err_and(|it| it.reason == Reason::NamespaceNotFound)
+            {
+                databases.push(database?);
+                flushed.push(name.as_str());
+            }
+        }
+        let access = caller.access(Service::Cache, command);
+        access.may(Verb::Use, flushed.iter().copied())?;
+        let audit = Self::audit_flush(caller, command, &flushed);
+        let results = join_all(databases.iter().map(Database::flush)).await;
+        let result: Result<(), Fault> = results.into_iter().collect();
+        audit.finish(&result);
+        result
+    }
+
+    /// Audits a command that empties namespaces, once it ends.
+    pub fn audit_flush(caller: &Caller, command: &'static str, names: &[&str]) -> AuditGuard {
+        let access = caller.access(Service::Cache, command);
+        access.audit(|| serde_json::json!({ "namespaces": names }))
+    }
 }

@@ -1,15 +1,19 @@
 //! Programs: code that reads and writes several keys atomically, on the node of their home.
 //!
 //! A [`Database`] is a namespace as a front end uses it. `submit` queues a program on this node, and its queue's task
-//! either has the `runner` fold what waits into one transaction, or has it sent to the home (`forward`).
+//! either has the `runner` fold what waits into one transaction, or has it sent to the home (`remote`).
 //!
-//! Invariant: a program is tried again only if its last attempt has surely changed nothing.
+//! Invariant: a program is tried again only if its last attempt has surely changed nothing, or its home can tell.
 
 mod budget;
+mod check;
 mod database;
-mod forward;
+mod execution;
 mod language;
+mod pending;
+mod remote;
 mod runner;
+mod source;
 mod submit;
 
 pub use lockstep_model::cache::{
@@ -20,6 +24,6 @@ pub use lockstep_model::cache::{
 pub(super) use self::submit::submit;
 pub use self::{
     database::{Database, Page, Program},
-    forward::serve,
+    remote::serve,
 };
 pub use super::coherence::programs::{Interpreter, Thread};

@@ -4,39 +4,42 @@
 //! take, and never what comes of them.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap},
     sync::Arc,
     time::Duration,
 };
 
-use futures::future::{join, join_all};
+use futures::future::{BoxFuture, FutureExt as _, join, join_all};
 use lockstep_model::{Millis, NodeId, ShardId, cache::id::BootTime};
 use lockstep_proto::{
     cache::v1::{self as pb, operation_result::Result as Outcome},
     raft::v1 as wire,
 };
-use tokio::time::{Instant, sleep, timeout};
-use tonic::{Code, Status};
+use tokio::time::Instant;
+use tonic::Status;
 
 use super::{
+    coherence::{agent::CALL_TIMEOUT, namespaces::Namespace, now, programs::Failure},
     convert::{self, Asked, Checked, failure},
     definitions,
+    forward::{self, Repeat, Retry},
     here::carry_out_here,
 };
-use crate::{
-    cluster::router::RouteError,
-    error::{fault::Fault, reason::Reason},
-    service::{
-        cache::coherence::{agent::CALL_TIMEOUT, namespaces::Namespace, now},
-        context::NodeContext,
-    },
-};
-
-/// How long a home that has a successor may still take to answer. One that has handed over does so at once.
-const GRACE: Duration = Duration::from_millis(500);
+use crate::{error::fault::Fault, service::context::NodeContext};
 
 /// What became of one operation.
 type Done = Result<Outcome, Fault>;
+/// An operation with its place in the request: as it was sent, and checked.
+type Numbered = (usize, (pb::Operation, (Checked, Asked)));
+
+/// What the operations of a request share.
+#[derive(Clone, Copy)]
+struct Request<'a> {
+    context: &'a NodeContext,
+    namespace: &'a Namespace,
+    sent: BootTime,
+    retry: Retry,
+}
 
 /// Carries operations out: what writes, and what reads the same keys, where the home is.
 pub(super) async fn carry_out(
@@ -46,123 +49,98 @@ pub(super) async fn carry_out(
     checked: Vec<(Checked, Asked)>,
     sent: BootTime,
 ) -> Vec<Done> {
-    let count = operations.len();
-    let writes = checked
-        .iter()
-        .filter(|(one, _)| !one.operation.only_reads());
-    let written: HashSet<_> = writes.map(|(one, _)| one.key.clone()).collect();
-    let directory = context.directory();
-    let (mut here, mut places_here) = (Vec::new(), Vec::new());
-    let mut there: BTreeMap<NodeId, (ShardId, Vec<_>)> = BTreeMap::new();
-    for (at, (operation, checked)) in operations.into_iter().zip(checked).enumerate() {
-        let shard =
-            directory.shard_of_cache_key(&checked.0.key, namespace.record.definition.one_shard);
-        let home = directory.leader(shard).filter(|home| *home != directory.me);
-        match home.filter(|_| written.contains(&checked.0.key)) {
-            Some(home) => {
+    let left = CALL_TIMEOUT.saturating_sub(Duration::from_millis(now().since(sent).0));
+    // Their ids are the client's, so only it can repeat them.
+    let retry = Retry::new(Repeat::Unsafe, Instant::now() + left);
+    let request = Request {
+        context,
+        namespace,
+        sent,
+        retry,
+    };
+    let operations = operations.into_iter().zip(checked).enumerate().collect();
+    request.route(operations).await.into_values().collect()
+}
+
+impl<'a> Request<'a> {
+    fn route(self, operations: Vec<Numbered>) -> BoxFuture<'a, BTreeMap<usize, Done>> {
+        let (context, one_shard) = (self.context, self.namespace.record.definition.one_shard);
+        let all = operations.iter().map(|(_, (_, (one, _)))| one);
+        let writes = all.filter(|one| !one.operation.only_reads());
+        let homes = writes.filter_map(|one| {
+            let shard = context.directory().shard_of_cache_key(&one.key, one_shard);
+            Some((
+                one.key.clone(),
+                (shard, forward::remote_home(context, shard)?),
+            ))
+        });
+        let homes: HashMap<_, _> = homes.collect();
+        let (mut here, mut places) = (Vec::new(), Vec::new());
+        // A node that hangs loses all its shards, so it is enough to watch one.
+        let mut there: BTreeMap<NodeId, (ShardId, Vec<_>)> = BTreeMap::new();
+        for (at, (operation, checked)) in operations {
+            if let Some(&(shard, home)) = homes.get(&checked.0.key) {
                 let (_, sent) = there.entry(home).or_insert((shard, Vec::new()));
-                sent.push((at, operation));
-            }
-            None => {
+                sent.push((at, (operation, checked)));
+            } else {
                 here.push(checked);
-                places_here.push(at);
+                places.push(at);
             }
         }
-    }
-    let told = there
-        .into_iter()
-        .map(|(home, (shard, operations))| async move {
-            let (places, operations): (Vec<_>, Vec<_>) = operations.into_iter().unzip();
-            let count = places.len();
-            // A node that hangs loses all its shards, so it is enough to watch one.
-            let answer = tokio::select! {
-                answer = send(context, namespace, home, operations, sent) => answer,
-                () = given_up(context, shard, home) => Err(unknown()),
-            };
-            let done = match answer {
-                Ok(done) if done.len() == count => done,
-                Ok(_) => vec![Err(unknown()); count],
-                Err(fault) => vec![Err(fault); count],
-            };
-            places.into_iter().zip(done)
+        let there = there
+            .into_iter()
+            .map(|(home, (shard, all))| self.forward((shard, home), all));
+        let here = carry_out_here(context, self.namespace, here, self.sent);
+        let done = join(here, join_all(there)).map(|(here, there)| {
+            let here = places.into_iter().zip(here);
+            here.chain(there.into_iter().flatten()).collect()
         });
-    let (here, there) = join(
-        carry_out_here(context, namespace, here, sent),
-        join_all(told),
-    )
-    .await;
-    let done = places_here.into_iter().zip(here);
-    let done: BTreeMap<usize, Done> = done.chain(there.into_iter().flatten()).collect();
-    debug_assert_eq!(done.len(), count, "each operation has one result");
-    done.into_values().collect()
-}
-
-/// Returns when no answer is expected from a node any more.
-pub(super) async fn given_up(context: &NodeContext, shard: ShardId, home: NodeId) {
-    let began = Instant::now();
-    let is_replaced = || {
-        context
-            .directory()
-            .leader(shard)
-            .is_some_and(|it| it != home)
-    };
-    while began.elapsed() < CALL_TIMEOUT && !is_replaced() {
-        sleep(GRACE / 4).await;
+        done.boxed()
     }
-    sleep(GRACE).await;
-}
 
-/// What is told of operations whose answer was lost.
-fn unknown() -> Fault {
-    let words = "the key's home was lost before it answered: the operation may or may not have taken effect; check before you repeat it";
-    Fault::new(Code::Unknown, Reason::UnknownOutcome, words)
-}
+    async fn forward(
+        mut self,
+        home: (ShardId, NodeId),
+        operations: Vec<Numbered>,
+    ) -> BTreeMap<usize, Done> {
+        let done = match self.send(home, &operations).await {
+            Ok(done) => done,
+            Err(failure) => match self.retry.after(home.0, failure).await {
+                Ok(()) => return self.route(operations).await,
+                Err(fault) => vec![Err(fault); operations.len()],
+            },
+        };
+        operations.iter().map(|(at, _)| *at).zip(done).collect()
+    }
 
-async fn send(
-    context: &NodeContext,
-    namespace: &Namespace,
-    home: NodeId,
-    operations: Vec<pb::Operation>,
-    sent: BootTime,
-) -> Result<Vec<Done>, Fault> {
-    let nobody = || {
-        Fault::from(RouteError::NoLeader {
-            shard: ShardId::META,
-        })
-    };
-    let node = context.directory().node(home).ok_or_else(nobody)?;
-    let peer = context.peers().get(home, &node.peer_address);
-    let mut client = peer.map_err(|_| nobody())?.client();
-    let waited = now().since(sent);
-    let request = wire::ExecuteInCacheRequest {
-        waited_ms: waited.0,
-        to: Some(context.peers().addressee(home, ShardId::META)),
-        execute: Some(pb::ExecuteRequest {
-            namespace: namespace.record.name.as_str().to_owned(),
-            operations,
-        }),
-    };
-    // A home that has stopped finds the end of the call right behind it.
-    let left = CALL_TIMEOUT.saturating_sub(Duration::from_millis(waited.0));
-    let answer = timeout(left, client.execute_in_cache(request)).await;
-    let answer = answer.map_err(|_| unknown())?.map_err(|_| unknown())?;
-    let answer = answer.into_inner().executed;
-    let results = answer.unwrap_or_default().results.into_iter();
-    let results = results.map(|result| match result.result {
-        Some(Outcome::Failure(failure)) => Err(failed(failure)),
-        Some(done) => Ok(done),
-        None => Err(unknown()),
-    });
-    Ok(results.collect())
-}
-
-/// A failure that another node told of.
-pub(super) fn failed(failure: pb::Failure) -> Fault {
-    let reason = Reason::parse(&failure.reason).unwrap_or(Reason::UnknownOutcome);
-    let mut fault = Fault::new(Code::from(failure.code), reason, failure.message);
-    fault.metadata = failure.metadata;
-    fault.retry_ms = u32::try_from(failure.retry_after_ms).unwrap_or(u32::MAX);
-    fault
+    async fn send(
+        self,
+        home: (ShardId, NodeId),
+        operations: &[Numbered],
+    ) -> Result<Vec<Done>, Failure> {
+        let execute = Some(pb::ExecuteRequest {
+            namespace: self.namespace.record.name.as_str().to_owned(),
+            operations: operations.iter().map(|(_, (it, _))| it.clone()).collect(),
+        });
+        let (waited_ms, deadline) = (now().since(self.sent).0, self.retry.deadline);
+        let answer = forward::call(self.context, home, deadline, |mut client, to| async move {
+            let request = wire::ExecuteInCacheRequest {
+                to: Some(to),
+                execute,
+                waited_ms,
+            };
+            client.execute_in_cache(request).await
+        });
+        let results = answer.await?.executed.unwrap_or_default().results;
+        let done = results.into_iter().filter_map(|it| match it.result {
+            Some(Outcome::Failure(failure)) => Some(Err(forward::failed(failure))),
+            done => done.map(Ok),
+        });
+        let done: Vec<_> = done.collect();
+        (done.len() == operations.len())
+            .then_some(done)
+            .ok_or(Failure::Unknown)
+    }
 }
 
 /// Carries out here what another node's clients asked for, and have waited for so long.

@@ -10,8 +10,8 @@ use prost::Message as _;
 use super::{coherence::programs::Language, definitions, program::submit, transaction::Steps};
 use crate::{cluster::router::RouteError, error::fault::Fault, service::context::NodeContext};
 
-/// Most conditions, and most operations, of a request: one for each key that it may have.
-const MAX_STEPS: usize = super::program::MAX_KEYS;
+/// Most conditions, and most operations, of a request.
+const MAX_STEPS: usize = lockstep_model::cache::memory::transact::MAX_KEYS_V3;
 
 /// Carries a transaction out.
 ///

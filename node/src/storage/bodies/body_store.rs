@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::join_all;
 use lockstep_model::{LogIndex, ShardId, body::BodyRef};
 use parking_lot::Mutex;
 use tokio::{sync::Semaphore, task::spawn_blocking};
@@ -42,6 +43,9 @@ const PIECE_BYTES: usize = 8 << 20;
 
 /// Reads of a shard from the disk at once. Each may be of a whole entry, which may have a mebibyte.
 const READS_AT_ONCE: usize = 8;
+
+/// Bodies that one thread reads in a row. Handing a small one to a thread costs more than reading it.
+const READS_IN_A_ROW: usize = 32;
 
 /// An entry that was read whole for less than this fraction of it is moved to where its bodies can be read alone.
 const MOVE_SHARE: usize = 8;
@@ -89,6 +93,36 @@ impl BodyStore {
         }
         let read = || self.on_disk(*body, Self::read_body);
         self.log.records.damage.retrying(read).await
+    }
+
+    /// As [`Self::body`], on a thread that may block.
+    ///
+    /// # Errors
+    /// If it cannot be read. It waits for no repair.
+    pub fn body_blocking(&self, body: BodyRef) -> io::Result<Option<Bytes>> {
+        match self.in_memory(body.index.0) {
+            Some(content) => copy(Some(&content), &body),
+            None => self.read_body(body),
+        }
+    }
+
+    /// Bodies of any entries, in order; none for one that is gone or cannot be read.
+    pub async fn bodies(&self, bodies: &[BodyRef]) -> Vec<Option<Bytes>> {
+        let rows = bodies.chunks(READS_IN_A_ROW).map(|row| self.row(row));
+        join_all(rows).await.into_iter().flatten().collect()
+    }
+
+    async fn row(&self, bodies: &[BodyRef]) -> Vec<Option<Bytes>> {
+        let at_hand = |body: &BodyRef| copy(Some(&self.in_memory(body.index.0)?), body).ok();
+        let all: Option<Vec<_>> = bodies.iter().map(at_hand).collect();
+        if let Some(all) = all {
+            return all;
+        }
+        let read = self.on_disk(bodies.to_vec(), |store, bodies| {
+            let bodies = bodies.into_iter();
+            Ok(bodies.map(|body| store.body_blocking(body).ok()?).collect())
+        });
+        read.await.unwrap_or_else(|_| vec![None; bodies.len()])
     }
 
     /// As [`Self::body`], for a reader that will want the bodies after it too: their entry is read once for all.

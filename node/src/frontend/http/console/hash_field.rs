@@ -35,12 +35,12 @@ pub(super) async fn write(
     let access = caller.access(Service::Cache, "Put");
     access.may(Verb::Use, [change.namespace.as_str()])?;
     let audit = access.audit(|| json!({"namespace": change.namespace}));
-    let written = Box::pin(apply(entry, change)).await;
+    let written = Box::pin(apply(entry, caller, change)).await;
     audit.finish(&written);
     Ok(json!({"written": written?}))
 }
 
-async fn apply(entry: &EntryPoint, change: &Change) -> Result<bool, Fault> {
+async fn apply(entry: &EntryPoint, caller: &Caller, change: &Change) -> Result<bool, Fault> {
     let decode = |field: &str, text: &str| {
         STANDARD
             .decode(text)
@@ -57,6 +57,6 @@ async fn apply(entry: &EntryPoint, change: &Change) -> Result<bool, Fault> {
         .as_ref()
         .map(|text| decode("value", text))
         .transpose()?;
-    let database = Database::open(&entry.context()?, &change.namespace).await?;
+    let database = Database::open(&entry.context()?, caller, &change.namespace).await?;
     replace(&database, key, &name, expected.as_deref(), value.as_deref()).await
 }

@@ -85,6 +85,8 @@ impl Session {
         self.client
             .with_profile(|it| it.user = caller.name().cloned());
         self.caller = Some((caller, stream));
+        // It has the rights of the caller before.
+        self.selected.forget();
         Ok(())
     }
 

@@ -3,14 +3,13 @@
 //! Invariant: these commands work piece by piece, and are not atomic. A key that exists throughout is found.
 
 use bytes::Bytes;
-use futures::future::join_all;
 use lockstep_model::cache::id::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use lockstep_proto::cache::v1 as pb;
 use tonic::Code;
 
 use super::{Session, handshake::NO_AUTH};
 use crate::{
-    auth::{Service, Verb},
+    auth::Caller,
     error::{fault::Fault, reason::Reason},
     frontend::redis::{
         batch::MAX_KEYS,
@@ -96,14 +95,25 @@ async fn ask_leader(database: &Database, code: Vec<u8>) -> Result<Vec<u8>, Fault
         keys: Vec::new(),
         code,
         may_block: false,
+        only_reads: true,
     };
     database.run(program).await
 }
 
 impl Session {
+    fn signed_in(&self) -> Result<&Caller, Fault> {
+        self.caller()
+            .ok_or_else(|| Fault::unauthenticated("send AUTH first"))
+    }
+
     /// None if there is no such namespace.
     pub(super) async fn open(&self, namespace: &str) -> Result<Option<Database>, Fault> {
-        match Database::open(&self.services.entry.context()?, namespace).await {
+        match self
+            .services
+            .cache
+            .database(self.signed_in()?, namespace)
+            .await
+        {
             Err(fault) if fault.reason == Reason::NamespaceNotFound => Ok(None),
             opened => opened.map(Some),
         }
@@ -133,16 +143,14 @@ impl Session {
             name: name.clone(),
             settings: Some(settings),
         };
-        let caller = self
-            .caller()
-            .ok_or_else(|| Fault::unauthenticated("send AUTH first"))?;
+        let caller = self.signed_in()?;
         match self.services.cache.declare_namespace(caller, request).await {
             Err(fault) if fault.code == Code::PermissionDenied => {
                 let words = format!("the namespace {name} does not exist, and {}", fault.message);
                 Err(Fault::permission_denied(words))
             }
             Err(fault) => Err(fault),
-            Ok(_) => Database::open(&self.services.entry.context()?, name).await,
+            Ok(_) => self.services.cache.database(caller, name).await,
         }
     }
 
@@ -156,7 +164,6 @@ impl Session {
     }
 
     pub(super) async fn dbsize(&mut self) -> Outcome {
-        self.may("dbsize", false)?;
         Ok(Reply::count(self.database().await?.count().await?))
     }
 
@@ -170,28 +177,12 @@ impl Session {
             ("flushdb", vec![self.selected.namespace.clone()])
         };
         self.may(command, true)?;
-        let access = self
-            .caller()
-            .ok_or(NO_AUTH)?
-            .access(Service::Cache, command);
-        let opened = join_all(names.iter().map(|name| self.open(name))).await;
-        let (mut databases, mut flushed) = (Vec::new(), Vec::new());
-        for (name, database) in names.iter().zip(opened) {
-            if let Some(database) = database? {
-                access.may(Verb::Use, [name.as_str()])?;
-                databases.push(database);
-                flushed.push(name);
-            }
-        }
-        let audit = access.audit(|| serde_json::json!({ "namespaces": flushed }));
-        let results = join_all(databases.iter().map(Database::flush)).await;
-        let result: Result<(), Fault> = results.into_iter().collect();
-        audit.finish(&result);
-        Ok(result.map(|()| Reply::OK)?)
+        let caller = self.caller().ok_or(NO_AUTH)?;
+        self.services.cache.flush(caller, command, &names).await?;
+        Ok(Reply::OK)
     }
 
     pub(super) async fn keys(&mut self, args: &[Bytes]) -> Outcome {
-        self.may("keys", false)?;
         let ([pattern], _) = split(args)?;
         let (pattern, database) = (Glob::new(pattern)?, self.database().await?);
         let (mut found, mut bytes, mut next) = (Vec::new(), 0, Some(Vec::new()));
@@ -216,7 +207,6 @@ impl Session {
     }
 
     pub(super) async fn scan(&mut self, args: &[Bytes]) -> Outcome {
-        self.may("scan", false)?;
         let ([cursor], options) = split(args)?;
         let (cursor, options) = (scan::cursor(cursor)?, scan::Options::parse(options)?);
         let database = self.database().await?;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::{Deferred, Selected, Session, keyspace::database_number};
 use crate::{
-    auth::{Charge, Service},
+    auth::Charge,
     error::fault::Fault,
     frontend::redis::{
         batch::{self, MAX_KEYS},
@@ -17,6 +17,7 @@ use crate::{
         program::{Call, Step, Watched},
         reply::{self, Error, MAX_REPLY_BYTES, Outcome, Reply},
     },
+    service::cache::entry::Caches,
 };
 
 /// The commands of a transaction: a log entry's worth of values, and room for their keys and options.
@@ -296,10 +297,8 @@ impl Session {
     async fn run_audited(&mut self, step: Step) -> Result<Vec<u8>, Error> {
         self.may_exec(&step)?;
         let flusher = self.caller().filter(|_| step.calls().iter().any(is_flush));
-        let audit = flusher.map(|caller| {
-            let access = caller.access(Service::Cache, "flushdb");
-            access.audit(|| serde_json::json!({ "namespaces": [&self.selected.namespace] }))
-        });
+        let audit = flusher
+            .map(|caller| Caches::audit_flush(caller, "flushdb", &[&self.selected.namespace]));
         let reply = self.run(&[step]).await?;
         if let Some(audit) = audit {
             audit.finish(&Ok::<(), Fault>(()));

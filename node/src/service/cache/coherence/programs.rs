@@ -16,10 +16,11 @@ use lockstep_model::{
     ShardId,
     cache::{
         id::{CacheKey, NamespaceId},
+        memory::receipt::{ProgramId, SlotId},
         view::View,
     },
 };
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
     time::Instant,
@@ -54,17 +55,37 @@ pub enum Thread {
 pub enum Language {
     /// The [`Interpreter`].
     FrontEnd,
+    /// The same, for code that writes nothing.
+    FrontEndRead,
     /// The code is a `TransactRequest`.
     Transact,
     /// There is no code: it reads its keys.
     Read,
     /// There is no code: it deletes its keys.
     Delete,
+    /// It deletes a page of keys after the one in its code, and replies with the last, or with nothing at the end.
+    Flush,
+    /// The code is a `GetElementsRequest`.
+    Elements,
+    /// The code is an `ImportKeysRequest`.
+    Import,
+}
+
+impl Language {
+    /// True if its programs may run any number of times.
+    #[must_use]
+    pub const fn only_reads(self) -> bool {
+        matches!(self, Self::FrontEndRead | Self::Read | Self::Elements)
+    }
 }
 
 /// A program that was checked.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Task {
+    /// None if it only reads, or below cluster version 4.
+    pub id: Option<ProgramId>,
+    /// True if an earlier attempt may have taken effect.
+    pub is_repeat: bool,
     /// Of its keys.
     pub namespace: Arc<Namespace>,
     /// Of its code.
@@ -92,15 +113,37 @@ impl Task {
     }
 }
 
-/// What became of an attempt.
+/// What became of an attempt. With a reply, all that it has read and written is committed.
+pub type Outcome = Result<Vec<u8>, Failure>;
+
+/// Why an attempt has no reply.
 #[derive(Clone, Debug)]
-pub enum Outcome {
-    /// It has run, and what it read and wrote is committed.
-    Reply(Vec<u8>),
+pub enum Failure {
     /// It has changed nothing, and may be tried again.
-    Again,
+    NotDone,
+    /// It may have taken effect, or may yet.
+    Unknown,
     /// It must not be tried again.
-    Failed(Fault),
+    Refused(Fault),
+}
+
+impl From<Fault> for Failure {
+    fn from(fault: Fault) -> Self {
+        Self::Refused(fault)
+    }
+}
+
+/// The id of a program, for as long as its caller waits. Dropping it frees the slot for the next.
+pub struct Slot<'a> {
+    /// For all attempts.
+    pub id: ProgramId,
+    programs: &'a Programs,
+}
+
+impl Drop for Slot<'_> {
+    fn drop(&mut self) {
+        self.programs.free_slots.lock().push(self.id);
+    }
 }
 
 /// A task, and who waits for it.
@@ -120,6 +163,8 @@ pub struct Programs {
     interpreter: OnceLock<Arc<dyn Interpreter>>,
     queues: RwLock<HashMap<(ShardId, NamespaceId), mpsc::UnboundedSender<Job>>>,
     room: Arc<Semaphore>,
+    /// The last id of each. There are as many as programs have ever waited at once.
+    free_slots: Mutex<Vec<ProgramId>>,
 }
 
 impl Task {
@@ -149,6 +194,7 @@ impl Default for Programs {
         Self {
             interpreter: OnceLock::new(),
             queues: RwLock::default(),
+            free_slots: Mutex::default(),
             room: Arc::new(Semaphore::new(MAX_WAITING_BYTES)),
         }
     }
@@ -164,6 +210,17 @@ impl Programs {
     #[must_use]
     pub fn interpreter(&self) -> Option<&Arc<dyn Interpreter>> {
         self.interpreter.get()
+    }
+
+    /// A new id. The slot that was used last comes first, so that homes keep few replies.
+    #[must_use]
+    pub fn take_slot(&self) -> Slot<'_> {
+        let last = self.free_slots.lock().pop();
+        let id = ProgramId {
+            slot: last.map_or_else(|| SlotId(rand::random()), |last| last.slot),
+            sequence: last.map_or(1, |last| last.sequence + 1),
+        };
+        Slot { id, programs: self }
     }
 
     /// Queues a task; none if too much waits. `serve` gets the queue if it is new.

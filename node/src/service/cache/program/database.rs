@@ -1,23 +1,28 @@
 //! A namespace as a front end uses it: reads on this node, programs at the home.
 //!
-//! Invariants: a read of several keys shows them at one moment; nothing here checks rights.
+//! Invariants: a read of several keys shows them at one moment; no key is read or written without the caller's right.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
 use lockstep_model::{
-    Answer, CacheAnswer, CacheQuery, Query, ShardId,
+    Answer, CacheAnswer, CacheQuery, ClusterVersion, Query, ShardId,
     cache::{
-        id::{CacheKey, Kind, MAX_KEY_BYTES},
+        id::{CacheKey, Kind, MAX_KEY_BYTES, max_key_bytes},
         view::{Entry, View},
     },
     codec::decode_versioned,
     page::MAX_PAGE,
+    rule::What,
 };
 
-use super::submit::{check_supported, checked, submit};
+use super::{
+    check::{self, check_supported, checked},
+    submit::submit,
+};
 use crate::{
+    auth::{Access, Caller, Service, Verb},
     cluster::router::RouteError,
     error::fault::Fault,
     process::clock,
@@ -25,7 +30,7 @@ use crate::{
         cache::{
             blocking,
             coherence::{namespaces::Namespace, programs::Language, waiters::Waiter},
-            convert, definitions, here, scan,
+            definitions, here, scan,
         },
         context::NodeContext,
     },
@@ -34,12 +39,14 @@ use crate::{
 /// Code for the registered [`super::Interpreter`].
 #[derive(Clone, Debug, Default)]
 pub struct Program {
-    /// All keys that it may touch: up to [`super::MAX_KEYS`] distinct ones.
+    /// The keys that it is known to touch. With `one_shard` it may use others too.
     pub keys: Vec<Vec<u8>>,
     /// What it does.
     pub code: Vec<u8>,
     /// True if it may take milliseconds: it runs on a thread of its own then.
     pub may_block: bool,
+    /// True if it writes nothing, whatever its keys hold.
+    pub only_reads: bool,
 }
 
 /// A page of a scan.
@@ -56,6 +63,7 @@ pub struct Page {
 pub struct Database {
     context: Arc<NodeContext>,
     namespace: Arc<Namespace>,
+    access: Arc<Access>,
 }
 
 impl Database {
@@ -63,11 +71,37 @@ impl Database {
     ///
     /// # Errors
     /// If there is none, or it has no transactions.
-    pub async fn open(context: &Arc<NodeContext>, name: &str) -> Result<Self, Fault> {
+    pub(crate) async fn open(
+        context: &Arc<NodeContext>,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<Self, Fault> {
         let namespace = definitions::find(context, name).await?;
         check_supported(&namespace)?;
         let context = Arc::clone(context);
-        Ok(Self { context, namespace })
+        let access = Arc::new(caller.access(Service::Cache, "Transact"));
+        Ok(Self {
+            context,
+            namespace,
+            access,
+        })
+    }
+
+    fn allows(&self, verb: Verb) -> bool {
+        let name = self.namespace.record.name.as_str();
+        self.access.allows(verb, &What::Name(name.as_bytes()))
+    }
+
+    /// Only a refusal is audited: the command was when it was admitted.
+    fn require(&self, verb: Verb) -> Result<(), Fault> {
+        match self.allows(verb) {
+            true => Ok(()),
+            false => self.access.may(verb, [self.namespace.record.name.as_str()]),
+        }
+    }
+
+    fn version(&self) -> ClusterVersion {
+        self.context.directory().version()
     }
 
     /// False if it is to be opened again before its next use: it may have changed, or be gone.
@@ -79,6 +113,10 @@ impl Database {
     /// What a key holds, if this node knows that for sure. Its TTL may be short by a thousandth of the line's age.
     #[must_use]
     pub fn hit(&self, key: &[u8]) -> Option<Entry> {
+        self.allows(Verb::Read).then(|| self.line(key))?
+    }
+
+    fn line(&self, key: &[u8]) -> Option<Entry> {
         let (agent, namespace) = (&self.context.cache.agent, self.namespace.record.namespace);
         let entry = agent.hit_entry(namespace, key)?;
         if self.namespace.evicts() {
@@ -92,24 +130,33 @@ impl Database {
     /// # Errors
     /// If they are outside their bounds or in several shards, or their home does not answer.
     pub async fn read(&self, keys: &[&[u8]]) -> Result<View, Fault> {
-        let keys = checked(&self.namespace, self.keys(keys)?)?;
+        self.require(Verb::Read)?;
+        let (version, namespace) = (self.version(), self.namespace.record.namespace);
+        // Keys that are too long for the cluster's version cannot exist, and older nodes could not decode them.
+        let (keys, too_long): (Vec<&[u8]>, Vec<&[u8]>) = keys
+            .iter()
+            .partition(|key| key.len() <= max_key_bytes(version));
+        let keys = checked(version, &self.namespace, self.keys(&keys)?)?;
         let entries = match self.hits(&keys) {
             Some(entries) => entries,
             None => Box::pin(self.fetch(&keys)).await?,
         };
-        let entries = keys.into_iter().zip(entries).collect();
-        let namespace = self.namespace.record.namespace;
+        let absent = too_long
+            .iter()
+            .flat_map(|key| CacheKey::long(namespace, key));
+        let absent = absent.map(|key| (key, Entry::default()));
+        let entries = keys.into_iter().zip(entries).chain(absent).collect();
         Ok(View::of(namespace, entries, clock::now().0))
     }
 
     /// What keys held at one moment, if all are here and none changes while they are read.
     fn hits(&self, keys: &[CacheKey]) -> Option<Vec<Entry>> {
-        let entries = keys.iter().map(|key| self.hit(key.name()));
+        let entries = keys.iter().map(|key| self.line(key.name()));
         let entries: Vec<_> = entries.collect::<Option<_>>()?;
         // The moment is when the last was read. Versions only grow, so the others still held their values then.
         let mut earlier = keys.iter().zip(&entries).rev().skip(1);
         let stands = earlier.all(|(key, entry)| {
-            let again = self.hit(key.name());
+            let again = self.line(key.name());
             again.is_some_and(|again| again.version == entry.version)
         });
         stands.then_some(entries)
@@ -133,9 +180,16 @@ impl Database {
     ///
     /// # Errors
     /// `UNKNOWN_OUTCOME` if it may have taken effect. After any other it has not.
-    pub async fn run(&self, program: Program) -> Result<Vec<u8>, Fault> {
+    pub async fn run(&self, mut program: Program) -> Result<Vec<u8>, Fault> {
+        let (verb, language) = match program.only_reads {
+            true => (Verb::Read, Language::FrontEndRead),
+            false => (Verb::Use, Language::FrontEnd),
+        };
+        self.require(verb)?;
+        let max = max_key_bytes(self.version());
+        program.keys.retain(|key| key.len() <= max);
         let keys = self.keys(&program.keys)?;
-        let code = (Language::FrontEnd, program.code.into(), program.may_block);
+        let code = (language, program.code.into(), program.may_block);
         submit(&self.context, &self.namespace, code, keys).await
     }
 
@@ -149,6 +203,7 @@ impl Database {
         kind: Kind,
         earlier: Option<Waiter>,
     ) -> Result<Waiter, Fault> {
+        self.require(Verb::Read)?;
         let record = &self.namespace.record;
         if let Some(waiter) = earlier.filter(|it| it.namespace() == record.namespace) {
             waiter.wait_again();
@@ -162,6 +217,7 @@ impl Database {
     /// # Errors
     /// If a shard does not answer.
     pub async fn waiters(&self) -> Result<u64, Fault> {
+        self.require(Verb::Read)?;
         blocking::count(&self.context, &self.namespace.record).await
     }
 
@@ -176,6 +232,7 @@ impl Database {
     /// # Errors
     /// If a shard does not answer.
     pub async fn scan(&self, prefix: &[u8], after: &[u8], limit: usize) -> Result<Page, Fault> {
+        self.require(Verb::Read)?;
         if prefix.len() > MAX_KEY_BYTES {
             return Ok(Page::default());
         }
@@ -184,7 +241,7 @@ impl Database {
         let query = Query::Cache(CacheQuery::Scan {
             namespace,
             prefix: prefix.to_vec(),
-            after: CacheKey::new(namespace, after).ok(),
+            after: CacheKey::long(namespace, after).ok(),
             limit,
         });
         let page = scan::read(&self.context, &self.namespace.record, query, limit).await?;
@@ -201,6 +258,7 @@ impl Database {
     /// # Errors
     /// If a shard does not answer.
     pub async fn count(&self) -> Result<u64, Fault> {
+        self.require(Verb::Read)?;
         let record = &self.namespace.record;
         let namespace = record.namespace;
         let describe = Query::Cache(CacheQuery::Describe { namespace });
@@ -219,7 +277,21 @@ impl Database {
     ///
     /// # Errors
     /// If a shard does not answer. Some keys may be deleted then.
-    pub async fn flush(&self) -> Result<(), Fault> {
+    pub(in crate::service::cache) async fn flush(&self) -> Result<(), Fault> {
+        if !self.namespace.record.definition.one_shard || self.version() < ClusterVersion::V4 {
+            return self.delete_scanned().await;
+        }
+        let mut after = Vec::new();
+        loop {
+            let code = (Language::Flush, after.into(), false);
+            after = submit(&self.context, &self.namespace, code, Vec::new()).await?;
+            if after.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn delete_scanned(&self) -> Result<(), Fault> {
         let (directory, record) = (self.context.directory(), &self.namespace.record);
         let mut after = Some(Vec::new());
         while let Some(last) = after {
@@ -246,9 +318,9 @@ impl Database {
 
     fn keys(&self, names: &[impl AsRef<[u8]>]) -> Result<Vec<CacheKey>, Fault> {
         let namespace = self.namespace.record.namespace;
-        let names = names.iter();
+        let (version, names) = (self.version(), names.iter());
         names
-            .map(|name| convert::key("", namespace, name.as_ref()))
+            .map(|name| check::key(version, namespace, name.as_ref()))
             .collect()
     }
 }

@@ -3,17 +3,23 @@
 //! Invariant: nothing here has an effect beside the view.
 
 use lockstep_model::{
-    cache::view::{Entry, View},
+    cache::{
+        id::CacheKey,
+        view::{Entry, View},
+    },
     codec::encode_versioned,
 };
 
 use crate::service::{
     cache::{
-        coherence::programs::{Language, Outcome, Task, Thread},
-        transaction,
+        coherence::programs::{Failure, Language, Outcome, Task, Thread},
+        elements, import, transaction,
     },
     context::NodeContext,
 };
+
+/// The keys that one program of a flush looks at.
+const FLUSH_PAGE: usize = 1_024;
 
 /// None if the program takes too long for the thread.
 pub(super) fn interpret(
@@ -23,24 +29,45 @@ pub(super) fn interpret(
     thread: Thread,
 ) -> Option<Outcome> {
     Some(match task.language {
-        Language::FrontEnd => match context.cache.programs.interpreter() {
-            Some(interpreter) => Outcome::Reply(interpreter.run(&task.code, view, thread)?),
+        Language::FrontEnd | Language::FrontEndRead => match context.cache.programs.interpreter() {
+            Some(interpreter) => Ok(interpreter.run(&task.code, view, thread)?),
             // The node is starting.
-            None => Outcome::Again,
+            None => Err(Failure::NotDone),
         },
         Language::Transact => transaction::run(&task.namespace.record, task.code.clone(), view)
-            .map_or_else(Outcome::Failed, Outcome::Reply),
+            .map_err(Failure::Refused),
+        Language::Elements => elements::run(task.code.clone(), view).map_err(Failure::Refused),
+        Language::Import => import::run(task.code.clone(), view).map_err(Failure::Refused),
+        Language::Flush => flush(context, &task.code, view).ok_or(Failure::NotDone),
         Language::Read => {
             let keys = task.keys.iter();
             let entries: Vec<Entry> = keys.flat_map(|key| view.get(key.name())).collect();
-            Outcome::Reply(encode_versioned(&entries))
+            Ok(encode_versioned(&entries))
         }
         Language::Delete => {
             for key in &task.keys {
                 // Its keys are declared.
                 let _ = view.delete(key.name());
             }
-            Outcome::Reply(Vec::new())
+            Ok(Vec::new())
         }
     })
+}
+
+/// Unlike a scan, it finds the keys that only have a load's mark: their loaders must not store what they read before.
+fn flush(context: &NodeContext, after: &[u8], view: &mut View) -> Option<Vec<u8>> {
+    let namespace = view.namespace();
+    let shard = context.directory().shard_of_namespace(namespace);
+    let after = CacheKey::long(namespace, after).ok();
+    let page: Vec<_> = context.cache.homes.get(shard)?.memory(|memory| {
+        let keys = memory.list(namespace, &[], after.as_ref());
+        keys.take(FLUSH_PAGE).collect()
+    })?;
+    for (key, found) in &page {
+        if found.value.is_some() || found.is_loading {
+            view.delete(key.name()).ok()?;
+        }
+    }
+    let last = page.get(FLUSH_PAGE - 1);
+    Some(last.map_or_else(Vec::new, |(key, _)| key.name().to_vec()))
 }

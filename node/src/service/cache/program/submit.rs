@@ -1,4 +1,4 @@
-//! Checks programs, queues them, and serves the queues.
+//! Queues programs, repeats them, and serves the queues.
 //!
 //! Invariant: a queue has at most [`MAX_IN_FLIGHT`] batches under way, and what comes meanwhile joins the next one.
 
@@ -10,7 +10,7 @@ use lockstep_model::{
     cache::{
         id::{CacheKey, NamespaceId},
         lease::Timing,
-        memory::{WritePolicy, transact::MAX_KEYS},
+        memory::transact::MAX_KEYS_V3,
     },
 };
 use tokio::{
@@ -18,19 +18,21 @@ use tokio::{
     task::yield_now,
     time::{Instant, sleep, timeout},
 };
-use tonic::Code;
 
-use super::{forward, runner::Runner};
+use super::{check::checked, remote, runner::Runner};
 use crate::{
     cluster::router::RouteError,
     error::{fault::Fault, reason::Reason},
     service::{
-        cache::coherence::{
-            agent::{CALL_TIMEOUT, CallError},
-            counts::Counts,
-            latency,
-            namespaces::Namespace,
-            programs::{Job, Language, Outcome, Queue, Task},
+        cache::{
+            coherence::{
+                agent::{CALL_TIMEOUT, CallError},
+                counts::Counts,
+                latency,
+                namespaces::Namespace,
+                programs::{Failure, Job, Language, Outcome, Queue, Task},
+            },
+            forward::{Repeat, Retry},
         },
         context::NodeContext,
     },
@@ -40,10 +42,10 @@ use crate::{
 const MAX_IN_FLIGHT: usize = 2;
 /// Bytes after which a batch takes no more programs.
 const MAX_BATCH_BYTES: usize = 2 << 20;
+/// Most declared keys of a batch of several programs.
+const MAX_BATCH_KEYS: usize = MAX_KEYS_V3;
 /// A queue that has been empty for so long ends.
 const IDLE: Duration = Duration::from_secs(5);
-/// The first and the longest pause between two attempts.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
 /// Runs a program at the home of its keys, and returns its reply.
 ///
@@ -60,8 +62,21 @@ pub(in crate::service::cache) async fn submit(
         return Err(RouteError::VersionTooLow { needed, present }.into());
     }
     let began = Instant::now();
-    let task = Arc::new(Task {
-        keys: checked(namespace, keys)?,
+    let (repeat, slot) = match (language.only_reads(), present >= ClusterVersion::V4) {
+        (true, _) => (Repeat::Harmless, None),
+        (false, true) => (
+            Repeat::Deduplicated,
+            Some(context.cache.programs.take_slot()),
+        ),
+        (false, false) => (Repeat::Unsafe, None),
+    };
+    // The native API has the same bounds at every version.
+    let is_native = language == Language::Transact;
+    let bounds = if is_native { needed } else { present };
+    let mut task = Arc::new(Task {
+        id: slot.as_ref().map(|slot| slot.id),
+        is_repeat: false,
+        keys: checked(bounds, namespace, keys)?,
         namespace: Arc::clone(namespace),
         language,
         code,
@@ -70,19 +85,18 @@ pub(in crate::service::cache) async fn submit(
         forwarded: None,
     });
     let shard = shard_of(context, &task);
-    let mut pause = PAUSES.0;
+    let mut retry = Retry::new(repeat, task.deadline);
     let done = loop {
-        match attempt(context, shard, Arc::clone(&task)).await {
-            Outcome::Reply(reply) => break Ok(reply),
-            Outcome::Failed(fault) => break Err(fault),
-            Outcome::Again if Instant::now() + pause >= task.deadline => {
-                break Err(CallError::NoHome(shard).into());
-            }
-            Outcome::Again => sleep(pause).await,
+        let failure = match attempt(context, shard, Arc::clone(&task)).await {
+            Ok(reply) => break Ok(reply),
+            Err(failure) => failure,
+        };
+        if let Err(fault) = retry.after(shard, failure).await {
+            break Err(fault);
         }
-        pause = PAUSES.1.min(pause * 2);
+        Arc::make_mut(&mut task).is_repeat = retry.is_in_doubt;
     };
-    if language != Language::Read {
+    if !language.only_reads() {
         Counts::count(&context.cache.agent.counts.writes);
         latency::WRITES.observe(began.elapsed().as_secs_f64());
     }
@@ -99,48 +113,6 @@ pub(in crate::service::cache) async fn submit(
         sleep(Duration::from_millis(lease.0)).await;
     }
     done
-}
-
-/// Refuses a namespace whose latest values may be elsewhere than in the log.
-pub(super) fn check_supported(namespace: &Namespace) -> Result<(), Fault> {
-    let definition = &namespace.record.definition;
-    let why = match definition.write_policy {
-        _ if definition.redis.is_some() => "has a Redis behind it",
-        WritePolicy::BackLocal(_) => "has the write policy back-local",
-        WritePolicy::Back | WritePolicy::Through => return Ok(()),
-    };
-    let name = namespace.record.name.as_str();
-    let words = format!(
-        "namespace {name} {why}, and so has no transactions: use a namespace created with one_shard"
-    );
-    Err(Fault::failed(Reason::TransactionsUnsupported, words))
-}
-
-/// The keys of a program, ascending and distinct.
-pub(super) fn checked(
-    namespace: &Namespace,
-    mut keys: Vec<CacheKey>,
-) -> Result<Vec<CacheKey>, Fault> {
-    check_supported(namespace)?;
-    keys.sort_unstable();
-    keys.dedup();
-    if keys.len() > MAX_KEYS {
-        let count = keys.len();
-        let words = format!("a transaction may have {MAX_KEYS} keys, not {count}: split it");
-        return Err(too_large(words));
-    }
-    if keys.len() > 1 && !namespace.record.definition.one_shard {
-        let name = namespace.record.name.as_str();
-        let words = format!(
-            "namespace {name} spreads its keys over shards, so a transaction may have only one: use a namespace created with one_shard"
-        );
-        return Err(Fault::failed(Reason::NotOneShard, words));
-    }
-    Ok(keys)
-}
-
-pub(super) fn too_large(words: impl Into<String>) -> Fault {
-    Fault::new(Code::InvalidArgument, Reason::TransactionTooLarge, words)
 }
 
 pub(super) fn shard_of(context: &NodeContext, task: &Task) -> ShardId {
@@ -163,10 +135,9 @@ pub(super) fn attempt(
     });
     async move {
         let Some(answered) = answered else {
-            return Outcome::Failed(CallError::Busy.into());
+            return Err(Failure::Refused(CallError::Busy.into()));
         };
-        let unknown = |_| Outcome::Failed(CallError::Unknown(shard).into());
-        answered.await.unwrap_or_else(unknown)
+        answered.await.unwrap_or(Err(Failure::Unknown))
     }
 }
 
@@ -202,7 +173,7 @@ async fn serve_queue(context: Arc<NodeContext>, name: (ShardId, NamespaceId), mu
                     waiting.push_front(job);
                 }
             }
-            None => forward::start(&context, shard, batch, turn),
+            None => remote::start(&context, shard, batch, turn),
         }
     }
 }
@@ -213,11 +184,11 @@ fn next_batch(waiting: &mut VecDeque<Job>) -> VecDeque<Job> {
     let now = Instant::now();
     while let Some(job) = waiting.pop_front() {
         if job.is_abandoned(now) {
-            job.answer(Outcome::Again);
+            job.answer(Err(Failure::NotDone));
             continue;
         }
         keys += job.task.keys.len();
-        if !batch.is_empty() && (keys > MAX_KEYS || bytes > MAX_BATCH_BYTES) {
+        if !batch.is_empty() && (keys > MAX_BATCH_KEYS || bytes > MAX_BATCH_BYTES) {
             waiting.push_front(job);
             break;
         }

@@ -18,7 +18,7 @@ use lockstep_model::{
     cache::{
         home::HomeEvent,
         id::{CacheKey, CacheValue, ReservationId, Term, Version},
-        memory::transact::Transaction,
+        memory::commit::Commit,
     },
 };
 use parking_lot::Mutex;
@@ -72,6 +72,21 @@ impl ShardHome {
 
     fn serves(&self, term: Term) -> bool {
         self.leads(term) && self.confirmed().is_some_and(|until| now() < until)
+    }
+
+    /// Reads values from the log. [`Self::value_blocking`] reports why one is missing.
+    pub async fn values(&self, bodies: &[BodyRef]) -> Vec<Option<CacheValue>> {
+        let all = self.replica.bodies.bodies(bodies).await.into_iter();
+        all.map(|bytes| CacheValue::new(&bytes?).ok()).collect()
+    }
+
+    /// Reads a value on a thread that may block.
+    #[must_use]
+    pub fn value_blocking(&self, body: BodyRef) -> Option<CacheValue> {
+        let read = self.replica.bodies.body_blocking(body);
+        let read =
+            read.inspect_err(|error| tracing::error!(%error, "a cached value cannot be read"));
+        CacheValue::new(&read.ok()??).ok()
     }
 
     /// Takes keys from all agents. None if the home ends first, or it takes too long.
@@ -134,28 +149,20 @@ impl Reservation {
         self.home.serves(self.term)
     }
 
-    /// Reads the value of one of its keys.
-    ///
-    /// # Errors
-    /// If its log entry is missing or damaged.
-    pub async fn value(&self, body: BodyRef) -> Result<CacheValue, String> {
-        self.home.value(&body).await
-    }
-
     /// Gives a transaction of its keys the next place in the log.
     ///
     /// # Errors
     /// If it has none, and so is never applied.
     pub fn propose(
         &self,
-        transaction: Transaction,
+        commit: Commit,
         values: Vec<CacheValue>,
     ) -> Result<Enqueued, RequestError> {
         if !self.home.leads(self.term) {
             return Err(RequestError::NotLeader { leader: None });
         }
         let bodies = values.into_iter().map(Bytes::from_owner).collect();
-        let command = CacheCommand::Transact(transaction).into();
+        let command = commit.into_command().into();
         self.home.replica.proposer.enqueue_with(command, bodies)
     }
 

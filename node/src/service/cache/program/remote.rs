@@ -1,10 +1,9 @@
 //! Sends batches of programs to the node of their home, and takes them in there.
 //!
-//! Invariant: a program that may have reached the home is never sent again, unless the home says that it was not done.
+//! Invariant: a program travels one hop. Only the node of its client looks for another home.
 
 use std::{
     collections::VecDeque,
-    error::Error,
     sync::{Arc, atomic::AtomicUsize},
     time::Duration,
 };
@@ -12,26 +11,29 @@ use std::{
 use bytes::Bytes;
 use futures::future::join_all;
 use lockstep_model::{
-    NodeId, ShardId,
+    ClusterVersion, NodeId, ShardId,
+    cache::memory::receipt::{ProgramId, SlotId},
     codec::{decode_versioned, encode_versioned},
     meta::NamespaceRecord,
 };
 use lockstep_proto::raft::v1::{self as wire, cache_program_outcome::Outcome as Wire};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
-use tonic::Status;
 
-use super::submit::{attempt, checked, shard_of};
+use super::{
+    check,
+    submit::{attempt, shard_of},
+};
 use crate::{
     error::fault::Fault,
     net::transport::MAX_PEER_MESSAGE_BYTES,
     service::{
         cache::{
             coherence::{
-                agent::{CALL_TIMEOUT, CallError},
+                agent::CALL_TIMEOUT,
                 namespaces::Namespace,
-                programs::{Job, Language, Outcome, Task},
+                programs::{Failure, Job, Language, Outcome, Task},
             },
-            convert, through,
+            convert, forward,
         },
         context::NodeContext,
     },
@@ -44,12 +46,11 @@ pub(super) fn start(
     batch: VecDeque<Job>,
     turn: OwnedSemaphorePermit,
 ) {
-    let directory = context.directory();
-    let home = directory.leader(shard).filter(|it| *it != directory.me);
+    let home = forward::remote_home(context, shard);
     let mut jobs = Vec::with_capacity(batch.len());
     for job in batch {
         match home.is_none() || job.task.forwarded.is_some() {
-            true => job.answer(Outcome::Again),
+            true => job.answer(Err(Failure::NotDone)),
             false => jobs.push(job),
         }
     }
@@ -58,67 +59,61 @@ pub(super) fn start(
     };
     let context = Arc::clone(context);
     tokio::spawn(async move {
-        let unknown = || Outcome::Failed(CallError::Unknown(shard).into());
-        let outcomes = tokio::select! {
-            outcomes = send(&context, home, &jobs) => outcomes,
-            () = through::given_up(&context, shard, home) => None,
-        };
+        let outcomes = send(&context, (shard, home), &jobs).await;
         drop(turn);
-        let mut outcomes = outcomes.unwrap_or_default().into_iter();
+        let outcomes = outcomes.unwrap_or_else(|failure| vec![Err(failure); jobs.len()]);
+        let mut outcomes = outcomes.into_iter();
         for job in jobs {
-            let outcome = match (outcomes.next(), job.task.language) {
-                (Some(outcome), _) => outcome,
-                (None, Language::Read) => Outcome::Again,
-                (None, Language::FrontEnd | Language::Transact | Language::Delete) => unknown(),
-            };
-            job.answer(outcome);
+            job.answer(outcomes.next().unwrap_or(Err(Failure::Unknown)));
         }
     });
 }
 
-/// What became of each job; none if that is unknown.
-async fn send(context: &NodeContext, home: NodeId, jobs: &[Job]) -> Option<Vec<Outcome>> {
-    let not_sent = || Some(vec![Outcome::Again; jobs.len()]);
-    let node = context.directory().node(home);
-    let peer = node.and_then(|node| context.peers().get(home, &node.peer_address).ok());
-    let (Some(peer), Some(last)) = (peer, jobs.last()) else {
-        return not_sent();
-    };
-    let request = wire::RunCacheProgramsRequest {
-        to: Some(context.peers().addressee(home, ShardId::META)),
-        namespace: encode_versioned(&last.task.namespace.record).into(),
-        programs: jobs.iter().map(|job| encode(&job.task)).collect(),
-    };
-    let outcomes = match peer.client().run_cache_programs(request).await {
-        Ok(answer) => answer.into_inner().outcomes,
-        Err(status) if never_connected(&status) => return not_sent(),
-        Err(_) => return None,
-    };
-    let outcomes = outcomes.into_iter().map(|outcome| {
-        Some(match outcome.outcome? {
-            Wire::Reply(reply) => Outcome::Reply(reply.into()),
-            Wire::NotDone(_) => Outcome::Again,
-            Wire::Failure(failure) => Outcome::Failed(through::failed(failure)),
-        })
+async fn send(
+    context: &NodeContext,
+    home: (ShardId, NodeId),
+    jobs: &[Job],
+) -> Result<Vec<Outcome>, Failure> {
+    let latest = jobs.iter().max_by_key(|job| job.task.deadline);
+    let latest = &latest.ok_or(Failure::NotDone)?.task;
+    let namespace = encode_versioned(&latest.namespace.record).into();
+    let programs = jobs.iter().map(|job| encode(&job.task)).collect();
+    // A program that begins just in time still has to commit.
+    let deadline = latest.deadline + forward::GRACE;
+    let answer = forward::call(context, home, deadline, |mut client, to| async move {
+        let request = wire::RunCacheProgramsRequest {
+            to: Some(to),
+            namespace,
+            programs,
+        };
+        client.run_cache_programs(request).await
     });
-    outcomes.collect()
-}
-
-fn never_connected(status: &Status) -> bool {
-    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
-    causes.any(|cause| cause.is::<tonic::ConnectError>())
+    let outcomes = answer.await?.outcomes.into_iter();
+    let outcomes = outcomes.map(|outcome| match outcome.outcome {
+        Some(Wire::Reply(reply)) => Ok(reply.into()),
+        Some(Wire::NotDone(_)) => Err(Failure::NotDone),
+        Some(Wire::Failure(failure)) => Err(forward::failed(failure).into()),
+        Some(Wire::Unknown(_)) | None => Err(Failure::Unknown),
+    });
+    Ok(outcomes.collect())
 }
 
 fn encode(task: &Task) -> wire::CacheProgram {
     let language = match task.language {
-        Language::FrontEnd => wire::CacheLanguage::FrontEnd,
+        Language::FrontEnd | Language::FrontEndRead => wire::CacheLanguage::FrontEnd,
         Language::Transact => wire::CacheLanguage::Transact,
         Language::Read => wire::CacheLanguage::Read,
         Language::Delete => wire::CacheLanguage::Delete,
+        Language::Flush => wire::CacheLanguage::Flush,
+        Language::Elements => wire::CacheLanguage::Elements,
+        Language::Import => wire::CacheLanguage::Import,
     };
     let keys = task.keys.iter();
     let left = task.deadline.saturating_duration_since(Instant::now());
     wire::CacheProgram {
+        slot: task.id.map_or(0, |id| id.slot.0),
+        sequence: task.id.map_or(0, |id| id.sequence),
+        is_repeat: task.is_repeat,
         language: language.into(),
         keys: keys.map(|key| Bytes::copy_from_slice(key.name())).collect(),
         code: task.code.clone(),
@@ -137,14 +132,23 @@ fn decode(
         wire::CacheLanguage::Transact => Language::Transact,
         wire::CacheLanguage::Read => Language::Read,
         wire::CacheLanguage::Delete => Language::Delete,
+        wire::CacheLanguage::Flush => Language::Flush,
+        wire::CacheLanguage::Elements => Language::Elements,
+        wire::CacheLanguage::Import => Language::Import,
         wire::CacheLanguage::Unspecified => {
             return Err(Fault::invalid("language", "is not known to this node"));
         }
     };
-    let keys = program.keys.iter();
-    let keys = keys.map(|key| convert::key("", namespace.record.namespace, key));
+    // The sender has checked the bounds of the cluster's version, which this node may not know yet.
+    let (version, keys) = (ClusterVersion::V4, program.keys.iter());
+    let keys = keys.map(|key| check::key(version, namespace.record.namespace, key));
     Ok(Task {
-        keys: checked(namespace, keys.collect::<Result<_, _>>()?)?,
+        id: (program.sequence > 0).then_some(ProgramId {
+            slot: SlotId(program.slot),
+            sequence: program.sequence,
+        }),
+        is_repeat: program.is_repeat,
+        keys: check::checked(version, namespace, keys.collect::<Result<_, _>>()?)?,
         namespace: Arc::clone(namespace),
         language,
         code: program.code,
@@ -173,9 +177,10 @@ pub async fn serve(
     let attempts = attempts.map(|task| attempt(context, shard_of(context, &task), Arc::new(task)));
     let outcomes = join_all(attempts).await.into_iter().map(|outcome| {
         let outcome = Some(match outcome {
-            Outcome::Reply(reply) => Wire::Reply(reply.into()),
-            Outcome::Again => Wire::NotDone(true),
-            Outcome::Failed(fault) => Wire::Failure(convert::failure(fault)),
+            Ok(reply) => Wire::Reply(reply.into()),
+            Err(Failure::Unknown) => Wire::Unknown(true),
+            Err(Failure::NotDone) => Wire::NotDone(true),
+            Err(Failure::Refused(fault)) => Wire::Failure(convert::failure(fault)),
         });
         wire::CacheProgramOutcome { outcome }
     });

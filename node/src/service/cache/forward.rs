@@ -1,0 +1,134 @@
+//! Forwards work to the node of a key's home, and decides when it is tried again: for writes that go `through`, and for
+//! programs.
+//!
+//! Invariants: work that may have taken effect is sent again only if it is repeatable, and is never reported as not done.
+
+use std::{error::Error, time::Duration};
+
+use lockstep_model::{NodeId, ShardId};
+use lockstep_proto::{cache::v1 as pb, raft::v1::Addressee};
+use tokio::time::{Instant, sleep, sleep_until};
+use tonic::{Code, Response, Status};
+
+use super::coherence::{agent::CallError, programs::Failure};
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    net::peer::PeerClient,
+    service::context::NodeContext,
+};
+
+/// How long a home that has a successor may still take to answer. One that has handed over does so at once.
+pub(super) const GRACE: Duration = Duration::from_millis(500);
+/// The first and the longest pause between two attempts.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+
+/// The node of a shard's home, if that is known and not this one.
+pub(super) fn remote_home(context: &NodeContext, shard: ShardId) -> Option<NodeId> {
+    let directory = context.directory();
+    directory.leader(shard).filter(|home| *home != directory.me)
+}
+
+/// Calls a home once, and waits until it answers or is replaced, or the deadline passes.
+pub(super) async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
+    context: &NodeContext,
+    (shard, home): (ShardId, NodeId),
+    deadline: Instant,
+    send: impl FnOnce(PeerClient, Addressee) -> F,
+) -> Result<T, Failure> {
+    let (directory, peers) = (context.directory(), context.peers());
+    let peer = directory
+        .node(home)
+        .and_then(|node| peers.get(home, &node.peer_address).ok());
+    let client = peer.ok_or(Failure::NotDone)?.client();
+    let replaced = async {
+        while directory.leader(shard).is_none_or(|it| it == home) {
+            sleep(GRACE / 4).await;
+        }
+        sleep(GRACE).await;
+    };
+    tokio::select! {
+        biased;
+        answer = send(client, peers.addressee(home, ShardId::META)) => match answer {
+            Ok(answer) => Ok(answer.into_inner()),
+            Err(status) if never_connected(&status) => Err(Failure::NotDone),
+            Err(_) => Err(Failure::Unknown),
+        },
+        () = replaced => Err(Failure::Unknown),
+        // A home that was frozen finds the end of the call right behind it.
+        () = sleep_until(deadline) => Err(Failure::Unknown),
+    }
+}
+
+fn never_connected(status: &Status) -> bool {
+    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
+    causes.any(|cause| cause.is::<tonic::ConnectError>())
+}
+
+/// A failure that another node has reported.
+pub(super) fn failed(failure: pb::Failure) -> Fault {
+    let reason = Reason::parse(&failure.reason).unwrap_or(Reason::UnknownOutcome);
+    let mut fault = Fault::new(Code::from(failure.code), reason, failure.message);
+    fault.metadata = failure.metadata;
+    fault.retry_ms = u32::try_from(failure.retry_after_ms).unwrap_or(u32::MAX);
+    fault
+}
+
+/// What happens if work arrives twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Repeat {
+    /// It only reads.
+    Harmless,
+    /// The home recognizes it, and answers with the stored reply.
+    Deduplicated,
+    /// It might take effect twice.
+    Unsafe,
+}
+
+/// The attempts of one piece of work.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Retry {
+    repeat: Repeat,
+    pub(super) deadline: Instant,
+    pause: Duration,
+    /// True once an attempt may have taken effect.
+    pub(super) is_in_doubt: bool,
+}
+
+impl Retry {
+    pub(super) const fn new(repeat: Repeat, deadline: Instant) -> Self {
+        Self {
+            repeat,
+            deadline,
+            pause: PAUSES.0,
+            is_in_doubt: false,
+        }
+    }
+
+    /// Waits for the next attempt, or returns what the client is told.
+    pub(super) async fn after(&mut self, shard: ShardId, failure: Failure) -> Result<(), Fault> {
+        let unknown = || Fault::from(CallError::Unknown(shard));
+        match (failure, self.repeat) {
+            (Failure::NotDone, _) | (Failure::Unknown, Repeat::Harmless) => {}
+            (Failure::Unknown, Repeat::Deduplicated) => self.is_in_doubt = true,
+            (Failure::Unknown, Repeat::Unsafe) => return Err(unknown()),
+            (Failure::Refused(fault), _)
+                if !self.is_in_doubt || fault.reason == Reason::NamespaceGone =>
+            {
+                return Err(fault);
+            }
+            (Failure::Refused(fault), _) if fault.reason == Reason::Overloaded => {}
+            // The refusal is not stored, so it does not stop an earlier attempt that is still on its way.
+            (Failure::Refused(_), _) => return Err(unknown()),
+        }
+        sleep(self.pause).await;
+        self.pause = PAUSES.1.min(self.pause * 2);
+        match (
+            Instant::now() + self.pause < self.deadline,
+            self.is_in_doubt,
+        ) {
+            (true, _) => Ok(()),
+            (false, true) => Err(unknown()),
+            (false, false) => Err(CallError::NoHome(shard).into()),
+        }
+    }
+}

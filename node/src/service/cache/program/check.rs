@@ -1,0 +1,94 @@
+//! The bounds of a program.
+//!
+//! Invariant: every node of the cluster can decode a transaction that passes them.
+
+use lockstep_model::{
+    ClusterVersion,
+    cache::{
+        id::{CacheKey, NamespaceId, max_key_bytes},
+        memory::{
+            WritePolicy,
+            transact::{MAX_NAME_BYTES, max_keys},
+        },
+    },
+};
+use tonic::Code;
+
+use crate::{
+    error::{fault::Fault, reason::Reason},
+    service::cache::coherence::namespaces::Namespace,
+};
+
+/// Refuses a namespace whose latest values may be elsewhere than in the log.
+pub(super) fn check_supported(namespace: &Namespace) -> Result<(), Fault> {
+    let definition = &namespace.record.definition;
+    let why = match definition.write_policy {
+        _ if definition.redis.is_some() => "has a Redis behind it",
+        WritePolicy::BackLocal(_) => "has the write policy back-local",
+        WritePolicy::Back | WritePolicy::Through => return Ok(()),
+    };
+    let name = namespace.record.name.as_str();
+    let words = format!(
+        "namespace {name} {why}, and so has no transactions: use a namespace created with one_shard"
+    );
+    Err(Fault::failed(Reason::TransactionsUnsupported, words))
+}
+
+/// A key of a program, which may be longer than one of the native API.
+pub(super) fn key(
+    version: ClusterVersion,
+    namespace: NamespaceId,
+    name: &[u8],
+) -> Result<CacheKey, Fault> {
+    let (len, max) = (name.len(), max_key_bytes(version));
+    let key = CacheKey::long(namespace, name).ok().filter(|_| len <= max);
+    key.ok_or_else(|| Fault::invalid("key", format!("must have 1 to {max} bytes, not {len}")))
+}
+
+/// The keys of a program, ascending and distinct.
+pub(super) fn checked(
+    version: ClusterVersion,
+    namespace: &Namespace,
+    mut keys: Vec<CacheKey>,
+) -> Result<Vec<CacheKey>, Fault> {
+    check_supported(namespace)?;
+    keys.sort_unstable();
+    keys.dedup();
+    check_size(version, keys.len(), name_bytes(&keys))?;
+    if keys.len() > 1 && !namespace.record.definition.one_shard {
+        return Err(not_one_shard(namespace));
+    }
+    Ok(keys)
+}
+
+pub(super) fn name_bytes(keys: &[CacheKey]) -> usize {
+    keys.iter().map(|key| key.name().len()).sum()
+}
+
+/// Checks the number of a transaction's keys, and their bytes.
+pub(super) fn check_size(version: ClusterVersion, count: usize, bytes: usize) -> Result<(), Fault> {
+    let max = max_keys(version);
+    if count > max {
+        return Err(too_large(format!(
+            "a transaction may have {max} keys, not {count}: split it"
+        )));
+    }
+    if bytes > MAX_NAME_BYTES {
+        return Err(too_large(format!(
+            "the keys of a transaction may have {MAX_NAME_BYTES} bytes together: split it"
+        )));
+    }
+    Ok(())
+}
+
+pub(super) fn not_one_shard(namespace: &Namespace) -> Fault {
+    let name = namespace.record.name.as_str();
+    let message = format!(
+        "namespace {name} spreads its keys over shards, so a transaction may have only one: use a namespace created with one_shard"
+    );
+    Fault::failed(Reason::NotOneShard, message)
+}
+
+pub(super) fn too_large(message: String) -> Fault {
+    Fault::new(Code::InvalidArgument, Reason::TransactionTooLarge, message)
+}

@@ -1,0 +1,117 @@
+//! Reads keys and values for a batch, and records what each run has read without a reservation.
+//!
+//! Invariant: the pending writes are locked before the state machine, so no write is missed on its way into that.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use lockstep_model::{
+    body::BodyRef,
+    cache::{
+        id::{CacheKey, CacheValue, NamespaceId, Version},
+        view::{Found, Keyspace},
+    },
+};
+use parking_lot::Mutex;
+
+use super::pending::Pending;
+use crate::service::cache::coherence::home::ShardHome;
+
+/// Most bytes of values that are read from the log for one program.
+pub(super) const MAX_READ_BYTES: usize = 32 << 20;
+/// Keys that are looked up at a time: the shard applies nothing meanwhile.
+const LOOKUPS_AT_ONCE: usize = 2_048;
+
+pub(super) struct Source {
+    pub(super) home: Arc<ShardHome>,
+    pub(super) namespace: NamespaceId,
+    pub(super) one_shard: bool,
+    pub(super) pending: Arc<Mutex<Pending>>,
+    /// True once the batch has seen a write that is not committed.
+    pub(super) is_speculative: AtomicBool,
+    pub(super) run: Mutex<RunReads>,
+}
+
+/// What one run of a program has read.
+#[derive(Default)]
+pub(super) struct RunReads {
+    /// True if its thread may wait for the disk.
+    pub(super) may_block: bool,
+    /// Of the values that it has asked the log for.
+    pub(super) bytes: usize,
+    /// The versions of the keys that were not reserved.
+    pub(super) unreserved: Vec<(CacheKey, Version)>,
+    /// True if it has listed keys, and was shown none.
+    pub(super) lacks_listing: bool,
+}
+
+impl Source {
+    pub(super) fn find_all(&self, keys: &[CacheKey]) -> Vec<(CacheKey, Found)> {
+        let mut all = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(LOOKUPS_AT_ONCE) {
+            let pending = self.pending.lock();
+            self.home.memory(|memory| {
+                for key in keys {
+                    let (found, is_pending) = pending.find(memory, key);
+                    if is_pending {
+                        self.is_speculative.store(true, Relaxed);
+                    }
+                    all.push((key.clone(), found));
+                }
+            });
+        }
+        all
+    }
+}
+
+/// A source as its view uses it.
+pub(super) struct SharedSource(pub(super) Arc<Source>);
+
+impl Keyspace for SharedSource {
+    fn find(&self, key: &CacheKey) -> Found {
+        let found = self.0.find_all(std::slice::from_ref(key)).pop();
+        let found = found.map(|(_, found)| found).unwrap_or_default();
+        self.0
+            .run
+            .lock()
+            .unreserved
+            .push((key.clone(), found.version));
+        found
+    }
+
+    fn list(
+        &self,
+        prefix: &[u8],
+        after: Option<&CacheKey>,
+        limit: usize,
+    ) -> Vec<(CacheKey, Found)> {
+        let source = &self.0;
+        // A transaction expects nothing of keys that were only listed, so it could not tell if such writes were lost.
+        let has_writes = source.pending.lock().has_writes();
+        let mut run = source.run.lock();
+        if has_writes || !source.one_shard || !run.may_block {
+            run.lacks_listing = true;
+            return Vec::new();
+        }
+        let page = source.home.memory(|memory| {
+            let keys = memory.list(source.namespace, prefix, after);
+            keys.take(limit).collect()
+        });
+        page.unwrap_or_default()
+    }
+
+    fn load(&self, body: BodyRef) -> Option<CacheValue> {
+        let mut run = self.0.run.lock();
+        if !run.may_block {
+            return None;
+        }
+        run.bytes += body.length as usize;
+        (run.bytes <= MAX_READ_BYTES).then(|| self.0.home.value_blocking(body))?
+    }
+
+    fn is_complete(&self) -> bool {
+        self.0.one_shard
+    }
+}
