@@ -40,6 +40,7 @@ use crate::{
     raft::snapshot_pace::Pace,
     server::replica_host::ReplicaHost,
     service::{
+ broker::{self, Broker},
         Services,
         accounts::following,
         cache::{coherence::Cache, renewal, uplink},
@@ -330,6 +331,7 @@ async fn start(
         config.timing.leader_lease(),
         config.cache_bytes,
     ));
+    let broker = Arc::new(Broker::new(&directory));
     // Also without `redis_listen`: this node may lead a shard that clients of others write to.
     cache
         .programs
@@ -338,14 +340,17 @@ async fn start(
     let node = Arc::new(NodeContext {
         router: Arc::clone(&router),
         cache,
+        broker: Arc::clone(&broker),
         storage: Arc::clone(storage),
         memory,
     });
     let host = ReplicaHost::new(config.clone(), identity.clone(), &node, stop.clone());
     // Those that are open serve while others are being opened.
     entry.open(Arc::clone(&node));
-    host.open_all().await;
     let mut components = JoinSet::new();
+    let sending = broker::link::run(broker, Arc::clone(&router), stop.clone());
+    components.spawn(component("the broker", sending));
+    host.open_all().await;
     components.spawn(component("the replica host", host.run()));
     maintain_storage(&mut components, config, storage, &router, stop);
     let watching = share_memory(Arc::clone(&node), stop.clone());

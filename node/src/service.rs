@@ -4,6 +4,7 @@
 
 pub mod accounts;
 pub mod admin;
+pub mod broker;
 pub mod cache;
 pub mod connected;
 pub mod context;

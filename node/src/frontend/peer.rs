@@ -37,6 +37,7 @@ use crate::{
     service::{
         accounts::following,
         admin::{backup::frozen, cluster_version, nodes},
+        broker,
         cache::{coherence::downlink, convert, inspect, renewal, through},
         context::{EntryPoint, NodeContext},
         locks::changes::{relay, target::Target},
@@ -435,6 +436,16 @@ impl PeerService for PeerServer {
         let check = move |to| server.addressed(to).map(|_| ());
         let answers = execute::serve(router, check, request.into_inner());
         Ok(Response::new(answers))
+    }
+
+    async fn send_broker_events(
+        &self,
+        request: Request<pb::SendBrokerEventsRequest>,
+    ) -> Result<Response<pb::SendBrokerEventsResponse>, Status> {
+        let (node, mut request) = (self.context()?, request.into_inner());
+        self.addressed(request.to.take())?;
+        let served = broker::link::serve(&node.broker, &node, request).await?;
+        Ok(Response::new(served))
     }
 
     async fn refresh_accounts(

@@ -18,7 +18,7 @@ use crate::{
     error::{fault::Fault, reason::Reason},
     net::transport::origin::Remote,
     process::memory::Memory,
-    service::{cache::coherence::Cache, connected::Connected, drain::Drain},
+    service::{broker::Broker, cache::coherence::Cache, connected::Connected, drain::Drain},
     storage::Storage,
 };
 
@@ -42,6 +42,8 @@ pub struct NodeContext {
     pub router: Arc<Router>,
     /// The node's cached lines, and the homes of the keys that it leads.
     pub cache: Arc<Cache>,
+    /// Its part in the Redis port's pub/sub and script cache.
+    pub broker: Arc<Broker>,
     /// What it keeps on disk.
     pub storage: Arc<Storage>,
     /// What it uses of its memory.

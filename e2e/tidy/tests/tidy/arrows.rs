@@ -88,6 +88,7 @@ const NODE: Crate = Crate {
         &["cluster/formation", "cluster/placement"],
         // The operations.
         &[
+            "service/broker",
             "service/cache/coherence",
             "service/connected",
             "service/drain",

@@ -1407,6 +1407,154 @@ pub struct WatchShardResponse {
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub changes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
+/// Events of one node's Redis clients, for another node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SendBrokerEventsRequest {
+    /// The callee.
+    #[prost(message, optional, tag = "1")]
+    pub to: ::core::option::Option<Addressee>,
+    /// The node that the callee is to pass the request on to.
+    #[prost(uint64, optional, tag = "2")]
+    pub relay_to: ::core::option::Option<u64>,
+    /// The node whose events these are.
+    #[prost(message, optional, tag = "3")]
+    pub sender: ::core::option::Option<BrokerHeader>,
+    /// Grows with each request of the sender.
+    #[prost(uint64, tag = "4")]
+    pub serial: u64,
+    /// The number of the first event.
+    #[prost(uint64, tag = "5")]
+    pub first: u64,
+    /// In their order.
+    #[prost(message, repeated, tag = "6")]
+    pub events: ::prost::alloc::vec::Vec<BrokerEvent>,
+    /// Sent if the receiver needs it.
+    #[prost(message, optional, tag = "7")]
+    pub snapshot: ::core::option::Option<BrokerSnapshot>,
+    /// The nodes that lack messages whose publishers the sender has answered.
+    #[prost(uint64, repeated, tag = "8")]
+    pub behind: ::prost::alloc::vec::Vec<u64>,
+}
+/// Acknowledges all events of the request.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SendBrokerEventsResponse {
+    /// The node that has applied them; none if it runs release 0.2.0.
+    #[prost(message, optional, tag = "1")]
+    pub sender: ::core::option::Option<BrokerHeader>,
+    /// It has started, or missed events, since the last snapshot.
+    #[prost(bool, tag = "2")]
+    pub needs_snapshot: bool,
+}
+/// What a broker says in every request and response.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerHeader {
+    /// Its node.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Random at each start, and never 0.
+    #[prost(uint64, tag = "2")]
+    pub incarnation: u64,
+    /// Grows whenever it learns of a message that the other side will never get.
+    #[prost(uint64, tag = "3")]
+    pub losses: u64,
+    /// At least so long ago the latest of those was published.
+    #[prost(uint64, tag = "4")]
+    pub loss_age_ms: u64,
+}
+/// What a Redis client has done.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerEvent {
+    /// At least so long ago.
+    #[prost(uint64, tag = "1")]
+    pub age_ms: u64,
+    /// What it was.
+    #[prost(oneof = "broker_event::Event", tags = "2, 3, 4, 5")]
+    pub event: ::core::option::Option<broker_event::Event>,
+}
+/// Nested message and enum types in `BrokerEvent`.
+pub mod broker_event {
+    /// What it was.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Event {
+        /// It has published.
+        #[prost(message, tag = "2")]
+        Message(super::BrokerMessage),
+        /// It has subscribed or unsubscribed.
+        #[prost(message, tag = "3")]
+        Subscribers(super::BrokerSubscribers),
+        /// It has loaded a script.
+        #[prost(message, tag = "4")]
+        Script(super::BrokerScript),
+        /// It has flushed the scripts of these databases, one bit each.
+        #[prost(uint64, tag = "5")]
+        FlushScripts(u64),
+    }
+}
+/// A channel or pattern, and the databases of the client that names it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerTopic {
+    /// Any bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: ::prost::bytes::Bytes,
+    /// Of PSUBSCRIBE.
+    #[prost(bool, tag = "2")]
+    pub is_pattern: bool,
+    /// Of SSUBSCRIBE or SPUBLISH.
+    #[prost(bool, tag = "3")]
+    pub is_sharded: bool,
+    /// The bit of the selected database.
+    #[prost(uint64, tag = "4")]
+    pub selected: u64,
+    /// The bits of those that a publisher may use, or a subscriber may read.
+    #[prost(uint64, tag = "5")]
+    pub allowed: u64,
+}
+/// A published message.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerMessage {
+    /// Its channel.
+    #[prost(message, optional, tag = "1")]
+    pub topic: ::core::option::Option<BrokerTopic>,
+    /// Its content.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub payload: ::prost::bytes::Bytes,
+}
+/// How many connections of the sender have one subscription.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerSubscribers {
+    /// What they have subscribed to.
+    #[prost(message, optional, tag = "1")]
+    pub topic: ::core::option::Option<BrokerTopic>,
+    /// Their number now.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+}
+/// A Lua script.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerScript {
+    /// The SHA-1 of the source.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub sha: ::prost::bytes::Bytes,
+    /// As the client sent it.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub source: ::prost::bytes::Bytes,
+    /// Where it was loaded, one bit each.
+    #[prost(uint64, tag = "3")]
+    pub databases: u64,
+    /// It came by SCRIPT LOAD.
+    #[prost(bool, tag = "4")]
+    pub is_pinned: bool,
+}
+/// What stands in for events that the receiver has not seen.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrokerSnapshot {
+    /// All of the sender's.
+    #[prost(message, repeated, tag = "1")]
+    pub subscribers: ::prost::alloc::vec::Vec<BrokerSubscribers>,
+    /// All that the sender knows.
+    #[prost(message, repeated, tag = "2")]
+    pub scripts: ::prost::alloc::vec::Vec<BrokerScript>,
+}
 /// CacheLanguage says who understands a program's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2317,6 +2465,33 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("lockstep.raft.v1.PeerService", "Execute"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Messages, subscriptions and scripts of a node's Redis clients. Release 0.2.0 lacks it.
+        pub async fn send_broker_events(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SendBrokerEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SendBrokerEventsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lockstep.raft.v1.PeerService/SendBrokerEvents",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("lockstep.raft.v1.PeerService", "SendBrokerEvents"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Who are you, and do you belong to a cluster?
         pub async fn probe(
             &mut self,
@@ -2925,6 +3100,14 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::ExecuteRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ExecuteStream>, tonic::Status>;
+        /// Messages, subscriptions and scripts of a node's Redis clients. Release 0.2.0 lacks it.
+        async fn send_broker_events(
+            &self,
+            request: tonic::Request<super::SendBrokerEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SendBrokerEventsResponse>,
+            tonic::Status,
+        >;
         /// Who are you, and do you belong to a cluster?
         async fn probe(
             &self,
@@ -4270,6 +4453,52 @@ pub mod peer_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lockstep.raft.v1.PeerService/SendBrokerEvents" => {
+                    #[allow(non_camel_case_types)]
+                    struct SendBrokerEventsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::SendBrokerEventsRequest>
+                    for SendBrokerEventsSvc<T> {
+                        type Response = super::SendBrokerEventsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SendBrokerEventsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::send_broker_events(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SendBrokerEventsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prometheus_client::{
     encoding::EncodeLabelSet,
-    metrics::{counter::Counter, family::Family, histogram::Histogram},
+    metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
     registry::{Registry, Unit},
 };
 
@@ -20,10 +20,19 @@ struct Kind {
     kind: &'static str,
 }
 
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct Reason {
+    reason: &'static str,
+}
+
 /// Counted on the node that the client is connected to.
 pub struct Redis {
     commands: Family<Command, Counter>,
     batches: Family<Kind, Histogram, fn() -> Histogram>,
+    closed_subscribers: Family<Reason, Counter>,
+    pub(crate) subscriptions: Gauge,
+    pub(crate) deliveries: Counter,
+    pub(crate) backlog_bytes: Gauge,
 }
 
 impl Redis {
@@ -31,6 +40,7 @@ impl Redis {
         let redis = Self {
             commands: Family::default(),
             batches: Family::new_with_constructor(super::latency_histogram),
+closed_subscribers: Family::default(), subscriptions: Gauge::default(), deliveries: Counter::default(), backlog_bytes: Gauge::default(),
         };
         registry.register(
             "redis_commands",
@@ -43,7 +53,16 @@ impl Redis {
             Unit::Seconds,
             redis.batches.clone(),
         );
+registry.register("redis_subscriptions", "Channels and patterns that Redis clients have subscribed to", redis.subscriptions.clone());
+registry.register("redis_deliveries", "Published messages, once for each subscription that they reached", redis.deliveries.clone());
+registry.register("redis_closed_subscribers", "Subscribers whose connections the node has closed", redis.closed_subscribers.clone());
+registry.register_with_unit("redis_backlog", "Published messages and other events that a peer has not acknowledged", Unit::Bytes, redis.backlog_bytes.clone());
         redis
+    }
+
+    /// A subscriber gets no more messages.
+    pub(crate) fn closed_subscriber(&self, reason: &'static str) {
+        self.closed_subscribers.get_or_create(&Reason { reason }).inc();
     }
 
     /// The counter of a command, to keep.

@@ -1,0 +1,193 @@
+//! What the Redis ports of all nodes share in memory: published messages, subscriptions and the sources of scripts.
+//!
+//! Each change is an event. A node applies its own at once and appends them to its `backlog`, from which a `link` sends
+//! them to each peer. See `docs/internals/pubsub.md`.
+//!
+//! Invariant: a peer applies a node's events in order and at most once. If it misses a message, it closes the subscribers
+//! that should have had it.
+
+mod backlog;
+pub mod glob;
+pub mod link;
+mod mailbox;
+mod scope;
+mod scripts;
+mod state;
+mod subscriptions;
+
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, Semaphore},
+    time::timeout,
+};
+
+use self::state::State;
+pub use self::{
+    mailbox::{Closed, Delivery, Mailbox},
+    scope::{Databases, Scope},
+    scripts::{MAX_SOURCE_BYTES, Sha},
+    subscriptions::{Kind, MAX_SUBSCRIPTION_BYTES, Topic},
+};
+use crate::net::directory::Directory;
+
+/// How long a client waits for a peer. Nobody waits for that peer again until it has caught up.
+const PEER_WAIT: Duration = Duration::from_secs(1);
+/// Events whose clients wait for the peers. Less than the backlog holds, so that load alone drops nothing.
+const MAX_AWAITED_BYTES: usize = backlog::MAX_BYTES / 2;
+
+/// A message to publish.
+#[derive(Clone, Debug)]
+pub struct Message {
+    /// A channel or a shard channel.
+    pub topic: Topic,
+    /// Its content.
+    pub payload: Bytes,
+}
+
+/// See the module.
+pub struct Broker {
+    state: Mutex<State>,
+    /// Wakes the links.
+    work: Notify,
+    /// Wakes the clients that wait for peers.
+    progress: Notify,
+    room: Semaphore,
+}
+
+impl Broker {
+    /// One without subscribers and scripts.
+    #[must_use]
+    pub fn new(directory: &Directory) -> Self {
+let nodes = directory.nodes().into_iter().map(|record| record.node);
+        Self {
+            state: Mutex::new(State::new(directory.me, nodes)),
+            work: Notify::new(),
+            progress: Notify::new(),
+            room: Semaphore::new(MAX_AWAITED_BYTES),
+        }
+    }
+
+    /// Returns once the messages are in their subscribers' mailboxes, on every node that answers.
+    pub async fn publish(&self, from: Scope, messages: Vec<Message>) {
+        let event = |message: Message| {
+            Event::Message(pb::BrokerMessage {
+                topic: Some(message.topic.encode(from)),
+                payload: message.payload,
+            })
+        };
+        self.broadcast(messages.into_iter().map(event).collect()).await;
+    }
+
+    /// Adds subscriptions that the mailbox lacks. False, with none added, if the node has no room for them.
+    pub fn subscribe(&self, mailbox: &Arc<Mailbox>, topics: &BTreeSet<Topic>) -> bool {
+        let mut state = self.state.lock();
+        if !state.subscriptions.has_room_for(topics) {
+            return false;
+        }
+        for topic in topics {
+            let count = state.subscriptions.add(topic, mailbox);
+            state.append(Event::Subscribers(count));
+        }
+        self.work.notify_waiters();
+        true
+    }
+
+    /// Ends subscriptions.
+    pub fn unsubscribe<'a>(&self, mailbox: &Mailbox, topics: impl IntoIterator<Item = &'a Topic>) {
+        let mut state = self.state.lock();
+        for topic in topics {
+            if let Some(count) = state.subscriptions.remove(topic, mailbox) {
+                state.append(Event::Subscribers(count));
+            }
+        }
+        self.work.notify_waiters();
+    }
+
+    /// How many subscriptions in the cluster a message would reach.
+    pub fn receivers(&self, from: Scope, channel: &Topic) -> u64 {
+        let state = self.state.lock();
+        state.counts().map(|counts| counts.receivers(from, channel)).sum()
+    }
+
+    /// How many connections to these databases have subscribed to exactly this, in the cluster.
+    pub fn subscribers(&self, databases: Databases, topic: &Topic) -> u64 {
+        let state = self.state.lock();
+        state.counts().map(|counts| counts.subscribers(databases, topic)).sum()
+    }
+
+    /// What connections to these databases have subscribed to, in the cluster.
+    pub fn names(&self, databases: Databases, kind: Kind) -> BTreeSet<Bytes> {
+        let state = self.state.lock();
+        state.counts().flat_map(|counts| counts.names(databases, kind)).collect()
+    }
+
+    /// A script's source, and the databases in which it was loaded.
+    pub fn script(&self, sha: &Sha) -> Option<(Bytes, Databases)> {
+        self.state.lock().scripts.get(sha)
+    }
+
+    /// Gives a script to all nodes. One that `is_pinned` is evicted only after all others.
+    pub async fn load_script(&self, sha: &Sha, source: &[u8], databases: Databases, is_pinned: bool) {
+        let script = pb::BrokerScript {
+            sha: Bytes::copy_from_slice(sha),
+            source: Bytes::copy_from_slice(source),
+            databases: databases.0,
+            is_pinned,
+        };
+        self.broadcast(vec![Event::Script(script)]).await;
+    }
+
+    /// Has all nodes forget the scripts of these databases.
+    pub async fn flush_scripts(&self, databases: Databases) {
+        self.broadcast(vec![Event::FlushScripts(databases.0)]).await;
+    }
+
+    /// How often this node has seen scripts flushed.
+    pub fn script_flushes(&self) -> u64 {
+        self.state.lock().scripts.flushes
+    }
+
+    async fn broadcast(&self, events: Vec<Event>) {
+        let bytes = events.iter().map(backlog::weight).sum::<usize>().min(MAX_AWAITED_BYTES);
+        let _room = self.room.acquire_many(u32::try_from(bytes).unwrap_or_default()).await;
+        for event in events {
+            let mut state = self.state.lock();
+            let me = state.me;
+            state.apply(me, &event, Instant::now());
+            state.append(event);
+        }
+        self.work.notify_waiters();
+        self.sync().await;
+    }
+
+    /// Waits until every peer that answers has this node's events so far, and this node has that peer's snapshot.
+    pub async fn sync(&self) {
+        let end = self.state.lock().backlog.end();
+        let synced = async {
+            loop {
+                let progress = self.progress.notified();
+                if self.state.lock().awaited(end).next().is_none() {
+                    return;
+                }
+                progress.await;
+            }
+        };
+        if timeout(PEER_WAIT, synced).await.is_err() {
+            self.state.lock().awaited(end).for_each(|peer| peer.is_late = true);
+            self.wake();
+        }
+    }
+
+    fn wake(&self) {
+        self.work.notify_waiters();
+        self.progress.notify_waiters();
+    }
+}

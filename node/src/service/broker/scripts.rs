@@ -1,0 +1,101 @@
+//! The sources of the scripts that clients have loaded through any node.
+//!
+//! Invariant: scripts that only `EVAL` brought are evicted first, so a program that generates them displaces none of
+//! `SCRIPT LOAD`.
+
+use std::{collections::HashMap, time::Instant};
+
+use bytes::Bytes;
+use lockstep_proto::raft::v1 as pb;
+
+use super::Databases;
+
+/// All sources: some hundred times what a large library loads.
+pub const MAX_SOURCE_BYTES: usize = 16 << 20;
+/// What a script costs beside its source.
+const FIXED_BYTES: usize = 256;
+
+/// The SHA-1 of a source, by which clients name it.
+pub type Sha = [u8; 20];
+
+struct Script {
+    source: Bytes,
+    databases: Databases,
+    is_pinned: bool,
+    loaded: Instant,
+    used: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Scripts {
+    by_sha: HashMap<Sha, Script>,
+    bytes: usize,
+    pub(super) flushes: u64,
+}
+
+impl Scripts {
+    pub(super) fn get(&mut self, sha: &Sha) -> Option<(Bytes, Databases)> {
+        let script = self.by_sha.get_mut(sha)?;
+        script.used = Instant::now();
+        Some((script.source.clone(), script.databases))
+    }
+
+    pub(super) fn load(&mut self, new: &pb::BrokerScript, at: Instant) {
+        let Ok(sha) = Sha::try_from(&new.sha[..]) else {
+            return;
+        };
+        let bytes = new.source.len() + FIXED_BYTES;
+        if !self.by_sha.contains_key(&sha) {
+            if self.bytes + bytes > MAX_SOURCE_BYTES {
+                self.evict();
+            }
+            self.bytes += bytes;
+        }
+        let script = self.by_sha.entry(sha).or_insert_with(|| Script {
+            source: Bytes::copy_from_slice(&new.source),
+            databases: Databases::default(),
+            is_pinned: false,
+            loaded: at,
+            used: at,
+        });
+        script.databases.0 |= new.databases;
+        script.is_pinned |= new.is_pinned;
+        script.loaded = script.loaded.max(at);
+        script.used = script.used.max(at);
+    }
+
+    /// Frees an eighth of the room, because it has to sort all.
+    fn evict(&mut self) {
+        let mut order: Vec<_> = self.by_sha.iter().map(|(sha, it)| (it.is_pinned, it.used, *sha)).collect();
+        order.sort_unstable();
+        for (_, _, sha) in order {
+            if self.bytes > MAX_SOURCE_BYTES / 8 * 7
+                && let Some(script) = self.by_sha.remove(&sha)
+            {
+                self.bytes -= script.source.len() + FIXED_BYTES;
+            }
+        }
+    }
+
+    /// A flush that arrives late spares what was loaded after it.
+    pub(super) fn flush(&mut self, databases: Databases, at: Instant) {
+        self.flushes += 1;
+        self.by_sha.retain(|_, script| {
+            if script.loaded <= at {
+                script.databases.0 &= !databases.0;
+            }
+            script.databases.0 != 0
+        });
+        self.bytes = self.by_sha.values().map(|it| it.source.len() + FIXED_BYTES).sum();
+    }
+
+    pub(super) fn snapshot(&self) -> Vec<pb::BrokerScript> {
+        let all = self.by_sha.iter().map(|(sha, script)| pb::BrokerScript {
+            sha: Bytes::copy_from_slice(sha),
+            source: script.source.clone(),
+            databases: script.databases.0,
+            is_pinned: script.is_pinned,
+        });
+        all.collect()
+    }
+}

@@ -1,0 +1,278 @@
+//! The protocol between brokers, without I/O: what to send to a peer, and what to make of its requests and responses.
+//!
+//! Invariant: a loss is reported before any event that follows it. Requests may be lost, repeated or overtaken.
+
+use std::{collections::BTreeMap, time::Instant};
+
+use lockstep_model::NodeId;
+use lockstep_proto::raft::v1::{self as pb, broker_event::Event};
+
+use super::{
+    Databases,
+    backlog::{Backlog, age_ms, moment},
+    scripts::Scripts,
+    subscriptions::{Counts, Subscriptions},
+};
+use crate::telemetry::metrics;
+
+/// What has come from one run of a peer's process.
+#[derive(Default)]
+struct Received {
+    incarnation: u64,
+    serial: u64,
+    /// The number of the next event.
+    next: u64,
+    losses: u64,
+    has_snapshot: bool,
+    counts: Counts,
+    /// The nodes that lacked messages of this peer, and when it said so.
+    behind: Option<(Vec<u64>, Instant)>,
+}
+
+#[derive(Default)]
+pub(super) struct Peer {
+    received: Received,
+    previous_incarnation: u64,
+    /// It has this node's events below this number.
+    acknowledged: u64,
+    has_our_snapshot: bool,
+    told_behind: Vec<u64>,
+    /// Counts the times that it has lost messages.
+    losses: u64,
+    /// When the latest of those was published.
+    lost: Option<Instant>,
+    /// No client waits for it.
+    pub(super) is_late: bool,
+    /// Its subscribers are not counted.
+    is_down: bool,
+}
+
+impl Peer {
+    fn lose(&mut self, published: Instant) {
+        self.losses += 1;
+        self.lost = self.lost.max(Some(published));
+    }
+}
+
+pub(super) struct State {
+    pub(super) me: NodeId,
+    incarnation: u64,
+    serial: u64,
+    pub(super) peers: BTreeMap<NodeId, Peer>,
+    pub(super) backlog: Backlog,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) scripts: Scripts,
+}
+
+impl State {
+    pub(super) fn new(me: NodeId, nodes: impl IntoIterator<Item = NodeId>) -> Self {
+        let others = nodes.into_iter().filter(|node| *node != me);
+        Self {
+            me,
+            incarnation: rand::random::<u64>().max(1),
+            serial: 0,
+            peers: others.map(|node| (node, Peer::default())).collect(),
+            backlog: Backlog::default(),
+            subscriptions: Subscriptions::default(),
+            scripts: Scripts::default(),
+        }
+    }
+
+    /// Of every node that is up.
+    pub(super) fn counts(&self) -> impl Iterator<Item = &Counts> {
+        let up = self.peers.values().filter(|peer| !peer.is_down);
+        up.map(|peer| &peer.received.counts).chain([&self.subscriptions.counts])
+    }
+
+    /// The peers that a client waits for, if its events are below `end`.
+    pub(super) fn awaited(&mut self, end: u64) -> impl Iterator<Item = &mut Peer> {
+        let peers = self.peers.values_mut();
+        peers.filter(move |peer| !peer.is_late && (peer.acknowledged < end || !peer.received.has_snapshot))
+    }
+
+    pub(super) fn apply(&mut self, origin: NodeId, event: &Event, at: Instant) {
+        match event {
+            Event::Message(message) => self.subscriptions.deliver(message, at),
+            Event::Subscribers(count) => self.peer(origin).received.counts.set(count),
+            Event::Script(script) => self.scripts.load(script, at),
+            Event::FlushScripts(databases) => self.scripts.flush(Databases(*databases), at),
+        }
+    }
+
+    pub(super) fn append(&mut self, event: Event) {
+        self.backlog.push(event);
+        self.trim();
+    }
+
+    fn trim(&mut self) {
+        let acknowledged = self.peers.values().map(|peer| peer.acknowledged).min();
+        while let Some((at, event)) = self.backlog.pop(acknowledged.unwrap_or(u64::MAX)) {
+            for peer in self.peers.values_mut() {
+                if peer.acknowledged < self.backlog.start && matches!(event, Event::Message(_)) {
+                    peer.lose(at);
+                }
+            }
+        }
+        let bytes = i64::try_from(self.backlog.bytes).unwrap_or(i64::MAX);
+        metrics::get().redis.backlog_bytes.set(bytes);
+    }
+
+    /// A node that has just joined may call before the directory lists it.
+    pub(super) fn peer(&mut self, node: NodeId) -> &mut Peer {
+        self.peers.entry(node).or_default()
+    }
+
+    /// The peers that lack messages whose publishers were answered.
+    fn behind(&self) -> Vec<u64> {
+        let peers = self.peers.iter();
+        let behind = peers.filter(|(_, peer)| peer.is_late && peer.acknowledged < self.backlog.messages_end);
+        behind.map(|(node, _)| node.0).collect()
+    }
+
+    pub(super) fn has_news_for(&mut self, node: NodeId) -> bool {
+        let (end, behind) = (self.backlog.end(), self.behind());
+        let peer = self.peer(node);
+        peer.acknowledged < end || !peer.has_our_snapshot || peer.told_behind != behind
+    }
+
+    /// A request without events.
+    pub(super) fn probe(&mut self, node: NodeId) -> pb::SendBrokerEventsRequest {
+        self.serial += 1;
+        pb::SendBrokerEventsRequest {
+            sender: Some(self.header(node)),
+            serial: self.serial,
+            first: self.peer(node).acknowledged.max(self.backlog.start),
+            behind: self.behind(),
+            ..Default::default()
+        }
+    }
+
+    pub(super) fn request(&mut self, node: NodeId) -> pb::SendBrokerEventsRequest {
+        let mut request = self.probe(node);
+        if self.peer(node).has_our_snapshot {
+            request.events = self.backlog.batch(request.first);
+        } else {
+            // Counts are absolute, so the backlog leads to the same ones again.
+            request.snapshot = Some(pb::BrokerSnapshot {
+                subscribers: self.subscriptions.counts.snapshot(),
+                scripts: self.scripts.snapshot(),
+            });
+        }
+        request
+    }
+
+    fn header(&mut self, node: NodeId) -> pb::BrokerHeader {
+        pb::BrokerHeader {
+            node_id: self.me.0,
+            incarnation: self.incarnation,
+            losses: self.peer(node).losses,
+            loss_age_ms: self.peer(node).lost.map_or(0, age_ms),
+        }
+    }
+
+    /// False if the header is of a process that has been replaced.
+    fn read_header(&mut self, header: pb::BrokerHeader) -> bool {
+        let node = NodeId(header.node_id);
+        if header.incarnation == self.peer(node).previous_incarnation {
+            return false;
+        }
+        if header.incarnation != self.peer(node).received.incarnation {
+            self.report_lost_backlog(node);
+            let peer = self.peer(node);
+            peer.previous_incarnation = std::mem::take(&mut peer.received).incarnation;
+            peer.received.incarnation = header.incarnation;
+            (peer.has_our_snapshot, peer.is_late) = (false, false);
+        }
+        let peer = self.peer(node);
+        peer.is_down = false;
+        if header.losses > peer.received.losses {
+            peer.received.losses = header.losses;
+            self.subscriptions.close_missed(moment(header.loss_age_ms));
+        }
+        true
+    }
+
+    /// A node's backlog dies with it, so its peers tell those who still lacked a part.
+    fn report_lost_backlog(&mut self, node: NodeId) {
+        let Some((behind, at)) = self.peer(node).received.behind.take() else {
+            return;
+        };
+        for node in behind.into_iter().map(NodeId) {
+            if node == self.me {
+                self.subscriptions.close_missed(at);
+            } else if let Some(peer) = self.peers.get_mut(&node) {
+                peer.lose(at);
+            }
+        }
+    }
+
+    /// None if a later request has overtaken this one.
+    pub(super) fn receive(&mut self, request: pb::SendBrokerEventsRequest) -> Option<pb::SendBrokerEventsResponse> {
+        let header = request.sender?;
+        let node = NodeId(header.node_id);
+        if !self.read_header(header) || request.serial <= self.peer(node).received.serial {
+            return None;
+        }
+        let received = &mut self.peers.get_mut(&node)?.received;
+        let next = received.next;
+        received.serial = request.serial;
+        received.behind = Some((request.behind, Instant::now()));
+        received.has_snapshot &= request.first <= next;
+        received.next = next.max(request.first.checked_add(request.events.len() as u64)?);
+        if let Some(snapshot) = request.snapshot {
+            (received.counts, received.has_snapshot) = (Counts::default(), true);
+            snapshot.subscribers.iter().for_each(|count| received.counts.set(count));
+            snapshot.scripts.iter().for_each(|script| self.scripts.load(script, Instant::now()));
+        }
+        let has_snapshot = received.has_snapshot;
+        for (sent, number) in request.events.into_iter().zip(request.first..) {
+            if let Some(event) = sent.event.filter(|_| number >= next) {
+                self.apply(node, &event, moment(sent.age_ms));
+            }
+        }
+        Some(pb::SendBrokerEventsResponse { sender: Some(self.header(node)), needs_snapshot: !has_snapshot })
+    }
+
+    /// A peer has answered a request.
+    pub(super) fn answered(&mut self, node: NodeId, sent: Sent, response: pb::SendBrokerEventsResponse) {
+        match response.sender {
+            Some(header) if !self.read_header(header) => return,
+            Some(_) => {}
+            // It runs a release without a broker, and so has nothing to tell.
+            None => self.peer(node).received.has_snapshot = true,
+        }
+        let peer = self.peer(node);
+        peer.acknowledged = sent.end;
+        peer.told_behind = sent.behind;
+        peer.has_our_snapshot = !response.needs_snapshot;
+        peer.is_late &= !(sent.is_all && peer.received.has_snapshot);
+        self.trim();
+    }
+
+    /// No route leads to a peer.
+    pub(super) fn unreachable(&mut self, node: NodeId) {
+        let peer = self.peer(node);
+        (peer.is_down, peer.is_late) = (true, true);
+        self.report_lost_backlog(node);
+        self.trim();
+    }
+
+    pub(super) fn is_down(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.is_down)
+    }
+}
+
+/// What the response to a request acknowledges.
+pub(super) struct Sent {
+    end: u64,
+    /// The request went to the end of the backlog.
+    is_all: bool,
+    behind: Vec<u64>,
+}
+
+impl Sent {
+    pub(super) fn of(request: &pb::SendBrokerEventsRequest, backlog: &Backlog) -> Self {
+        let end = request.first + request.events.len() as u64;
+        Self { end, is_all: end == backlog.end(), behind: request.behind.clone() }
+    }
+}

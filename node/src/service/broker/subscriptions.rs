@@ -1,0 +1,222 @@
+//! This node's subscriptions, and how many each node has.
+//!
+//! Invariant: delivery depends on this node's own subscriptions alone. A peer's counts only go into replies.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Instant,
+};
+
+use bytes::Bytes;
+use lockstep_proto::raft::v1 as pb;
+
+use super::{Closed, Databases, Delivery, Mailbox, Scope, glob};
+use crate::telemetry::metrics;
+
+/// All subscriptions of a node, by [`Topic::weight`]. They fit into one request beside the scripts.
+pub const MAX_SUBSCRIPTION_BYTES: usize = 32 << 20;
+/// What waits in all mailboxes of a node.
+const MAX_WAITING_BYTES: usize = 256 << 20;
+/// What a subscription weighs beside its name.
+const FIXED_BYTES: usize = 64;
+/// What each byte after a pattern's first star weighs. It may be compared with every byte of every published channel.
+const BACKTRACKING_BYTES: usize = 512;
+
+/// The ways to subscribe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// `SUBSCRIBE`.
+    Channel,
+    /// `SSUBSCRIBE`: names of their own, which no pattern matches.
+    ShardChannel,
+    /// `PSUBSCRIBE`. It sorts last.
+    Pattern,
+}
+
+/// What can be subscribed to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Topic {
+    /// How the name is meant.
+    pub kind: Kind,
+    /// A channel or a pattern.
+    pub name: Bytes,
+}
+
+impl Topic {
+    /// It copies the name, which would otherwise keep a whole read buffer in memory.
+    #[must_use]
+    pub fn new(kind: Kind, name: &[u8]) -> Self {
+        Self { kind, name: Bytes::copy_from_slice(name) }
+    }
+
+    /// What a subscription to it counts against the bounds.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        let tail = self.name.splitn(2, |byte| *byte == b'*').nth(1);
+        let tail = tail.filter(|_| self.kind == Kind::Pattern).unwrap_or_default();
+        FIXED_BYTES + self.name.len() + tail.len() * BACKTRACKING_BYTES
+    }
+
+    pub(super) fn encode(&self, scope: Scope) -> pb::BrokerTopic {
+        pb::BrokerTopic {
+            name: self.name.clone(),
+            is_pattern: self.kind == Kind::Pattern,
+            is_sharded: self.kind == Kind::ShardChannel,
+            selected: scope.selected.0,
+            allowed: scope.allowed.0,
+        }
+    }
+
+    fn decode(topic: &pb::BrokerTopic) -> (Self, Scope) {
+        let kind = match (topic.is_pattern, topic.is_sharded) {
+            (true, _) => Kind::Pattern,
+            (false, true) => Kind::ShardChannel,
+            (false, false) => Kind::Channel,
+        };
+        let scope = Scope { selected: Databases(topic.selected), allowed: Databases(topic.allowed) };
+        (Self::new(kind, &topic.name), scope)
+    }
+}
+
+/// The entry of a channel, then those of the patterns that match it.
+fn matching<'a, V>(topics: &'a BTreeMap<Topic, V>, channel: &'a Topic) -> impl Iterator<Item = (&'a Topic, &'a V)> {
+    let patterns = topics.range(Topic::new(Kind::Pattern, b"")..).filter(|(pattern, _)| {
+        channel.kind == Kind::Channel && glob::matches(&pattern.name, &channel.name)
+    });
+    topics.get_key_value(channel).into_iter().chain(patterns)
+}
+
+/// The numbers of one node's subscribers.
+#[derive(Default)]
+pub(super) struct Counts(BTreeMap<Topic, Vec<(Scope, u64)>>);
+
+impl Counts {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn set(&mut self, subscribers: &pb::BrokerSubscribers) {
+        if let Some((topic, scope)) = subscribers.topic.as_ref().map(Topic::decode) {
+            self.update(&topic, scope, |_| subscribers.count);
+        }
+    }
+
+    fn update(&mut self, topic: &Topic, scope: Scope, change: impl FnOnce(u64) -> u64) -> pb::BrokerSubscribers {
+        let scopes = self.0.entry(topic.clone()).or_default();
+        let known = scopes.iter().position(|(known, _)| *known == scope);
+        let count = change(known.map_or(0, |at| scopes.swap_remove(at).1));
+        if count > 0 {
+            scopes.reserve_exact(1);
+            scopes.push((scope, count));
+        } else if scopes.is_empty() {
+            self.0.remove(topic);
+        }
+        pb::BrokerSubscribers { topic: Some(topic.encode(scope)), count }
+    }
+
+    pub(super) fn snapshot(&self) -> Vec<pb::BrokerSubscribers> {
+        let all = self.0.iter().flat_map(|(topic, scopes)| {
+            scopes.iter().map(move |&(scope, count)| pb::BrokerSubscribers { topic: Some(topic.encode(scope)), count })
+        });
+        all.collect()
+    }
+
+    pub(super) fn receivers(&self, from: Scope, channel: &Topic) -> u64 {
+        let scopes = matching(&self.0, channel).flat_map(|(_, scopes)| scopes);
+        scopes.filter(|(scope, _)| from.reaches(*scope)).map(|(_, count)| count).sum()
+    }
+
+    pub(super) fn subscribers(&self, databases: Databases, topic: &Topic) -> u64 {
+        let scopes = self.0.get(topic).into_iter().flatten();
+        scopes.filter(|(scope, _)| databases.overlaps(scope.selected)).map(|(_, count)| count).sum()
+    }
+
+    pub(super) fn names(&self, databases: Databases, kind: Kind) -> impl Iterator<Item = Bytes> {
+        self.0
+            .range(Topic::new(kind, b"")..)
+            .take_while(move |(topic, _)| topic.kind == kind)
+            .filter(move |(_, scopes)| scopes.iter().any(|(scope, _)| databases.overlaps(scope.selected)))
+            .map(|(topic, _)| topic.name.clone())
+    }
+}
+
+struct Subscription {
+    mailbox: Arc<Mailbox>,
+    since: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Subscriptions {
+    /// Each topic's are in the order of their mailboxes' ids.
+    topics: BTreeMap<Topic, Vec<Subscription>>,
+    pub(super) counts: Counts,
+    weight: usize,
+    waiting_bytes: Arc<AtomicUsize>,
+}
+
+impl Subscriptions {
+    pub(super) fn has_room_for(&self, topics: &BTreeSet<Topic>) -> bool {
+        self.weight + topics.iter().map(Topic::weight).sum::<usize>() <= MAX_SUBSCRIPTION_BYTES
+    }
+
+    pub(super) fn add(&mut self, topic: &Topic, mailbox: &Arc<Mailbox>) -> pb::BrokerSubscribers {
+        let all = self.topics.entry(topic.clone()).or_insert_with(|| Vec::with_capacity(1));
+        let at = all.partition_point(|it| it.mailbox.id < mailbox.id);
+        all.insert(at, Subscription { mailbox: Arc::clone(mailbox), since: Instant::now() });
+        self.weight += topic.weight();
+        metrics::get().redis.subscriptions.inc();
+        self.counts.update(topic, mailbox.scope, |count| count + 1)
+    }
+
+    pub(super) fn remove(&mut self, topic: &Topic, mailbox: &Mailbox) -> Option<pb::BrokerSubscribers> {
+        let all = self.topics.get_mut(topic)?;
+        let at = all.binary_search_by_key(&mailbox.id, |it| it.mailbox.id).ok()?;
+        all.remove(at);
+        if all.is_empty() {
+            self.topics.remove(topic);
+        }
+        self.weight -= topic.weight();
+        metrics::get().redis.subscriptions.dec();
+        Some(self.counts.update(topic, mailbox.scope, |count| count.saturating_sub(1)))
+    }
+
+    /// Hands a message to those who had subscribed when it was published.
+    pub(super) fn deliver(&self, message: &pb::BrokerMessage, published: Instant) {
+        let Some((channel, from)) = message.topic.as_ref().map(Topic::decode) else {
+            return;
+        };
+        for (topic, all) in matching(&self.topics, &channel) {
+            let share = || Arc::new(Delivery::new(topic, &channel.name, &message.payload, all.len(), &self.waiting_bytes));
+            let mut delivery = None;
+            for Subscription { mailbox, since } in all {
+                if *since <= published && from.reaches(mailbox.scope) && !mailbox.is_closed() {
+                    mailbox.push(delivery.get_or_insert_with(share));
+                    metrics::get().redis.deliveries.inc();
+                }
+            }
+            if self.waiting_bytes.load(Relaxed) > MAX_WAITING_BYTES {
+                self.close_slowest();
+            }
+        }
+    }
+
+    /// Frees a quarter of the room, because finding the slowest takes a pass over all.
+    fn close_slowest(&self) {
+        let mut all: Vec<&Subscription> = self.topics.values().flatten().collect();
+        all.sort_by_cached_key(|it| Reverse(it.mailbox.bytes()));
+        all.into_iter()
+            .take_while(|_| self.waiting_bytes.load(Relaxed) > MAX_WAITING_BYTES / 4 * 3)
+            .for_each(|it| it.mailbox.close(Closed::Slow));
+    }
+
+    /// Closes those who had subscribed when a message was published that never came.
+    pub(super) fn close_missed(&self, published: Instant) {
+        let all = self.topics.values().flatten();
+        all.filter(|it| it.since <= published).for_each(|it| it.mailbox.close(Closed::Missed));
+    }
+}
