@@ -4,8 +4,11 @@
 //! connection that loaded it does not notice ([`loaded`]); others get `NOSCRIPT`, and load it again.
 
 mod convert;
+mod deadline;
+mod dialect;
 mod json;
 mod loaded;
+mod msgpack;
 mod sandbox;
 
 use std::sync::Arc;
@@ -17,7 +20,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 pub(super) use self::{
     loaded::{LoadedScripts, Sources},
-    sandbox::{Stopped, cpu_time},
+    deadline::cpu_time, sandbox::Stopped,
 };
 use super::{
     commands::{is_flush_mode, script_arguments, split, word},

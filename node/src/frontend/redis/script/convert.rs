@@ -5,14 +5,37 @@
 use bytes::Bytes;
 use mlua::{IntoLua, Lua, Table, Value};
 
+use super::deadline::Deadline;
 use crate::frontend::redis::{
     number,
     reply::{Error, MAX_REPLY_BYTES, Protocol, Reply},
     request::{Args, Limits},
 };
 
-/// How deep tables may nest in a reply or in JSON.
-pub(super) const MAX_DEPTH: usize = 64;
+/// How deep tables may nest in a reply.
+const MAX_DEPTH: usize = 64;
+/// How deep they may nest in JSON and MessagePack. Each level takes some of the thread's stack.
+pub(super) const MAX_NESTING: usize = 256;
+
+/// Bounds JSON and MessagePack while they are built outside the VM's heap.
+pub(super) fn check_encoded(bytes: usize) -> mlua::Result<()> {
+    if bytes > MAX_REPLY_BYTES {
+        return Err(mlua::Error::MemoryError("not enough memory".to_owned()));
+    }
+    Ok(())
+}
+
+/// The number of a table's keys, and the highest if all are positive integers.
+pub(super) fn shape(table: &Table, deadline: &Deadline) -> mlua::Result<(usize, Option<usize>)> {
+    let (mut count, mut highest) = (0, Some(0_usize));
+    table.for_each(|key: Value, _: Value| {
+        let index = number_of(&key).filter(|index| *index >= 1.0 && index.fract() == 0.0);
+        highest = highest.zip(index).map(|(highest, index)| highest.max(index as usize));
+        count += 1;
+        deadline.step()
+    })?;
+    Ok((count, highest))
+}
 
 /// The arguments of `redis.call`.
 pub(super) fn request(values: &[Value]) -> Result<Args, Error> {
@@ -20,6 +43,7 @@ pub(super) fn request(values: &[Value]) -> Result<Args, Error> {
     let argument = |value: &Value| {
         let argument = match (value.as_string(), number_of(value)) {
             (Some(text), _) => Bytes::copy_from_slice(&text.as_bytes()),
+(None, Some(number)) if number.fract() == 0.0 && (1.0..1e17).contains(&number.abs()) => (number as i64).to_string().into(),
             (None, Some(number)) => number::general(number, 17).into(),
             (None, None) => {
                 return Err(Error::new(
@@ -154,6 +178,10 @@ impl Conversion {
             return Ok(Reply::Map(pairs));
         }
         let mut items = Vec::new();
+if let Value::Table(set) = table.raw_get("set")? {
+set.for_each(|member: Value, _: Value| { items.push(self.reply(&member, depth)?); Ok(()) })?;
+return Ok(Reply::Set(items));
+}
         loop {
             let item: Value = table.raw_get(items.len() + 1)?;
             if item.is_nil() {

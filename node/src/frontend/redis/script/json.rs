@@ -1,151 +1,231 @@
-//! `cjson.encode` and `cjson.decode`.
+//! `cjson.encode` and `cjson.decode`. Unlike a strict parser, cjson takes any bytes in a string, and whatever C reads as
+//! a number.
 //!
-//! Invariant: neither handles more than [`MAX_JSON_BYTES`], because the bound on a script's time cannot interrupt them.
+//! Invariant: both count each value against the script's deadline, and nest at most [`MAX_NESTING`] deep.
 
-use mlua::{Lua, LuaString, Table, Value};
-use serde_json::Value as Json;
+use mlua::{Error, Lua, LuaString, Result, Table, Value};
 
-use super::convert::{MAX_DEPTH, number_of};
+use super::{
+    convert::{MAX_NESTING, check_encoded, number_of, shape},
+    deadline::Deadline,
+};
 use crate::frontend::redis::number;
 
-const MAX_JSON_BYTES: usize = 1 << 20;
+/// The letters of JSON's escapes, and their bytes.
+const ESCAPES: [(u8, u8); 8] =
+    [(b'"', b'"'), (b'\\', b'\\'), (b'/', b'/'), (b'b', 8), (b'f', 12), (b'n', b'\n'), (b'r', b'\r'), (b't', b'\t')];
 
-/// A result, or the message of an error that the prelude raises.
-type Checked = mlua::Result<(Value, Option<String>)>;
-
-fn too_large() -> String {
-    format!("JSON may have {MAX_JSON_BYTES} bytes in a script")
+pub(super) fn decode(lua: &Lua, deadline: &Deadline, (text, max_depth): (LuaString, usize)) -> Result<Value> {
+    let text = text.as_bytes();
+    let mut decoder = Decoder { lua, deadline, rest: &text, length: text.len() };
+    let value = decoder.value(max_depth.min(MAX_NESTING))?;
+    if decoder.rest.trim_ascii_start().is_empty() {
+        return Ok(value);
+    }
+    Err(decoder.expected("the end"))
 }
 
-pub(super) fn decode(lua: &Lua, text: Value) -> Checked {
-    let text = lua.coerce_string(text)?.map(|text| text.as_bytes());
-    let parsed = match text {
-        Some(text) if text.len() > MAX_JSON_BYTES => Err(too_large()),
-        Some(text) => {
-            serde_json::from_slice(&text).map_err(|error| format!("invalid JSON: {error}"))
+struct Decoder<'a> {
+    lua: &'a Lua,
+    deadline: &'a Deadline,
+    rest: &'a [u8],
+    length: usize,
+}
+
+impl Decoder<'_> {
+    fn expected(&self, what: &str) -> Error {
+        let found = if self.rest.is_empty() { "T_END" } else { "invalid token" };
+        let at = self.length - self.rest.len() + 1;
+        Error::runtime(format!("Expected {what} but found {found} at character {at}"))
+    }
+
+    /// Skips white space, and then this byte if it is next.
+    fn takes(&mut self, byte: u8) -> bool {
+        self.rest = self.rest.trim_ascii_start();
+        self.rest.first() == Some(&byte) && self.rest.split_off_first().is_some()
+    }
+
+    fn require(&mut self, byte: u8, what: &str) -> Result<()> {
+        self.takes(byte).then_some(()).ok_or_else(|| self.expected(what))
+    }
+
+    fn value(&mut self, levels: usize) -> Result<Value> {
+        self.deadline.step()?;
+        if self.takes(b'"') {
+            return self.string();
         }
-        None => Err("bad argument #1 to 'decode' (string expected)".to_owned()),
+        let is_array = self.takes(b'[');
+        if !is_array && !self.takes(b'{') {
+            return self.scalar().ok_or_else(|| self.expected("value"));
+        }
+        let too_deep = || Error::runtime("Found too many nested data structures");
+        let levels = levels.checked_sub(1).ok_or_else(too_deep)?;
+        let (table, mut count) = (self.lua.create_table()?, 0);
+        while !self.takes(if is_array { b']' } else { b'}' }) {
+            if count > 0 {
+                self.require(b',', if is_array { "comma or array end" } else { "comma or object end" })?;
+            }
+            count += 1;
+            if is_array {
+                table.raw_seti(count, self.value(levels)?)?;
+            } else {
+                self.require(b'"', "object key string")?;
+                let key = self.string()?;
+                self.require(b':', "colon")?;
+                table.raw_set(key, self.value(levels)?)?;
+            }
+        }
+        Ok(Value::Table(table))
+    }
+
+    fn scalar(&mut self) -> Option<Value> {
+        let is_part = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
+        let (word, rest) = self.rest.split_at(self.rest.iter().take_while(is_part).count());
+        let value = match str::from_utf8(word).ok()? {
+            "null" => Value::NULL,
+            "true" => Value::Boolean(true),
+            "false" => Value::Boolean(false),
+            word if word.starts_with('.') => return None,
+            word => Value::Number(match word.strip_prefix("0x") {
+                Some(digits) => u64::from_str_radix(digits, 16).ok()? as f64,
+                None => word.parse().ok()?,
+            }),
+        };
+        self.rest = rest;
+        Some(value)
+    }
+
+    /// After its opening quote.
+    fn string(&mut self) -> Result<Value> {
+        let mut bytes = Vec::new();
+        while let Some(end) = memchr::memchr2(b'"', b'\\', self.rest) {
+            bytes.extend_from_slice(self.rest.split_off(..end).unwrap_or_default());
+            if self.rest.split_off_first() == Some(&b'"') {
+                return self.lua.create_string(bytes).map(Value::String);
+            }
+            let escaped = self.escape().ok_or_else(|| self.expected("an escape code"))?;
+            bytes.extend_from_slice(escaped.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        Err(self.expected("the end of a string"))
+    }
+
+    /// After its backslash.
+    fn escape(&mut self) -> Option<char> {
+        let letter = *self.rest.split_off_first()?;
+        if letter != b'u' {
+            return ESCAPES.iter().find(|it| it.0 == letter).map(|it| it.1.into());
+        }
+        let first = self.code_unit()?;
+        char::from_u32(first.into()).or_else(|| {
+            self.rest = self.rest.strip_prefix(b"\\u")?;
+            char::decode_utf16([first, self.code_unit()?]).next()?.ok()
+        })
+    }
+
+    fn code_unit(&mut self) -> Option<u16> {
+        let mut unit = [0; 2];
+        hex::decode_to_slice(self.rest.split_off(..4)?, &mut unit).ok()?;
+        Some(u16::from_be_bytes(unit))
+    }
+}
+
+pub(super) fn encode(lua: &Lua, deadline: &Deadline, (value, settings): (Value, Table)) -> Result<Value> {
+    let mut encoder = Encoder {
+        deadline,
+        text: Vec::new(),
+        max_depth: MAX_NESTING.min(settings.raw_get("encode_max_depth")?),
+        digits: settings.raw_get("encode_number_precision")?,
+        allows_non_finite: settings.raw_get("encode_invalid_numbers")?,
+        allows_sparse: settings.raw_get("encode_sparse_array")?,
     };
-    match parsed {
-        Ok(json) => Ok((to_lua(lua, &json)?, None)),
-        Err(message) => Ok((Value::Nil, Some(message))),
-    }
+    encoder.value(&value, 0)?;
+    lua.create_string(encoder.text).map(Value::String)
 }
 
-fn to_lua(lua: &Lua, json: &Json) -> mlua::Result<Value> {
-    Ok(match json {
-        Json::Null => Value::NULL,
-        Json::Bool(is) => Value::Boolean(*is),
-        Json::Number(number) => Value::Number(number.as_f64().unwrap_or_default()),
-        Json::String(text) => Value::String(lua.create_string(text)?),
-        Json::Array(items) => {
-            let table = lua.create_table()?;
-            items
-                .iter()
-                .try_for_each(|item| table.raw_push(to_lua(lua, item)?))?;
-            Value::Table(table)
-        }
-        Json::Object(fields) => {
-            let table = lua.create_table()?;
-            for (name, value) in fields {
-                table.raw_set(name.as_str(), to_lua(lua, value)?)?;
+fn refuse<T>(value: &str, why: &str) -> Result<T> {
+    Err(Error::runtime(format!("Cannot serialise {value}: {why}")))
+}
+
+struct Encoder<'a> {
+    deadline: &'a Deadline,
+    text: Vec<u8>,
+    max_depth: usize,
+    digits: u8,
+    allows_non_finite: bool,
+    allows_sparse: bool,
+}
+
+impl Encoder<'_> {
+    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+        self.deadline.step()?;
+        if let Some(number) = number_of(value) {
+            if !number.is_finite() && !self.allows_non_finite {
+                return refuse("number", "must not be NaN or Inf");
             }
-            Value::Table(table)
+            self.text.extend(number::general(number, self.digits).bytes());
+        } else if let Some(text) = value.as_string() {
+            self.string(&text.as_bytes())?;
+        } else if let Some(table) = value.as_table() {
+            self.table(table, depth + 1)?;
+        } else if let Some(is) = value.as_boolean() {
+            self.text.extend(is.to_string().bytes());
+        } else if value.is_nil() || value.is_null() {
+            self.text.extend_from_slice(b"null");
+        } else {
+            return refuse(value.type_name(), "type not supported");
         }
-    })
-}
+        check_encoded(self.text.len())
+    }
 
-pub(super) fn encode(lua: &Lua, value: Value) -> Checked {
-    let mut text = Vec::new();
-    match write(&value, 0, &mut text) {
-        Ok(()) => Ok((Value::String(lua.create_string(text)?), None)),
-        Err(mlua::Error::RuntimeError(message)) => Ok((Value::Nil, Some(message))),
-        Err(other) => Err(other),
-    }
-}
-
-fn refuse<T>(why: impl std::fmt::Display) -> mlua::Result<T> {
-    Err(mlua::Error::runtime(format!("Cannot serialise: {why}")))
-}
-
-fn write(value: &Value, depth: usize, to: &mut Vec<u8>) -> mlua::Result<()> {
-    if let Some(number) = number_of(value) {
-        if !number.is_finite() {
-            return refuse("a number must not be NaN or Inf");
-        }
-        to.extend(number::general(number, 14).bytes());
-    } else if let Some(text) = value.as_string() {
-        write_string(text, to);
-    } else if let Some(table) = value.as_table() {
-        write_table(table, depth + 1, to)?;
-    } else if let Some(is) = value.as_boolean() {
-        to.extend(is.to_string().bytes());
-    } else if value.is_nil() || value.is_null() {
-        to.extend_from_slice(b"null");
-    } else {
-        return refuse(format_args!("type {} is not supported", value.type_name()));
-    }
-    if to.len() > MAX_JSON_BYTES {
-        return refuse(too_large());
-    }
-    Ok(())
-}
-
-fn write_string(text: &LuaString, to: &mut Vec<u8>) {
-    to.push(b'"');
-    for &byte in text.as_bytes().iter().take(MAX_JSON_BYTES) {
-        match byte {
-            b'"' | b'\\' | b'/' => to.extend([b'\\', byte]),
-            b'\n' => to.extend_from_slice(b"\\n"),
-            b'\r' => to.extend_from_slice(b"\\r"),
-            b'\t' => to.extend_from_slice(b"\\t"),
-            ..0x20 | 0x7f => to.extend(format!("\\u{byte:04x}").bytes()),
-            _ => to.push(byte),
-        }
-    }
-    to.push(b'"');
-}
-
-/// The highest index, if all keys are positive integers. An empty table counts as an object.
-fn array_length(table: &Table) -> mlua::Result<Option<i64>> {
-    let mut highest = None;
-    for pair in table.pairs::<Value, Value>() {
-        match pair?.0.as_integer() {
-            Some(index) if index > 0 => highest = highest.max(Some(index)),
-            Some(_) | None => return Ok(None),
-        }
-    }
-    Ok(highest)
-}
-
-fn write_table(table: &Table, depth: usize, to: &mut Vec<u8>) -> mlua::Result<()> {
-    if depth > MAX_DEPTH {
-        return refuse(format_args!("excessive nesting ({depth})"));
-    }
-    if let Some(length) = array_length(table)? {
-        for index in 1..=length {
-            to.push(if index == 1 { b'[' } else { b',' });
-            write(&table.raw_get(index)?, depth, to)?;
-        }
-        to.push(b']');
-        return Ok(());
-    }
-    to.push(b'{');
-    for (position, pair) in table.pairs::<Value, Value>().enumerate() {
-        let (key, value) = pair?;
-        if position > 0 {
-            to.push(b',');
-        }
-        match (key.as_string(), number_of(&key)) {
-            (Some(name), _) => write_string(name, to),
-            (None, Some(number)) => {
-                to.extend(format!("\"{}\"", number::general(number, 14)).bytes());
+    fn string(&mut self, bytes: &[u8]) -> Result<()> {
+        self.text.push(b'"');
+        for &byte in bytes {
+            if !matches!(byte, b'"' | b'\\' | b'/' | ..0x20 | 0x7f) {
+                self.text.push(byte);
+                continue;
             }
-            (None, None) => return refuse("a table's key must be a number or a string"),
+            match ESCAPES.iter().find(|it| it.1 == byte) {
+                Some(&(letter, _)) => self.text.extend([b'\\', letter]),
+                None => self.text.extend(format!("\\u{byte:04x}").bytes()),
+            }
+            self.deadline.step()?;
+            check_encoded(self.text.len())?;
         }
-        to.push(b':');
-        write(&value, depth, to)?;
+        self.text.push(b'"');
+        check_encoded(self.text.len())
     }
-    to.push(b'}');
-    Ok(())
+
+    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        if depth > self.max_depth {
+            return Err(Error::runtime(format!("Cannot serialise, excessive nesting ({depth})")));
+        }
+        match shape(table, self.deadline)? {
+            (count, Some(length @ 1..)) if length <= (2 * count).max(10) => {
+                for index in 1..=length {
+                    self.text.push(if index == 1 { b'[' } else { b',' });
+                    self.value(&table.raw_get(index)?, depth)?;
+                }
+                self.text.push(b']');
+                return Ok(());
+            }
+            (1.., Some(_)) if !self.allows_sparse => return refuse("table", "excessively sparse array"),
+            _ => {}
+        }
+        self.text.push(b'{');
+        for (position, pair) in table.pairs::<Value, Value>().enumerate() {
+            let (key, value) = pair?;
+            if position > 0 {
+                self.text.push(b',');
+            }
+            match (key.as_string(), number_of(&key)) {
+                (Some(name), _) => self.string(&name.as_bytes())?,
+                (None, Some(number)) => self.string(number::general(number, self.digits).as_bytes())?,
+                (None, None) => return refuse(key.type_name(), "table key must be a number or string"),
+            }
+            self.text.push(b':');
+            self.value(&value, depth)?;
+        }
+        self.text.push(b'}');
+        Ok(())
+    }
 }

@@ -3,30 +3,23 @@
 //! Invariants: a script reaches nothing but its [`Store`] and what `prelude.lua` allows. It gets at most [`MAX_TIME`] of
 //! CPU and [`MAX_MEMORY_BYTES`]. Only bytecode that this process compiled is loaded.
 
-use std::{
-    cell::{Cell, RefCell},
-    rc::Rc,
-    time::{Duration, Instant},
-};
+use std::{cell::RefCell, rc::Rc};
 
 use bytes::Bytes;
 use mlua::{
-    Function, Lua, LuaOptions, LuaString, StdLib, Table, Value, Variadic, VmState,
+    FromLuaMulti, Function, Lua, LuaOptions, LuaString, StdLib, Table, Value, Variadic, VmState,
     chunk::{ChunkMode, Compiler},
 };
-use rustix::time::{ClockId, clock_gettime};
 
-use super::{Script, convert, json, sha1};
+use super::{Script, convert, deadline::{Deadline, MAX_TIME}, dialect, json, msgpack, sha1};
 use crate::frontend::redis::{
     commands::{self, Action},
     reply::{Error, Outcome, Protocol, Reply, quote},
     store::Store,
 };
 
-/// Writes to a script's database wait while it runs. CPU time, so that a starved node stops no harmless script.
-const MAX_TIME: Duration = Duration::from_millis(50);
-/// The heap of a VM.
-const MAX_MEMORY_BYTES: usize = 16 << 20;
+/// The heap of a VM: the largest value, a changed copy of it, and garbage.
+const MAX_MEMORY_BYTES: usize = 64 << 20;
 /// With more garbage than this, the VM collects it before the next script.
 const MAX_GARBAGE_BYTES: usize = 1 << 20;
 /// Luau's error when an allocation is refused.
@@ -50,45 +43,10 @@ impl Stopped {
     }
 }
 
-/// What this thread has used.
-pub(in crate::frontend::redis) fn cpu_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
-}
-
-/// The time of the running script.
-#[derive(Clone, Copy)]
-struct Deadline {
-    cpu: Duration,
-    /// Reading the CPU clock is a system call, so it waits until the wall clock says that the time may be up.
-    not_before: Instant,
-}
-
-impl Deadline {
-    fn from_now() -> Self {
-        Self {
-            cpu: cpu_time() + MAX_TIME,
-            not_before: Instant::now() + MAX_TIME,
-        }
-    }
-
-    fn has_passed(shared: &Cell<Self>) -> bool {
-        let (deadline, now) = (shared.get(), Instant::now());
-        if now < deadline.not_before {
-            return false;
-        }
-        let left = deadline.cpu.saturating_sub(cpu_time());
-        shared.set(Self {
-            not_before: now + left,
-            ..deadline
-        });
-        left.is_zero()
-    }
-}
-
 struct Vm {
     /// What the prelude returned.
     runner: Function,
-    deadline: Rc<Cell<Deadline>>,
+    deadline: Rc<Deadline>,
     lua: Lua,
 }
 
@@ -96,10 +54,16 @@ thread_local! {
     static VM: RefCell<Option<Vm>> = const { RefCell::new(None) };
 }
 
+fn compiler() -> Compiler {
+    // `lua51.lua` replaces these, and Luau would call its own directly.
+    Compiler::new().set_disabled_builtins(["tostring", "unpack", "table.unpack"])
+}
+
 pub(super) fn compile(body: &[u8]) -> Result<Vec<u8>, Error> {
     // On the first line, so that errors keep their line numbers.
-    let source = [b"local KEYS, ARGV = ...; ", body].concat();
-    Compiler::new().compile(source).map_err(|error| {
+    let compile = |body: &[u8]| compiler().compile([b"local KEYS, ARGV = ...; ", body].concat());
+    // An error should quote the client's text. And a chain of over 120 `..` has enough registers only as it is.
+    compile(&dialect::translate(body)).or_else(|_| compile(body)).map_err(|error| {
         let text = error.to_string();
         let text = text.trim_start_matches("syntax error: ");
         Error::new(format_args!(
@@ -119,10 +83,11 @@ pub(super) fn run(
         .take()
         .map_or_else(Vm::new, Ok)
         .map_err(Stopped::because)?;
-    vm.deadline.set(Deadline::from_now());
+    vm.deadline.restart();
     let reply = vm.run(script, store, keys, values, may_write);
     // A VM that stopped a script is dropped, and its memory with it.
-    if Deadline::has_passed(&vm.deadline) {
+if let Some(error) = &store.overflow { return Err(Stopped(error.clone())); }
+ if vm.deadline.has_passed() {
         let limit = MAX_TIME.as_millis();
         return Err(Stopped::because(format_args!(
             "a script may use {limit} ms of CPU time"
@@ -142,21 +107,18 @@ impl Vm {
     fn new() -> mlua::Result<Self> {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::BIT | StdLib::DEBUG;
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
+lua.set_compiler(compiler());
+let deadline = Rc::<Deadline>::default();
+lua.load(include_str!("lua51.lua")).set_name("=lua51").exec()?;
+lua.load(include_str!("struct.lua")).set_name("=struct").exec()?;
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
-        let runner = prelude.call(natives(&lua)?)?;
+        let runner = prelude.call(natives(&lua, &deadline)?)?;
         lua.sandbox(true)?;
         // The sandbox leaves a writable table in front of the globals.
         lua.globals().set_readonly(true);
         lua.set_memory_limit(MAX_MEMORY_BYTES)?;
-        let deadline = Rc::new(Cell::new(Deadline::from_now()));
-        let shared = Rc::clone(&deadline);
-        // It fails at every call and loop from then on, so `pcall` cannot keep the script alive.
-        lua.set_interrupt(move |_| {
-            if Deadline::has_passed(&shared) {
-                return Err(mlua::Error::runtime("out of time"));
-            }
-            Ok(VmState::Continue)
-        });
+let shared = Rc::clone(&deadline);
+lua.set_interrupt(move |_| shared.step().map(|()| VmState::Continue));
         Ok(Self {
             runner,
             deadline,
@@ -177,18 +139,20 @@ impl Vm {
         let function = chunk.set_mode(ChunkMode::Binary).into_function()?;
         let strings = |all: &[Bytes]| lua.create_sequence_from(all.iter().map(LuaString::wrap));
         let (keys, values) = (strings(keys)?, strings(values)?);
+        let seed = store.random() as i32;
         let (ok, result, line, version): (bool, Value, i64, u8) = lua.scope(|scope| {
             let invoke =
                 scope.create_function_mut(|lua, (version, args): (u8, Variadic<Value>)| {
                     let outcome = call(store, &args, may_write);
-                    let failed = outcome.is_err();
+if store.overflow.is_some() { self.deadline.expire(); }
+ let failed = outcome.is_err();
                     Ok((
                         convert::to_lua(lua, outcome.into(), protocol(version))?,
                         failed,
                     ))
                 })?;
             self.runner
-                .call((function, invoke, rand::random::<i32>(), keys, values))
+                .call((function, invoke, seed, keys, values))
         })?;
         if ok {
             return convert::from_lua(&result, protocol(version));
@@ -232,7 +196,7 @@ fn describe(raised: Value) -> mlua::Result<String> {
 }
 
 /// What the prelude cannot do in Lua.
-fn natives(lua: &Lua) -> mlua::Result<Table> {
+fn natives(lua: &Lua, deadline: &Rc<Deadline>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let sha1hex = |_: &Lua, text: LuaString| Ok(hex::encode(sha1(&text.as_bytes())));
     table.raw_set("sha1hex", lua.create_function(sha1hex)?)?;
@@ -241,10 +205,21 @@ fn natives(lua: &Lua) -> mlua::Result<Table> {
         Ok(())
     };
     table.raw_set("log", lua.create_function(log)?)?;
-    table.raw_set("encode", lua.create_function(json::encode)?)?;
-    table.raw_set("decode", lua.create_function(json::decode)?)?;
+    table.raw_set("encode", library_function(lua, deadline, json::encode)?)?;
+    table.raw_set("decode", library_function(lua, deadline, json::decode)?)?;
+table.raw_set("pack", library_function(lua, deadline, msgpack::pack)?)?;
+table.raw_set("unpack", library_function(lua, deadline, msgpack::unpack)?)?;
     table.raw_set("null", Value::NULL)?;
     Ok(table)
+}
+
+/// Returns its error as a second result, which the prelude raises as a string that scripts can catch.
+fn library_function<A: FromLuaMulti + 'static>(lua: &Lua, deadline: &Rc<Deadline>, function: fn(&Lua, &Deadline, A) -> mlua::Result<Value>) -> mlua::Result<Function> {
+    let deadline = Rc::clone(deadline);
+    lua.create_function(move |lua, args: A| match function(lua, &deadline, args) {
+        Err(mlua::Error::RuntimeError(message)) => Ok((Value::Nil, Some(message))),
+        result => result.map(|value| (value, None)),
+    })
 }
 
 /// `redis.call`.
