@@ -47,16 +47,16 @@ def test_cursors_and_scripts_work_through_any_node(wires: list[Wire]) -> None:
     assert (sorted(found), turn) == (sorted(keys), 4)
     sha = wires[0]("SCRIPT", "LOAD", "return 7")
     assert [wire("EVALSHA", sha, 0) for wire in wires] == [7, 7, 7]
-    assert wires[1].pipeline([["SELECT", 1], ["EVALSHA", sha, 0]])[1].startswith("-NOSCRIPT")
+    assert wires[1].pipeline([["SELECT", 1], ["EVALSHA", sha, 0]]) == ["+OK", 7]
 
 
 @pytest.mark.parametrize(
     ("script", "words"),
     [
-        ("while true do end", "50 ms of CPU"),
-        ("while true do pcall(function() while true do end end) end", "50 ms of CPU"),
-        ("return string.find(string.rep('a', 5000), string.rep('.-', 30) .. 'b')", "50 ms of CPU"),
-        ("return #string.rep('x', 2^25)", "bytes of memory"),
+        ("while true do end", "1000 ms of CPU"),
+        ("while true do pcall(function() while true do end end) end", "1000 ms of CPU"),
+        ("return string.find(string.rep('a', 5000), string.rep('.-', 30) .. 'b')", "1000 ms of CPU"),
+        ("return #string.rep('x', 2^27)", "bytes of memory"),
         ("local t = {} for i = 1, 60 do t = {t, t} end return t", "stopped"),
     ],
 )

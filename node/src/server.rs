@@ -40,9 +40,9 @@ use crate::{
     raft::snapshot_pace::Pace,
     server::replica_host::ReplicaHost,
     service::{
- broker::{self, Broker},
         Services,
         accounts::following,
+        broker::{self, Broker},
         cache::{coherence::Cache, renewal, uplink},
         context::{EntryPoint, NodeContext},
         locks::{chase, hold_timer},
@@ -317,12 +317,8 @@ async fn start(
     stop: &CancellationToken,
 ) -> (Arc<NodeContext>, JoinSet<anyhow::Result<()>>) {
     let directory = Arc::new(Directory::new(identity.node, identity.plan.clone()));
-    let peers = Arc::new(Peers::new(
-        Arc::clone(&directory),
-        dialer,
-        Pace::new(config.snapshot_bytes_per_second),
-        stop.clone(),
-    ));
+    let pace = Pace::new(config.snapshot_bytes_per_second);
+    let peers = Peers::new(Arc::clone(&directory), dialer, pace, stop.clone());
     let memory = Arc::new(Memory::new(config.memory));
     memory::fit_pages_to(directory.data_shards().count(), &memory);
     let cache = Arc::new(Cache::new(
@@ -333,10 +329,9 @@ async fn start(
     ));
     let broker = Arc::new(Broker::new(&directory));
     // Also without `redis_listen`: this node may lead a shard that clients of others write to.
-    cache
-        .programs
-        .register(Arc::new(RedisInterpreter::default()));
-    let router = Arc::new(Router::new(directory, peers));
+    let interpreter = RedisInterpreter::new(Arc::clone(&broker));
+    cache.programs.register(Arc::new(interpreter));
+    let router = Arc::new(Router::new(directory, Arc::new(peers)));
     let node = Arc::new(NodeContext {
         router: Arc::clone(&router),
         cache,

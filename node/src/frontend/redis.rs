@@ -16,6 +16,7 @@ pub(super) mod hash_field;
 mod lru;
 mod number;
 mod program;
+mod publish;
 mod reply;
 mod request;
 mod script;
@@ -42,7 +43,6 @@ pub async fn serve(
 ) -> anyhow::Result<()> {
     let (mut connections, services) = (JoinSet::new(), Arc::new(services));
     let buffers = Arc::new(Semaphore::new(connection::MAX_NODE_BUFFER_BYTES));
-    let sources = Arc::new(script::Sources::default());
     let (clients, drain) = (clients::Clients::new(), services.entry.drain());
     // Shared by the connections that have not been sent away.
     let mut dismissal = None::<CancellationToken>;
@@ -61,10 +61,9 @@ pub async fn serve(
         let (Ok(()), Ok(running)) = (services.entry.serves(), drain.guard()) else {
             continue;
         };
-        let scripts = script::LoadedScripts::new(Arc::clone(&sources));
         let remote = stream.remote().clone();
         let client = clients.register(remote.address);
-        let session = session::Session::new(Arc::clone(&services), remote, client, scripts);
+        let session = session::Session::new(Arc::clone(&services), remote, client);
         let dismissed = dismissal.get_or_insert_default().child_token();
         let serving = connection::serve(stream, session, Arc::clone(&buffers), dismissed, running);
         connections.spawn(Box::pin(serving));

@@ -66,7 +66,7 @@ impl Broker {
     /// One without subscribers and scripts.
     #[must_use]
     pub fn new(directory: &Directory) -> Self {
-let nodes = directory.nodes().into_iter().map(|record| record.node);
+        let nodes = directory.nodes().into_iter().map(|record| record.node);
         Self {
             state: Mutex::new(State::new(directory.me, nodes)),
             work: Notify::new(),
@@ -83,7 +83,8 @@ let nodes = directory.nodes().into_iter().map(|record| record.node);
                 payload: message.payload,
             })
         };
-        self.broadcast(messages.into_iter().map(event).collect()).await;
+        self.broadcast(messages.into_iter().map(event).collect())
+            .await;
     }
 
     /// Adds subscriptions that the mailbox lacks. False, with none added, if the node has no room for them.
@@ -114,19 +115,28 @@ let nodes = directory.nodes().into_iter().map(|record| record.node);
     /// How many subscriptions in the cluster a message would reach.
     pub fn receivers(&self, from: Scope, channel: &Topic) -> u64 {
         let state = self.state.lock();
-        state.counts().map(|counts| counts.receivers(from, channel)).sum()
+        state
+            .counts()
+            .map(|counts| counts.receivers(from, channel))
+            .sum()
     }
 
     /// How many connections to these databases have subscribed to exactly this, in the cluster.
     pub fn subscribers(&self, databases: Databases, topic: &Topic) -> u64 {
         let state = self.state.lock();
-        state.counts().map(|counts| counts.subscribers(databases, topic)).sum()
+        state
+            .counts()
+            .map(|counts| counts.subscribers(databases, topic))
+            .sum()
     }
 
     /// What connections to these databases have subscribed to, in the cluster.
     pub fn names(&self, databases: Databases, kind: Kind) -> BTreeSet<Bytes> {
         let state = self.state.lock();
-        state.counts().flat_map(|counts| counts.names(databases, kind)).collect()
+        state
+            .counts()
+            .flat_map(|counts| counts.names(databases, kind))
+            .collect()
     }
 
     /// A script's source, and the databases in which it was loaded.
@@ -135,7 +145,13 @@ let nodes = directory.nodes().into_iter().map(|record| record.node);
     }
 
     /// Gives a script to all nodes. One that `is_pinned` is evicted only after all others.
-    pub async fn load_script(&self, sha: &Sha, source: &[u8], databases: Databases, is_pinned: bool) {
+    pub async fn load_script(
+        &self,
+        sha: &Sha,
+        source: &[u8],
+        databases: Databases,
+        is_pinned: bool,
+    ) {
         let script = pb::BrokerScript {
             sha: Bytes::copy_from_slice(sha),
             source: Bytes::copy_from_slice(source),
@@ -156,8 +172,15 @@ let nodes = directory.nodes().into_iter().map(|record| record.node);
     }
 
     async fn broadcast(&self, events: Vec<Event>) {
-        let bytes = events.iter().map(backlog::weight).sum::<usize>().min(MAX_AWAITED_BYTES);
-        let _room = self.room.acquire_many(u32::try_from(bytes).unwrap_or_default()).await;
+        let bytes = events
+            .iter()
+            .map(backlog::weight)
+            .sum::<usize>()
+            .min(MAX_AWAITED_BYTES);
+        let _room = self
+            .room
+            .acquire_many(u32::try_from(bytes).unwrap_or_default())
+            .await;
         for event in events {
             let mut state = self.state.lock();
             let me = state.me;
@@ -171,6 +194,15 @@ let nodes = directory.nodes().into_iter().map(|record| record.node);
     /// Waits until every peer that answers has this node's events so far, and this node has that peer's snapshot.
     pub async fn sync(&self) {
         let end = self.state.lock().backlog.end();
+        self.wait_for_peers(end).await;
+    }
+
+    /// Waits only for the snapshots, which a node lacks just after its start.
+    pub async fn wait_for_snapshots(&self) {
+        self.wait_for_peers(0).await;
+    }
+
+    async fn wait_for_peers(&self, end: u64) {
         let synced = async {
             loop {
                 let progress = self.progress.notified();
@@ -181,7 +213,10 @@ let nodes = directory.nodes().into_iter().map(|record| record.node);
             }
         };
         if timeout(PEER_WAIT, synced).await.is_err() {
-            self.state.lock().awaited(end).for_each(|peer| peer.is_late = true);
+            self.state
+                .lock()
+                .awaited(end)
+                .for_each(|peer| peer.is_late = true);
             self.wake();
         }
     }

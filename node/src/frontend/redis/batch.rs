@@ -11,6 +11,7 @@ use super::{
     fault::may_be_of_a_neighbor,
     frames,
     program::{self, Call, Finished, Step},
+    publish::Publisher,
     reply::{Error, Protocol, Reply},
 };
 use crate::{
@@ -206,15 +207,34 @@ fn calls(steps: &[Step]) -> impl Iterator<Item = &Call> {
 }
 
 /// Runs steps that write nothing on this node: at once, or on another thread if they turn out to be heavy.
-async fn read(steps: &[Step], mut view: View, protocol: Protocol) -> Result<Finished, Failure> {
-    if let Some(finished) = program::run(steps, &mut view, protocol, None, Thread::Worker) {
+async fn read(
+    steps: &[Step],
+    mut view: View,
+    protocol: Protocol,
+    publisher: Option<&Publisher>,
+) -> Result<Finished, Failure> {
+    if let Some(finished) = program::run(
+        steps,
+        &mut view,
+        protocol,
+        None,
+        publisher.cloned(),
+        Thread::Worker,
+    ) {
         return Ok(finished);
     }
     let permit = HEAVY_READS.acquire().await;
-    let steps = steps.to_vec();
+    let (steps, publisher) = (steps.to_vec(), publisher.cloned());
     let finished = spawn_blocking(move || {
         let _permit = permit;
-        program::run(&steps, &mut view, protocol, None, Thread::Blocking)
+        program::run(
+            &steps,
+            &mut view,
+            protocol,
+            None,
+            publisher,
+            Thread::Blocking,
+        )
     });
     let failed = || Failure::Other(Error::new("the read was interrupted: try again"));
     finished.await.ok().flatten().ok_or_else(failed)
@@ -225,6 +245,7 @@ pub(super) async fn run(
     steps: &[Step],
     database: Option<&Database>,
     protocol: Protocol,
+    publisher: Option<&Publisher>,
 ) -> Result<Vec<u8>, Failure> {
     let began = Instant::now();
     let may_block = calls(steps).any(|call| call.command.uses_lua());
@@ -234,15 +255,23 @@ pub(super) async fn run(
         keys.sort_unstable();
         keys.dedup();
         let finished = match database {
-            None => read(steps, View::detached(Vec::new(), clock::now().0), protocol).await?,
+            None => {
+                read(
+                    steps,
+                    View::detached(Vec::new(), clock::now().0),
+                    protocol,
+                    publisher,
+                )
+                .await?
+            }
             Some(database) if is_read => {
                 let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
-                read(steps, database.read(&keys).await?, protocol).await?
+                read(steps, database.read(&keys).await?, protocol, publisher).await?
             }
             Some(database) => {
                 let program = Program {
                     keys: keys.iter().map(|key| key.to_vec()).collect(),
-                    code: program::encode(steps, protocol),
+                    code: program::encode(steps, protocol, publisher.map(|it| it.scope)),
                     may_block,
                     only_reads: !calls(steps).any(|call| call.command.writes()),
                 };
@@ -255,8 +284,15 @@ pub(super) async fn run(
             }
         };
         match finished {
-            Finished::Replies(replies) => {
-                metrics::get().redis.ran(is_read, began.elapsed());
+            Finished::Replies(replies, messages) => {
+                if let Some(Publisher { broker, scope }) =
+                    publisher.filter(|_| !messages.is_empty())
+                {
+                    broker.publish(*scope, messages).await;
+                }
+                metrics::get()
+                    .redis
+                    .ran(is_read || database.is_none(), began.elapsed());
                 return Ok(replies);
             }
             Finished::TooLarge(error) => return Err(Failure::TooMuch(error)),

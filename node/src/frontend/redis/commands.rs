@@ -34,7 +34,7 @@ use self::{
 };
 pub(super) use self::{key_spec::Keys, keys::omit_own_database};
 use super::{
-    number,
+    number, publish,
     reply::{Error, Outcome, Reply},
     store::{Store, is_key},
 };
@@ -81,6 +81,7 @@ pub(super) enum SessionCommand {
     Info,
     Keys,
     Multi,
+    PubSub,
     Quit,
     Reset,
     Role,
@@ -165,6 +166,16 @@ const ROWS: &[Row] = &[
     ("multi", 1, Nothing, Session(SessionCommand::Multi)),
     ("unwatch", 1, Nothing, Session(SessionCommand::Unwatch)),
     ("watch", -2, All, Session(SessionCommand::Watch)),
+
+    ("psubscribe", -2, Nothing, Session(SessionCommand::PubSub)),
+    ("publish", 3, Nothing, Write(publish::publish)),
+    ("pubsub", -2, Nothing, Read(publish::pubsub)),
+    ("punsubscribe", -1, Nothing, Session(SessionCommand::PubSub)),
+    ("spublish", 3, Nothing, Write(publish::spublish)),
+    ("ssubscribe", -2, Nothing, Session(SessionCommand::PubSub)),
+    ("subscribe", -2, Nothing, Session(SessionCommand::PubSub)),
+    ("sunsubscribe", -1, Nothing, Session(SessionCommand::PubSub)),
+    ("unsubscribe", -1, Nothing, Session(SessionCommand::PubSub)),
 
     ("eval", -3, Counted, Eval { may_write: true }),
     ("eval_ro", -3, Counted, Eval { may_write: false }),
@@ -314,9 +325,14 @@ impl Command {
         matches!(self.action, Eval { .. } | EvalSha { .. } | Script)
     }
 
+    /// True if it needs the broker, and of its database only the right.
+    pub(super) fn uses_channels(&self) -> bool {
+        matches!(self.name, "publish" | "spublish" | "pubsub")
+    }
+
     /// True if it runs on the node that leads the shard.
     pub(super) fn needs_leader(&self) -> bool {
-        !self.is_cacheable || self.writes() || self.uses_lua()
+        !self.is_cacheable || self.writes() || self.uses_lua() || self.uses_channels()
     }
 
     /// Counts a call in the metrics.

@@ -1,8 +1,9 @@
-//! The patterns of `KEYS` and `SCAN`: `*`, `?`, `[a-c]`, `[^a]`, and `\` to escape.
+//! The patterns of `KEYS` and `SCAN`.
 //!
-//! Invariant: matching takes at most the product of both lengths in steps, and no recursion.
+//! Invariant: a pattern is short enough to be matched against every key.
 
 use super::reply::Error;
+use crate::service::broker::glob;
 
 /// Longest pattern: the longest key with every byte escaped.
 const MAX_PATTERN_BYTES: usize = 2_048;
@@ -34,53 +35,7 @@ impl<'a> Glob<'a> {
         parts.next().unwrap_or_default()
     }
 
-    pub(super) fn matches(self, mut text: &[u8]) -> bool {
-        let mut pattern = self.0;
-        // What follows the last star, and where in the text that was tried. Earlier stars never need another try.
-        let mut star = None;
-        loop {
-            if let [b'*', rest @ ..] = pattern {
-                pattern = rest;
-                star = Some((rest, text));
-                continue;
-            }
-            let [byte, tail @ ..] = text else {
-                return pattern.is_empty();
-            };
-            if let Some(rest) = step(pattern, *byte) {
-                (pattern, text) = (rest, tail);
-            } else if let Some((rest, [_, later @ ..])) = star {
-                (pattern, text) = (rest, later);
-                star = Some((rest, later));
-            } else {
-                return false;
-            }
-        }
-    }
-}
-
-/// The rest of the pattern, if its first element matches the byte.
-fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
-    match pattern {
-        [] => None,
-        [b'?', rest @ ..] => Some(rest),
-        [b'[', b'^', class @ ..] => in_class(class, byte, false),
-        [b'[', class @ ..] => in_class(class, byte, true),
-        [b'\\', literal, rest @ ..] | [literal, rest @ ..] => (*literal == byte).then_some(rest),
-    }
-}
-
-fn in_class(mut class: &[u8], byte: u8, wanted: bool) -> Option<&[u8]> {
-    let mut found = false;
-    loop {
-        let (from, to, rest) = match class {
-            [] => return (found == wanted).then_some(class),
-            [b']', rest @ ..] => return (found == wanted).then_some(rest),
-            [b'\\', literal, rest @ ..] => (literal, literal, rest),
-            [from, b'-', to, rest @ ..] => (from.min(to), from.max(to), rest),
-            [literal, rest @ ..] => (literal, literal, rest),
-        };
-        found |= (*from..=*to).contains(&byte);
-        class = rest;
+    pub(super) fn matches(self, text: &[u8]) -> bool {
+        glob::matches(self.0, text)
     }
 }

@@ -37,7 +37,7 @@ pub(crate) async fn replace(
         only_reads: false,
     };
     match Finished::decode(database.run(program).await?) {
-        Some(Finished::Replies(reply)) => match reply.strip_prefix(b"-") {
+        Some(Finished::Replies(reply, _)) => match reply.strip_prefix(b"-") {
             Some(error) => Err(Fault::invalid(
                 "value",
                 String::from_utf8_lossy(error).trim(),

@@ -1,12 +1,16 @@
 //! Runs commands on a view of keys, and carries them to the node that leads their shard.
 //!
-//! A program's code is a sequence of commands in RESP: `HELLO` with the version of the replies, then the client's
-//! commands. `WATCH` with a key and its version precedes its `MULTI`. `SCAN` saves or looks up a cursor. Nodes of
+//! A program's code is a sequence of commands in RESP: `HELLO` with the version of the replies and, for pub/sub, the
+//! client's scope; then the client's commands.
+//! `WATCH` with a key and its version precedes its `MULTI`. `SCAN` saves or looks up a cursor. Nodes of
 //! different releases exchange this code and [`Finished`].
 //!
 //! Invariant: a run that does not end in [`Finished::Replies`] has written nothing.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use lockstep_model::{
@@ -19,12 +23,16 @@ use super::{
         self, Action, Command, Keys, SessionCommand, arguments,
         scan::{Cursors, cursor_of},
     },
+    publish::{self, Publisher},
     reply::{self, Error, MAX_REPLY_BYTES, Protocol, Reply},
     request::{self, Args},
     script::{Scripts, Stopped, cpu_time},
     store::Store,
 };
-use crate::service::cache::program::{Interpreter, Thread, View};
+use crate::service::{
+    broker::{Broker, Databases, Message, Scope},
+    cache::program::{Interpreter, Thread, View},
+};
 
 /// The CPU time after which a program starts no more commands.
 const MAX_CPU_TIME: Duration = Duration::from_secs(1);
@@ -94,6 +102,12 @@ impl Step {
         !self.watched().is_empty() || self.calls().iter().any(Call::needs_database)
     }
 
+    /// False also for `PUBLISH`, which then needs no leader.
+    pub(super) fn needs_keys(&self) -> bool {
+        let needs = |call: &Call| call.needs_database() && !call.command.uses_channels();
+        !self.watched().is_empty() || self.calls().iter().any(needs)
+    }
+
     /// With repetitions.
     pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
         let used = self
@@ -105,19 +119,17 @@ impl Step {
 }
 
 /// The code of a program.
-pub(super) fn encode(steps: &[Step], protocol: Protocol) -> Vec<u8> {
+pub(super) fn encode(steps: &[Step], protocol: Protocol, scope: Option<Scope>) -> Vec<u8> {
     let mut code = Vec::new();
-    request::encode(
-        &[
-            "hello",
-            if protocol == Protocol::Resp3 {
-                "3"
-            } else {
-                "2"
-            },
-        ],
-        &mut code,
-    );
+    let version = if protocol == Protocol::Resp3 {
+        b"3"
+    } else {
+        b"2"
+    };
+    let scope = scope.map(|it| [it.selected.0.to_be_bytes(), it.allowed.0.to_be_bytes()]);
+    let mut head: Vec<&[u8]> = vec![b"hello", version];
+    head.extend(scope.iter().flatten().map(|bits| &bits[..]));
+    request::encode(&head, &mut code);
     for step in steps {
         for watched in step.watched() {
             let (version, had_value) = (
@@ -184,8 +196,8 @@ pub(super) fn find_cursor(cursor: u64) -> Vec<u8> {
 /// How a run ended.
 #[derive(Debug)]
 pub(super) enum Finished {
-    /// One for each step.
-    Replies(Vec<u8>),
+    /// One for each step, and what the steps have published.
+    Replies(Vec<u8>, Vec<Message>),
     /// Scripts used these keys without declaring them.
     Needs(Vec<Bytes>),
     /// The steps together pass a bound.
@@ -196,7 +208,11 @@ impl Finished {
     /// The tag is at the end, so that replies are not copied.
     fn encode(self) -> Vec<u8> {
         let (mut bytes, tag) = match self {
-            Self::Replies(replies) => (replies, b'='),
+            Self::Replies(replies, messages) if messages.is_empty() => (replies, b'='),
+            Self::Replies(mut replies, messages) => {
+                publish::attach(&messages, &mut replies);
+                (replies, b'>')
+            }
             Self::Needs(keys) => {
                 let mut bytes = Vec::new();
                 request::encode(&keys, &mut bytes);
@@ -210,7 +226,8 @@ impl Finished {
 
     pub(super) fn decode(mut bytes: Vec<u8>) -> Option<Self> {
         match bytes.pop()? {
-            b'=' => Some(Self::Replies(bytes)),
+            b'=' => Some(Self::Replies(bytes, Vec::new())),
+            b'>' => publish::detach(&mut bytes).map(|messages| Self::Replies(bytes, messages)),
             b'?' => request::decode_all(&bytes)?.pop().map(Self::Needs),
             b'!' => Some(Self::TooLarge(Error(String::from_utf8(bytes).ok()?.into()))),
             _ => None,
@@ -223,6 +240,8 @@ impl Finished {
 pub struct RedisInterpreter {
     scripts: Scripts,
     cursors: Cursors,
+    /// Without one, programs cannot publish.
+    broker: Option<Arc<Broker>>,
 }
 
 impl Interpreter for RedisInterpreter {
@@ -237,6 +256,30 @@ impl Interpreter for RedisInterpreter {
 }
 
 impl RedisInterpreter {
+    /// One that asks this broker how many subscribers a message has.
+    #[must_use]
+    pub fn new(broker: Arc<Broker>) -> Self {
+        Self {
+            broker: Some(broker),
+            ..Self::default()
+        }
+    }
+
+    fn publisher(&self, scope: &[Bytes]) -> Option<Publisher> {
+        let databases = |at: usize| {
+            Some(Databases(u64::from_be_bytes(
+                *scope.get(at)?.first_chunk()?,
+            )))
+        };
+        Some(Publisher {
+            scope: Scope {
+                selected: databases(0)?,
+                allowed: databases(1)?,
+            },
+            broker: self.broker.clone()?,
+        })
+    }
+
     /// What [`Interpreter::run`] returns; none if the code cannot be read, or its cursor is not known.
     fn interpret(&self, code: &[u8], view: &mut View, thread: Thread) -> Option<Option<Vec<u8>>> {
         let mut requests = request::decode_all(code)?.into_iter();
@@ -255,7 +298,14 @@ impl RedisInterpreter {
         } else {
             Protocol::Resp2
         };
-        let finished = run(&decode(requests)?, view, protocol, Some(self), thread);
+        let finished = run(
+            &decode(requests)?,
+            view,
+            protocol,
+            Some(self),
+            self.publisher(rest),
+            thread,
+        );
         Some(finished.map(Finished::encode))
     }
 }
@@ -266,6 +316,7 @@ pub(super) fn run(
     view: &mut View,
     protocol: Protocol,
     leader: Option<&RedisInterpreter>,
+    publisher: Option<Publisher>,
     thread: Thread,
 ) -> Option<Finished> {
     let mut runner = Runner {
@@ -278,6 +329,7 @@ pub(super) fn run(
     };
     let (mut store, mut replies) = (Store::of_view(view), Vec::new());
     store.cursors = leader.map(|it| &it.cursors);
+    store.outbox.publisher = publisher;
     store.is_on_worker = thread == Thread::Worker;
     let ran = steps
         .iter()
@@ -286,7 +338,7 @@ pub(super) fn run(
     let finished = match ran {
         Err(Interrupted::Deadline) => None,
         _ if !missing.is_empty() => Some(Finished::Needs(missing)),
-        Ok(()) => return Some(Finished::Replies(replies)),
+        Ok(()) => return Some(Finished::Replies(replies, store.outbox.messages)),
         Err(Interrupted::TooLarge(error) | Interrupted::Script(Stopped(error))) => {
             Some(Finished::TooLarge(error))
         }
@@ -323,7 +375,7 @@ impl Runner<'_> {
     ) -> Result<(), Interrupted> {
         let has_script = step.calls().iter().any(|call| call.command.uses_lua());
         let savepoint = store.view().filter(|_| has_script).map(View::savepoint);
-        let (replied, published) = (to.len(), store.outbox.len());
+        let (replied, published) = (to.len(), store.outbox.messages.len());
         let ran = self.calls(step, store, to);
         let Err(Interrupted::Script(Stopped(error))) = ran else {
             return ran;
@@ -331,7 +383,7 @@ impl Runner<'_> {
         if let Some((view, savepoint)) = store.view().zip(savepoint) {
             view.rollback(savepoint);
         }
-        store.outbox.truncate(published);
+        store.outbox.messages.truncate(published);
         to.truncate(replied);
         Reply::Error(error).encode(self.protocol, to);
         Ok(())
@@ -368,7 +420,7 @@ impl Runner<'_> {
                 return Err(Interrupted::TooLarge(error));
             }
             let reply = reply?;
-            if to.len() + reply.size() > MAX_REPLY_BYTES {
+            if to.len() + reply.size() + store.outbox.bytes > MAX_REPLY_BYTES {
                 return Err(Interrupted::TooLarge(Error::reply_too_large()));
             }
             reply.encode(self.protocol, to);
@@ -398,7 +450,9 @@ impl Runner<'_> {
                 (scripts.load(self.database, first), may_write)
             }
             (Action::EvalSha { may_write }, Some(scripts)) => {
-                (scripts.find(self.database, first), may_write)
+                // Redis might have had the script, so the rest of its transaction must not run either.
+                let found = scripts.find(self.database, first).map_err(Stopped);
+                (Ok(found.map_err(Interrupted::Script)?), may_write)
             }
             (Action::Session(SessionCommand::Unwatch), _) => return Ok(Reply::OK),
             (Action::Pure(_) | Action::Read(_) | Action::Write(_) | Action::Session(_), _)

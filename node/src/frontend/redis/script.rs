@@ -1,13 +1,12 @@
 //! `EVAL`, `EVALSHA` and `SCRIPT`, and the compiled scripts that this node keeps.
 //!
-//! Invariant: a compiled script is known only in the database that loaded it, and may be forgotten at any time. The
-//! connection that loaded it does not notice ([`loaded`]); others get `NOSCRIPT`, and load it again.
+//! Invariant: a compiled script is known only in the database that loaded it, and may be forgotten at any time. Clients do
+//! not notice, because their node sends the source along (`session::scripts`).
 
 mod convert;
 mod deadline;
 mod dialect;
 mod json;
-mod loaded;
 mod msgpack;
 mod sandbox;
 
@@ -18,32 +17,30 @@ use lockstep_model::cache::id::NamespaceId;
 use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-pub(super) use self::{
-    loaded::{LoadedScripts, Sources},
-    deadline::cpu_time, sandbox::Stopped,
-};
+pub(super) use self::{deadline::cpu_time, sandbox::Stopped};
 use super::{
     commands::{is_flush_mode, script_arguments, split, word},
     lru::Lru,
     reply::{Error, Outcome, Reply, quote},
     store::Store,
 };
+use crate::service::broker::Sha;
 
 /// Longest script. Compiling cannot be interrupted, so this bounds its time.
 const MAX_SCRIPT_BYTES: usize = 128 << 10;
-/// All compiled scripts of a node, and as much for their sources.
+/// All compiled scripts of a node.
 const MAX_CACHED_BYTES: usize = 16 << 20;
 /// What a cached script costs beside its bytecode.
 const ENTRY_BYTES: usize = 256;
 
-type Sha = [u8; 20];
+pub(super) const NO_SCRIPT: Error = Error::fixed("NOSCRIPT No matching script. Please use EVAL.");
 
-fn sha1(bytes: &[u8]) -> Sha {
+pub(super) fn sha1(bytes: &[u8]) -> Sha {
     let sum = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
     sum.as_ref().try_into().unwrap_or_default()
 }
 
-fn parse_sha(text: &[u8]) -> Option<Sha> {
+pub(super) fn parse_sha(text: &[u8]) -> Option<Sha> {
     let mut sha = Sha::default();
     hex::decode_to_slice(text, &mut sha).ok().map(|()| sha)
 }
@@ -56,7 +53,7 @@ pub(super) struct Script {
 }
 
 impl Script {
-    fn compile(source: &[u8]) -> Result<Self, Error> {
+    pub(super) fn compile(source: &[u8]) -> Result<Self, Error> {
         if source.len() > MAX_SCRIPT_BYTES {
             return Err(Error::new(format_args!(
                 "a script may have {MAX_SCRIPT_BYTES} bytes"
@@ -153,9 +150,7 @@ impl Scripts {
     /// By its SHA-1 in hex.
     pub(super) fn find(&self, database: NamespaceId, name: &[u8]) -> Result<Arc<Script>, Error> {
         let found = parse_sha(name).and_then(|sha| self.0.lock().get((database, sha)));
-        found.ok_or(Error::fixed(
-            "NOSCRIPT No matching script. Please use EVAL.",
-        ))
+        found.ok_or(NO_SCRIPT)
     }
 
     /// The command `SCRIPT`.

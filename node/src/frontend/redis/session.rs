@@ -9,6 +9,7 @@ mod info;
 mod keyspace;
 mod pipeline;
 mod pubsub;
+mod scripts;
 mod transaction;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use self::{
     keyspace::Selected,
     pipeline::{Deferred, Refusal},
     pubsub::Subscriptions,
+    scripts::SeenScripts,
     transaction::Transaction,
 };
 use super::{
@@ -27,7 +29,6 @@ use super::{
     program::{Call, Step},
     reply::{Error, MAX_REPLY_BYTES, Outcome, Protocol, Reply},
     request::Args,
-    script::LoadedScripts,
     store::Store,
 };
 use crate::{
@@ -51,7 +52,7 @@ pub(super) struct Session {
     protocol: Protocol,
     selected: Selected,
     transaction: Transaction,
-    scripts: LoadedScripts,
+    scripts: SeenScripts,
     pub(super) subscriptions: Subscriptions,
     batch: Batch,
     deferred: Option<(Deferred, Option<Charge>)>,
@@ -65,12 +66,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(
-        services: Arc<Services>,
-        remote: Remote,
-        client: Registration,
-        scripts: LoadedScripts,
-    ) -> Self {
+    pub(super) fn new(services: Arc<Services>, remote: Remote, client: Registration) -> Self {
         Self {
             services,
             remote,
@@ -79,7 +75,7 @@ impl Session {
             protocol: Protocol::Resp2,
             selected: Selected::new(0),
             transaction: Transaction::default(),
-            scripts,
+            scripts: SeenScripts::default(),
             subscriptions: Subscriptions::default(),
             batch: Batch::default(),
             deferred: None,

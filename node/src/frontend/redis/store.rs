@@ -14,7 +14,7 @@ use lockstep_model::{
     },
 };
 
-use super::{commands::scan::Cursors, reply::Error};
+use super::{commands::scan::Cursors, publish::Outbox, reply::Error};
 use crate::process::clock;
 
 /// Most elements that a program visits: a few seconds, for which its database waits.
@@ -37,6 +37,7 @@ pub(super) struct Store<'a> {
     lacks_keys: bool,
     /// The first limit that the program has hit. Such a run must be discarded.
     pub(super) overflow: Option<Error>,
+    pub(super) outbox: Outbox,
     /// Makes long commands stop early: see [`Self::needs_thread`].
     pub(super) is_on_worker: bool,
     /// Only the node that leads the shard has them.
@@ -55,6 +56,7 @@ impl<'a> Store<'a> {
             visits: 0,
             lacks_keys: false,
             overflow: None,
+            outbox: Outbox::EMPTY,
             is_on_worker: false,
             cursors: None,
         }

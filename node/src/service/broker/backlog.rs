@@ -29,7 +29,8 @@ pub(super) fn age_ms(moment: Instant) -> u64 {
 /// The moment of an [`age_ms`] by this node's clock: never earlier than it was.
 pub(super) fn moment(age_ms: u64) -> Instant {
     let now = Instant::now();
-    now.checked_sub(Duration::from_millis(age_ms)).unwrap_or(now)
+    now.checked_sub(Duration::from_millis(age_ms))
+        .unwrap_or(now)
 }
 
 #[derive(Default)]
@@ -72,7 +73,10 @@ impl Backlog {
         let skipped = usize::try_from(first.saturating_sub(self.start)).unwrap_or(usize::MAX);
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for (at, event) in self.events.iter().skip(skipped) {
-            batch.push(BrokerEvent { age_ms: age_ms(*at), event: Some(event.clone()) });
+            batch.push(BrokerEvent {
+                age_ms: age_ms(*at),
+                event: Some(event.clone()),
+            });
             bytes += weight(event);
             if bytes >= BATCH_BYTES {
                 break;

@@ -55,8 +55,14 @@ async fn link(broker: &Broker, router: &Router, node: NodeId) {
             if !has_news && broker.state.lock().counts().all(|counts| counts.is_empty()) {
                 continue;
             }
-            let via = if via != node && is_heard(router, node) { node } else { via };
-            route = exchange(broker, router, node, via, true).await.then_some(via);
+            let via = if via != node && is_heard(router, node) {
+                node
+            } else {
+                via
+            };
+            route = exchange(broker, router, node, via, true)
+                .await
+                .then_some(via);
             continue;
         }
         route = find_route(broker, router, node).await;
@@ -91,7 +97,10 @@ async fn wait(broker: &Broker, condition: impl Fn() -> bool + Send + Sync) -> bo
 }
 
 fn is_heard(router: &Router, node: NodeId) -> bool {
-    router.health.peer(node).is_some_and(|peer| peer.silence < SILENCE)
+    router
+        .health
+        .peer(node)
+        .is_some_and(|peer| peer.silence < SILENCE)
 }
 
 /// The node through which a probe reaches the peer: the peer itself, if possible.
@@ -101,7 +110,14 @@ async fn find_route(broker: &Broker, router: &Router, node: NodeId) -> Option<No
     // Other relays get their turn next time.
     routes.sort_by_cached_key(|_| rand::random::<u32>());
     routes.truncate(MAX_RELAYS);
-    routes.insert(if is_heard(router, node) { 0 } else { routes.len() }, node);
+    routes.insert(
+        if is_heard(router, node) {
+            0
+        } else {
+            routes.len()
+        },
+        node,
+    );
     for via in routes {
         if exchange(broker, router, node, via, false).await {
             return Some(via);
@@ -111,10 +127,20 @@ async fn find_route(broker: &Broker, router: &Router, node: NodeId) -> Option<No
 }
 
 /// True if the peer has answered.
-async fn exchange(broker: &Broker, router: &Router, node: NodeId, via: NodeId, with_events: bool) -> bool {
+async fn exchange(
+    broker: &Broker,
+    router: &Router,
+    node: NodeId,
+    via: NodeId,
+    with_events: bool,
+) -> bool {
     let (mut request, sent) = {
         let mut state = broker.state.lock();
-        let request = if with_events { state.request(node) } else { state.probe(node) };
+        let request = if with_events {
+            state.request(node)
+        } else {
+            state.probe(node)
+        };
         let sent = Sent::of(&request, &state.backlog);
         (request, sent)
     };
@@ -127,15 +153,24 @@ async fn exchange(broker: &Broker, router: &Router, node: NodeId, via: NodeId, w
     true
 }
 
-async fn call(router: &Router, node: NodeId, mut request: SendBrokerEventsRequest) -> Result<SendBrokerEventsResponse, Status> {
+async fn call(
+    router: &Router,
+    node: NodeId,
+    mut request: SendBrokerEventsRequest,
+) -> Result<SendBrokerEventsResponse, Status> {
     let unreachable = || Status::unavailable(format!("node {node} does not answer"));
     let record = router.directory().node(node).ok_or_else(unreachable)?;
-    let peer = router.peers().get(node, &record.peer_address).map_err(|_| unreachable())?;
+    let peer = router
+        .peers()
+        .get(node, &record.peer_address)
+        .map_err(|_| unreachable())?;
     request.to = Some(router.peers().addressee(node, ShardId::META));
     let (mut client, is_last_hop) = (peer.client(), request.relay_to.is_none());
     match timeout(CALL_TIMEOUT, client.send_broker_events(request)).await {
         // Release 0.2.0 has no subscribers.
-        Ok(Err(status)) if status.code() == Code::Unimplemented && is_last_hop => Ok(SendBrokerEventsResponse::default()),
+        Ok(Err(status)) if status.code() == Code::Unimplemented && is_last_hop => {
+            Ok(SendBrokerEventsResponse::default())
+        }
         Ok(answer) => Ok(answer?.into_inner()),
         Err(_) => Err(unreachable()),
     }
@@ -145,13 +180,19 @@ async fn call(router: &Router, node: NodeId, mut request: SendBrokerEventsReques
 ///
 /// # Errors
 /// If the request is outdated, or its destination does not answer.
-pub async fn serve(broker: &Broker, router: &Router, mut request: SendBrokerEventsRequest) -> Result<SendBrokerEventsResponse, Status> {
+pub async fn serve(
+    broker: &Broker,
+    router: &Router,
+    mut request: SendBrokerEventsRequest,
+) -> Result<SendBrokerEventsResponse, Status> {
     if let Some(node) = request.relay_to.take() {
         return call(router, NodeId(node), request).await;
     }
     let sender = NodeId(request.sender.unwrap_or_default().node_id);
     if sender == router.directory().me || router.directory().was_removed(sender) {
-        return Err(Status::failed_precondition("the sender is no peer of this node"));
+        return Err(Status::failed_precondition(
+            "the sender is no peer of this node",
+        ));
     }
     let response = broker.state.lock().receive(request);
     broker.wake();

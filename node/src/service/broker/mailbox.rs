@@ -115,10 +115,10 @@ impl Mailbox {
     /// Takes the oldest message.
     pub fn pop(&self) -> Option<Arc<Delivery>> {
         let mut queue = self.queue.lock();
-        let Some(delivery) = queue.deliveries.pop_front() else {
+        let delivery = queue.deliveries.pop_front()?;
+        if queue.deliveries.is_empty() {
             queue.deliveries.shrink_to(16);
-            return None;
-        };
+        }
         queue.bytes -= delivery.bytes();
         Some(delivery)
     }
@@ -135,7 +135,10 @@ impl Mailbox {
 
     /// Drops what waits, and takes no more.
     pub fn close(&self, why: Closed) {
-        let closed = Queue { is_closed: true, ..Queue::default() };
+        let closed = Queue {
+            is_closed: true,
+            ..Queue::default()
+        };
         if !std::mem::replace(&mut *self.queue.lock(), closed).is_closed {
             metrics::get().redis.closed_subscriber(match why {
                 Closed::Slow => "slow",

@@ -66,7 +66,11 @@ impl Scripts {
 
     /// Frees an eighth of the room, because it has to sort all.
     fn evict(&mut self) {
-        let mut order: Vec<_> = self.by_sha.iter().map(|(sha, it)| (it.is_pinned, it.used, *sha)).collect();
+        let mut order: Vec<_> = self
+            .by_sha
+            .iter()
+            .map(|(sha, it)| (it.is_pinned, it.used, *sha))
+            .collect();
         order.sort_unstable();
         for (_, _, sha) in order {
             if self.bytes > MAX_SOURCE_BYTES / 8 * 7
@@ -86,7 +90,11 @@ impl Scripts {
             }
             script.databases.0 != 0
         });
-        self.bytes = self.by_sha.values().map(|it| it.source.len() + FIXED_BYTES).sum();
+        self.bytes = self
+            .by_sha
+            .values()
+            .map(|it| it.source.len() + FIXED_BYTES)
+            .sum();
     }
 
     pub(super) fn snapshot(&self) -> Vec<pb::BrokerScript> {

@@ -81,13 +81,16 @@ impl State {
     /// Of every node that is up.
     pub(super) fn counts(&self) -> impl Iterator<Item = &Counts> {
         let up = self.peers.values().filter(|peer| !peer.is_down);
-        up.map(|peer| &peer.received.counts).chain([&self.subscriptions.counts])
+        up.map(|peer| &peer.received.counts)
+            .chain([&self.subscriptions.counts])
     }
 
     /// The peers that a client waits for, if its events are below `end`.
     pub(super) fn awaited(&mut self, end: u64) -> impl Iterator<Item = &mut Peer> {
         let peers = self.peers.values_mut();
-        peers.filter(move |peer| !peer.is_late && (peer.acknowledged < end || !peer.received.has_snapshot))
+        peers.filter(move |peer| {
+            !peer.is_late && (peer.acknowledged < end || !peer.received.has_snapshot)
+        })
     }
 
     pub(super) fn apply(&mut self, origin: NodeId, event: &Event, at: Instant) {
@@ -125,7 +128,8 @@ impl State {
     /// The peers that lack messages whose publishers were answered.
     fn behind(&self) -> Vec<u64> {
         let peers = self.peers.iter();
-        let behind = peers.filter(|(_, peer)| peer.is_late && peer.acknowledged < self.backlog.messages_end);
+        let behind =
+            peers.filter(|(_, peer)| peer.is_late && peer.acknowledged < self.backlog.messages_end);
         behind.map(|(node, _)| node.0).collect()
     }
 
@@ -207,7 +211,10 @@ impl State {
     }
 
     /// None if a later request has overtaken this one.
-    pub(super) fn receive(&mut self, request: pb::SendBrokerEventsRequest) -> Option<pb::SendBrokerEventsResponse> {
+    pub(super) fn receive(
+        &mut self,
+        request: pb::SendBrokerEventsRequest,
+    ) -> Option<pb::SendBrokerEventsResponse> {
         let header = request.sender?;
         let node = NodeId(header.node_id);
         if !self.read_header(header) || request.serial <= self.peer(node).received.serial {
@@ -221,8 +228,14 @@ impl State {
         received.next = next.max(request.first.checked_add(request.events.len() as u64)?);
         if let Some(snapshot) = request.snapshot {
             (received.counts, received.has_snapshot) = (Counts::default(), true);
-            snapshot.subscribers.iter().for_each(|count| received.counts.set(count));
-            snapshot.scripts.iter().for_each(|script| self.scripts.load(script, Instant::now()));
+            snapshot
+                .subscribers
+                .iter()
+                .for_each(|count| received.counts.set(count));
+            snapshot
+                .scripts
+                .iter()
+                .for_each(|script| self.scripts.load(script, Instant::now()));
         }
         let has_snapshot = received.has_snapshot;
         for (sent, number) in request.events.into_iter().zip(request.first..) {
@@ -230,11 +243,19 @@ impl State {
                 self.apply(node, &event, moment(sent.age_ms));
             }
         }
-        Some(pb::SendBrokerEventsResponse { sender: Some(self.header(node)), needs_snapshot: !has_snapshot })
+        Some(pb::SendBrokerEventsResponse {
+            sender: Some(self.header(node)),
+            needs_snapshot: !has_snapshot,
+        })
     }
 
     /// A peer has answered a request.
-    pub(super) fn answered(&mut self, node: NodeId, sent: Sent, response: pb::SendBrokerEventsResponse) {
+    pub(super) fn answered(
+        &mut self,
+        node: NodeId,
+        sent: Sent,
+        response: pb::SendBrokerEventsResponse,
+    ) {
         match response.sender {
             Some(header) if !self.read_header(header) => return,
             Some(_) => {}
@@ -273,6 +294,10 @@ pub(super) struct Sent {
 impl Sent {
     pub(super) fn of(request: &pb::SendBrokerEventsRequest, backlog: &Backlog) -> Self {
         let end = request.first + request.events.len() as u64;
-        Self { end, is_all: end == backlog.end(), behind: request.behind.clone() }
+        Self {
+            end,
+            is_all: end == backlog.end(),
+            behind: request.behind.clone(),
+        }
     }
 }

@@ -51,14 +51,19 @@ impl Topic {
     /// It copies the name, which would otherwise keep a whole read buffer in memory.
     #[must_use]
     pub fn new(kind: Kind, name: &[u8]) -> Self {
-        Self { kind, name: Bytes::copy_from_slice(name) }
+        Self {
+            kind,
+            name: Bytes::copy_from_slice(name),
+        }
     }
 
     /// What a subscription to it counts against the bounds.
     #[must_use]
     pub fn weight(&self) -> usize {
         let tail = self.name.splitn(2, |byte| *byte == b'*').nth(1);
-        let tail = tail.filter(|_| self.kind == Kind::Pattern).unwrap_or_default();
+        let tail = tail
+            .filter(|_| self.kind == Kind::Pattern)
+            .unwrap_or_default();
         FIXED_BYTES + self.name.len() + tail.len() * BACKTRACKING_BYTES
     }
 
@@ -78,16 +83,24 @@ impl Topic {
             (false, true) => Kind::ShardChannel,
             (false, false) => Kind::Channel,
         };
-        let scope = Scope { selected: Databases(topic.selected), allowed: Databases(topic.allowed) };
+        let scope = Scope {
+            selected: Databases(topic.selected),
+            allowed: Databases(topic.allowed),
+        };
         (Self::new(kind, &topic.name), scope)
     }
 }
 
 /// The entry of a channel, then those of the patterns that match it.
-fn matching<'a, V>(topics: &'a BTreeMap<Topic, V>, channel: &'a Topic) -> impl Iterator<Item = (&'a Topic, &'a V)> {
-    let patterns = topics.range(Topic::new(Kind::Pattern, b"")..).filter(|(pattern, _)| {
-        channel.kind == Kind::Channel && glob::matches(&pattern.name, &channel.name)
-    });
+fn matching<'a, V>(
+    topics: &'a BTreeMap<Topic, V>,
+    channel: &'a Topic,
+) -> impl Iterator<Item = (&'a Topic, &'a V)> {
+    let patterns = topics
+        .range(Topic::new(Kind::Pattern, b"")..)
+        .filter(|(pattern, _)| {
+            channel.kind == Kind::Channel && glob::matches(&pattern.name, &channel.name)
+        });
     topics.get_key_value(channel).into_iter().chain(patterns)
 }
 
@@ -106,7 +119,12 @@ impl Counts {
         }
     }
 
-    fn update(&mut self, topic: &Topic, scope: Scope, change: impl FnOnce(u64) -> u64) -> pb::BrokerSubscribers {
+    fn update(
+        &mut self,
+        topic: &Topic,
+        scope: Scope,
+        change: impl FnOnce(u64) -> u64,
+    ) -> pb::BrokerSubscribers {
         let scopes = self.0.entry(topic.clone()).or_default();
         let known = scopes.iter().position(|(known, _)| *known == scope);
         let count = change(known.map_or(0, |at| scopes.swap_remove(at).1));
@@ -116,31 +134,49 @@ impl Counts {
         } else if scopes.is_empty() {
             self.0.remove(topic);
         }
-        pb::BrokerSubscribers { topic: Some(topic.encode(scope)), count }
+        pb::BrokerSubscribers {
+            topic: Some(topic.encode(scope)),
+            count,
+        }
     }
 
     pub(super) fn snapshot(&self) -> Vec<pb::BrokerSubscribers> {
         let all = self.0.iter().flat_map(|(topic, scopes)| {
-            scopes.iter().map(move |&(scope, count)| pb::BrokerSubscribers { topic: Some(topic.encode(scope)), count })
+            scopes
+                .iter()
+                .map(move |&(scope, count)| pb::BrokerSubscribers {
+                    topic: Some(topic.encode(scope)),
+                    count,
+                })
         });
         all.collect()
     }
 
     pub(super) fn receivers(&self, from: Scope, channel: &Topic) -> u64 {
         let scopes = matching(&self.0, channel).flat_map(|(_, scopes)| scopes);
-        scopes.filter(|(scope, _)| from.reaches(*scope)).map(|(_, count)| count).sum()
+        scopes
+            .filter(|(scope, _)| from.reaches(*scope))
+            .map(|(_, count)| count)
+            .sum()
     }
 
     pub(super) fn subscribers(&self, databases: Databases, topic: &Topic) -> u64 {
         let scopes = self.0.get(topic).into_iter().flatten();
-        scopes.filter(|(scope, _)| databases.overlaps(scope.selected)).map(|(_, count)| count).sum()
+        scopes
+            .filter(|(scope, _)| databases.overlaps(scope.selected))
+            .map(|(_, count)| count)
+            .sum()
     }
 
     pub(super) fn names(&self, databases: Databases, kind: Kind) -> impl Iterator<Item = Bytes> {
         self.0
             .range(Topic::new(kind, b"")..)
             .take_while(move |(topic, _)| topic.kind == kind)
-            .filter(move |(_, scopes)| scopes.iter().any(|(scope, _)| databases.overlaps(scope.selected)))
+            .filter(move |(_, scopes)| {
+                scopes
+                    .iter()
+                    .any(|(scope, _)| databases.overlaps(scope.selected))
+            })
             .map(|(topic, _)| topic.name.clone())
     }
 }
@@ -165,24 +201,42 @@ impl Subscriptions {
     }
 
     pub(super) fn add(&mut self, topic: &Topic, mailbox: &Arc<Mailbox>) -> pb::BrokerSubscribers {
-        let all = self.topics.entry(topic.clone()).or_insert_with(|| Vec::with_capacity(1));
+        let all = self
+            .topics
+            .entry(topic.clone())
+            .or_insert_with(|| Vec::with_capacity(1));
         let at = all.partition_point(|it| it.mailbox.id < mailbox.id);
-        all.insert(at, Subscription { mailbox: Arc::clone(mailbox), since: Instant::now() });
+        all.insert(
+            at,
+            Subscription {
+                mailbox: Arc::clone(mailbox),
+                since: Instant::now(),
+            },
+        );
         self.weight += topic.weight();
         metrics::get().redis.subscriptions.inc();
         self.counts.update(topic, mailbox.scope, |count| count + 1)
     }
 
-    pub(super) fn remove(&mut self, topic: &Topic, mailbox: &Mailbox) -> Option<pb::BrokerSubscribers> {
+    pub(super) fn remove(
+        &mut self,
+        topic: &Topic,
+        mailbox: &Mailbox,
+    ) -> Option<pb::BrokerSubscribers> {
         let all = self.topics.get_mut(topic)?;
-        let at = all.binary_search_by_key(&mailbox.id, |it| it.mailbox.id).ok()?;
+        let at = all
+            .binary_search_by_key(&mailbox.id, |it| it.mailbox.id)
+            .ok()?;
         all.remove(at);
         if all.is_empty() {
             self.topics.remove(topic);
         }
         self.weight -= topic.weight();
         metrics::get().redis.subscriptions.dec();
-        Some(self.counts.update(topic, mailbox.scope, |count| count.saturating_sub(1)))
+        Some(
+            self.counts
+                .update(topic, mailbox.scope, |count| count.saturating_sub(1)),
+        )
     }
 
     /// Hands a message to those who had subscribed when it was published.
@@ -191,7 +245,15 @@ impl Subscriptions {
             return;
         };
         for (topic, all) in matching(&self.topics, &channel) {
-            let share = || Arc::new(Delivery::new(topic, &channel.name, &message.payload, all.len(), &self.waiting_bytes));
+            let share = || {
+                Arc::new(Delivery::new(
+                    topic,
+                    &channel.name,
+                    &message.payload,
+                    all.len(),
+                    &self.waiting_bytes,
+                ))
+            };
             let mut delivery = None;
             for Subscription { mailbox, since } in all {
                 if *since <= published && from.reaches(mailbox.scope) && !mailbox.is_closed() {
@@ -217,6 +279,7 @@ impl Subscriptions {
     /// Closes those who had subscribed when a message was published that never came.
     pub(super) fn close_missed(&self, published: Instant) {
         let all = self.topics.values().flatten();
-        all.filter(|it| it.since <= published).for_each(|it| it.mailbox.close(Closed::Missed));
+        all.filter(|it| it.since <= published)
+            .for_each(|it| it.mailbox.close(Closed::Missed));
     }
 }

@@ -40,7 +40,10 @@ impl Redis {
         let redis = Self {
             commands: Family::default(),
             batches: Family::new_with_constructor(super::latency_histogram),
-closed_subscribers: Family::default(), subscriptions: Gauge::default(), deliveries: Counter::default(), backlog_bytes: Gauge::default(),
+            closed_subscribers: Family::default(),
+            subscriptions: Gauge::default(),
+            deliveries: Counter::default(),
+            backlog_bytes: Gauge::default(),
         };
         registry.register(
             "redis_commands",
@@ -53,16 +56,35 @@ closed_subscribers: Family::default(), subscriptions: Gauge::default(), deliveri
             Unit::Seconds,
             redis.batches.clone(),
         );
-registry.register("redis_subscriptions", "Channels and patterns that Redis clients have subscribed to", redis.subscriptions.clone());
-registry.register("redis_deliveries", "Published messages, once for each subscription that they reached", redis.deliveries.clone());
-registry.register("redis_closed_subscribers", "Subscribers whose connections the node has closed", redis.closed_subscribers.clone());
-registry.register_with_unit("redis_backlog", "Published messages and other events that a peer has not acknowledged", Unit::Bytes, redis.backlog_bytes.clone());
+        registry.register(
+            "redis_subscriptions",
+            "Channels and patterns that Redis clients have subscribed to",
+            redis.subscriptions.clone(),
+        );
+        registry.register(
+            "redis_deliveries",
+            "Published messages, once for each subscription that they reached",
+            redis.deliveries.clone(),
+        );
+        registry.register(
+            "redis_closed_subscribers",
+            "Subscribers whose connections the node has closed",
+            redis.closed_subscribers.clone(),
+        );
+        registry.register_with_unit(
+            "redis_backlog",
+            "Published messages and other events that a peer has not acknowledged",
+            Unit::Bytes,
+            redis.backlog_bytes.clone(),
+        );
         redis
     }
 
     /// A subscriber gets no more messages.
     pub(crate) fn closed_subscriber(&self, reason: &'static str) {
-        self.closed_subscribers.get_or_create(&Reason { reason }).inc();
+        self.closed_subscribers
+            .get_or_create(&Reason { reason })
+            .inc();
     }
 
     /// The counter of a command, to keep.

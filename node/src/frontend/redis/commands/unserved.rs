@@ -22,10 +22,6 @@ const FAMILIES: &[(&str, &str)] = &[
         "Lockstep has no streams; use its queues and topics",
     ),
     (
-        "psubscribe publish pubsub punsubscribe spublish ssubscribe subscribe sunsubscribe unsubscribe",
-        "Lockstep has no pub/sub; use its topics, or watch keys with its own client",
-    ),
-    (
         "pfadd pfcount pfdebug pfmerge pfselftest",
         "Lockstep has no HyperLogLogs; use a set",
     ),

@@ -30,7 +30,9 @@ pub(super) fn shape(table: &Table, deadline: &Deadline) -> mlua::Result<(usize, 
     let (mut count, mut highest) = (0, Some(0_usize));
     table.for_each(|key: Value, _: Value| {
         let index = number_of(&key).filter(|index| *index >= 1.0 && index.fract() == 0.0);
-        highest = highest.zip(index).map(|(highest, index)| highest.max(index as usize));
+        highest = highest
+            .zip(index)
+            .map(|(highest, index)| highest.max(index as usize));
         count += 1;
         deadline.step()
     })?;
@@ -43,7 +45,11 @@ pub(super) fn request(values: &[Value]) -> Result<Args, Error> {
     let argument = |value: &Value| {
         let argument = match (value.as_string(), number_of(value)) {
             (Some(text), _) => Bytes::copy_from_slice(&text.as_bytes()),
-(None, Some(number)) if number.fract() == 0.0 && (1.0..1e17).contains(&number.abs()) => (number as i64).to_string().into(),
+            (None, Some(number))
+                if number.fract() == 0.0 && (1.0..1e17).contains(&number.abs()) =>
+            {
+                (number as i64).to_string().into()
+            }
             (None, Some(number)) => number::general(number, 17).into(),
             (None, None) => {
                 return Err(Error::new(
@@ -81,7 +87,8 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply, protocol: Protocol) -> mlua::Resul
         Reply::Bulk(bytes) => string(&bytes),
         Reply::Value(value) => string(value.as_bytes()),
         Reply::Text(text) => string(text.as_bytes()),
-        Reply::Double(double) => tagged("double", Value::Number(double)),
+        Reply::Double(double) if is_resp3 => tagged("double", Value::Number(double)),
+        Reply::Double(double) => string(number::general(double, 17).as_bytes()),
         Reply::Boolean(is) => Ok(Value::Boolean(is)),
         Reply::Nil | Reply::NilArray if is_resp3 => Ok(Value::Nil),
         Reply::Nil | Reply::NilArray => Ok(Value::Boolean(false)),
@@ -92,11 +99,24 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply, protocol: Protocol) -> mlua::Resul
             }
             tagged("map", Value::Table(map))
         }
-        Reply::Map(pairs) => {
+        Reply::Set(members) if is_resp3 => {
+            let set = lua.create_table()?;
+            for member in members {
+                set.raw_set(to_lua(lua, member, protocol)?, true)?;
+            }
+            tagged("set", Value::Table(set))
+        }
+        Reply::Pairs(pairs) if is_resp3 => {
+            let nested = pairs
+                .into_iter()
+                .map(|(one, other)| Reply::Array(vec![one, other]));
+            to_lua(lua, Reply::Array(nested.collect()), protocol)
+        }
+        Reply::Map(pairs) | Reply::Pairs(pairs) => {
             let flat = pairs.into_iter().flat_map(|(key, value)| [key, value]);
             to_lua(lua, Reply::Array(flat.collect()), protocol)
         }
-        Reply::Array(items) => {
+        Reply::Array(items) | Reply::Set(items) => {
             let array = lua.create_table()?;
             for (index, item) in (1..).zip(items) {
                 array.raw_seti(index, to_lua(lua, item, protocol)?)?;
@@ -178,10 +198,13 @@ impl Conversion {
             return Ok(Reply::Map(pairs));
         }
         let mut items = Vec::new();
-if let Value::Table(set) = table.raw_get("set")? {
-set.for_each(|member: Value, _: Value| { items.push(self.reply(&member, depth)?); Ok(()) })?;
-return Ok(Reply::Set(items));
-}
+        if let Value::Table(set) = table.raw_get("set")? {
+            set.for_each(|member: Value, _: Value| {
+                items.push(self.reply(&member, depth)?);
+                Ok(())
+            })?;
+            return Ok(Reply::Set(items));
+        }
         loop {
             let item: Value = table.raw_get(items.len() + 1)?;
             if item.is_nil() {

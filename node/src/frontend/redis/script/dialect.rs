@@ -53,7 +53,9 @@ fn tokens(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
         let length = match rest {
             [] => return None,
             [b'-', b'-', text @ ..] => {
-                2 + long_bracket(text).or_else(|| memchr2(b'\n', b'\r', text)).unwrap_or(text.len())
+                2 + long_bracket(text)
+                    .or_else(|| memchr2(b'\n', b'\r', text))
+                    .unwrap_or(text.len())
             }
             [b'[', ..] => long_bracket(rest).unwrap_or(1),
             [quote @ (b'"' | b'\''), text @ ..] => 2 + quoted(text, *quote),

@@ -12,12 +12,29 @@ use super::{
 use crate::frontend::redis::number;
 
 /// The letters of JSON's escapes, and their bytes.
-const ESCAPES: [(u8, u8); 8] =
-    [(b'"', b'"'), (b'\\', b'\\'), (b'/', b'/'), (b'b', 8), (b'f', 12), (b'n', b'\n'), (b'r', b'\r'), (b't', b'\t')];
+const ESCAPES: [(u8, u8); 8] = [
+    (b'"', b'"'),
+    (b'\\', b'\\'),
+    (b'/', b'/'),
+    (b'b', 8),
+    (b'f', 12),
+    (b'n', b'\n'),
+    (b'r', b'\r'),
+    (b't', b'\t'),
+];
 
-pub(super) fn decode(lua: &Lua, deadline: &Deadline, (text, max_depth): (LuaString, usize)) -> Result<Value> {
+pub(super) fn decode(
+    lua: &Lua,
+    deadline: &Deadline,
+    (text, max_depth): (LuaString, usize),
+) -> Result<Value> {
     let text = text.as_bytes();
-    let mut decoder = Decoder { lua, deadline, rest: &text, length: text.len() };
+    let mut decoder = Decoder {
+        lua,
+        deadline,
+        rest: &text,
+        length: text.len(),
+    };
     let value = decoder.value(max_depth.min(MAX_NESTING))?;
     if decoder.rest.trim_ascii_start().is_empty() {
         return Ok(value);
@@ -34,9 +51,15 @@ struct Decoder<'a> {
 
 impl Decoder<'_> {
     fn expected(&self, what: &str) -> Error {
-        let found = if self.rest.is_empty() { "T_END" } else { "invalid token" };
+        let found = if self.rest.is_empty() {
+            "T_END"
+        } else {
+            "invalid token"
+        };
         let at = self.length - self.rest.len() + 1;
-        Error::runtime(format!("Expected {what} but found {found} at character {at}"))
+        Error::runtime(format!(
+            "Expected {what} but found {found} at character {at}"
+        ))
     }
 
     /// Skips white space, and then this byte if it is next.
@@ -46,7 +69,9 @@ impl Decoder<'_> {
     }
 
     fn require(&mut self, byte: u8, what: &str) -> Result<()> {
-        self.takes(byte).then_some(()).ok_or_else(|| self.expected(what))
+        self.takes(byte)
+            .then_some(())
+            .ok_or_else(|| self.expected(what))
     }
 
     fn value(&mut self, levels: usize) -> Result<Value> {
@@ -63,7 +88,14 @@ impl Decoder<'_> {
         let (table, mut count) = (self.lua.create_table()?, 0);
         while !self.takes(if is_array { b']' } else { b'}' }) {
             if count > 0 {
-                self.require(b',', if is_array { "comma or array end" } else { "comma or object end" })?;
+                self.require(
+                    b',',
+                    if is_array {
+                        "comma or array end"
+                    } else {
+                        "comma or object end"
+                    },
+                )?;
             }
             count += 1;
             if is_array {
@@ -80,7 +112,9 @@ impl Decoder<'_> {
 
     fn scalar(&mut self) -> Option<Value> {
         let is_part = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
-        let (word, rest) = self.rest.split_at(self.rest.iter().take_while(is_part).count());
+        let (word, rest) = self
+            .rest
+            .split_at(self.rest.iter().take_while(is_part).count());
         let value = match str::from_utf8(word).ok()? {
             "null" => Value::NULL,
             "true" => Value::Boolean(true),
@@ -103,7 +137,9 @@ impl Decoder<'_> {
             if self.rest.split_off_first() == Some(&b'"') {
                 return self.lua.create_string(bytes).map(Value::String);
             }
-            let escaped = self.escape().ok_or_else(|| self.expected("an escape code"))?;
+            let escaped = self
+                .escape()
+                .ok_or_else(|| self.expected("an escape code"))?;
             bytes.extend_from_slice(escaped.encode_utf8(&mut [0; 4]).as_bytes());
         }
         Err(self.expected("the end of a string"))
@@ -113,7 +149,10 @@ impl Decoder<'_> {
     fn escape(&mut self) -> Option<char> {
         let letter = *self.rest.split_off_first()?;
         if letter != b'u' {
-            return ESCAPES.iter().find(|it| it.0 == letter).map(|it| it.1.into());
+            return ESCAPES
+                .iter()
+                .find(|it| it.0 == letter)
+                .map(|it| it.1.into());
         }
         let first = self.code_unit()?;
         char::from_u32(first.into()).or_else(|| {
@@ -129,7 +168,11 @@ impl Decoder<'_> {
     }
 }
 
-pub(super) fn encode(lua: &Lua, deadline: &Deadline, (value, settings): (Value, Table)) -> Result<Value> {
+pub(super) fn encode(
+    lua: &Lua,
+    deadline: &Deadline,
+    (value, settings): (Value, Table),
+) -> Result<Value> {
     let mut encoder = Encoder {
         deadline,
         text: Vec::new(),
@@ -162,7 +205,8 @@ impl Encoder<'_> {
             if !number.is_finite() && !self.allows_non_finite {
                 return refuse("number", "must not be NaN or Inf");
             }
-            self.text.extend(number::general(number, self.digits).bytes());
+            self.text
+                .extend(number::general(number, self.digits).bytes());
         } else if let Some(text) = value.as_string() {
             self.string(&text.as_bytes())?;
         } else if let Some(table) = value.as_table() {
@@ -197,7 +241,9 @@ impl Encoder<'_> {
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
         if depth > self.max_depth {
-            return Err(Error::runtime(format!("Cannot serialise, excessive nesting ({depth})")));
+            return Err(Error::runtime(format!(
+                "Cannot serialise, excessive nesting ({depth})"
+            )));
         }
         match shape(table, self.deadline)? {
             (count, Some(length @ 1..)) if length <= (2 * count).max(10) => {
@@ -208,7 +254,9 @@ impl Encoder<'_> {
                 self.text.push(b']');
                 return Ok(());
             }
-            (1.., Some(_)) if !self.allows_sparse => return refuse("table", "excessively sparse array"),
+            (1.., Some(_)) if !self.allows_sparse => {
+                return refuse("table", "excessively sparse array");
+            }
             _ => {}
         }
         self.text.push(b'{');
@@ -219,8 +267,12 @@ impl Encoder<'_> {
             }
             match (key.as_string(), number_of(&key)) {
                 (Some(name), _) => self.string(&name.as_bytes())?,
-                (None, Some(number)) => self.string(number::general(number, self.digits).as_bytes())?,
-                (None, None) => return refuse(key.type_name(), "table key must be a number or string"),
+                (None, Some(number)) => {
+                    self.string(number::general(number, self.digits).as_bytes())?
+                }
+                (None, None) => {
+                    return refuse(key.type_name(), "table key must be a number or string");
+                }
             }
             self.text.push(b':');
             self.value(&value, depth)?;

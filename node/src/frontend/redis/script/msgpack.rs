@@ -14,7 +14,10 @@ const PACKED_LEVELS: usize = 16;
 
 /// Packs one value.
 pub(super) fn pack(lua: &Lua, deadline: &Deadline, value: Value) -> Result<Value> {
-    let mut packer = Packer { deadline, bytes: Vec::new() };
+    let mut packer = Packer {
+        deadline,
+        bytes: Vec::new(),
+    };
     packer.value(&value, PACKED_LEVELS)?;
     lua.create_string(packer.bytes).map(Value::String)
 }
@@ -28,7 +31,8 @@ impl Packer<'_> {
     /// A tag, and the last `width` bytes of a number.
     fn put(&mut self, tag: u8, number: u64, width: usize) {
         self.bytes.push(tag);
-        self.bytes.extend(number.to_be_bytes().into_iter().skip(8 - width));
+        self.bytes
+            .extend(number.to_be_bytes().into_iter().skip(8 - width));
     }
 
     fn value(&mut self, value: &Value, levels: usize) -> Result<()> {
@@ -46,7 +50,8 @@ impl Packer<'_> {
         } else if let Some(table) = value.as_table().filter(|_| levels > 0) {
             self.table(table, levels - 1)?;
         } else {
-            self.bytes.push(value.as_boolean().map_or(0xc0, |is| 0xc2 + u8::from(is)));
+            self.bytes
+                .push(value.as_boolean().map_or(0xc0, |is| 0xc2 + u8::from(is)));
         }
         check_encoded(self.bytes.len())
     }
@@ -96,9 +101,17 @@ impl Packer<'_> {
 }
 
 /// Unpacks the value at an offset. Returns a table of the next offset and the value.
-pub(super) fn unpack(lua: &Lua, deadline: &Deadline, (bytes, offset): (LuaString, usize)) -> Result<Value> {
+pub(super) fn unpack(
+    lua: &Lua,
+    deadline: &Deadline,
+    (bytes, offset): (LuaString, usize),
+) -> Result<Value> {
     let bytes = bytes.as_bytes();
-    let mut unpacker = Unpacker { lua, deadline, rest: bytes.get(offset..).unwrap_or_default() };
+    let mut unpacker = Unpacker {
+        lua,
+        deadline,
+        rest: bytes.get(offset..).unwrap_or_default(),
+    };
     let value = unpacker.value(MAX_NESTING)?;
     let next = Value::Number((bytes.len() - unpacker.rest.len()) as f64);
     lua.create_sequence_from([next, value]).map(Value::Table)
@@ -112,11 +125,16 @@ struct Unpacker<'a> {
 
 impl<'a> Unpacker<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8]> {
-        self.rest.split_off(..count).ok_or_else(|| Error::runtime("Missing bytes in input."))
+        self.rest
+            .split_off(..count)
+            .ok_or_else(|| Error::runtime("Missing bytes in input."))
     }
 
     fn unsigned(&mut self, width: usize) -> Result<u64> {
-        Ok(self.take(width)?.iter().fold(0, |sum, byte| (sum << 8) | u64::from(*byte)))
+        Ok(self
+            .take(width)?
+            .iter()
+            .fold(0, |sum, byte| (sum << 8) | u64::from(*byte)))
     }
 
     fn value(&mut self, levels: usize) -> Result<Value> {
@@ -155,7 +173,11 @@ impl<'a> Unpacker<'a> {
         let levels = levels.checked_sub(1).ok_or_else(too_deep)?;
         let table = self.lua.create_table()?;
         for index in 1..=count {
-            let key = if has_keys { self.value(levels)? } else { Value::Number(index as f64) };
+            let key = if has_keys {
+                self.value(levels)?
+            } else {
+                Value::Number(index as f64)
+            };
             table.raw_set(key, self.value(levels)?)?;
         }
         Ok(Value::Table(table))

@@ -11,9 +11,13 @@ use mlua::{
     chunk::{ChunkMode, Compiler},
 };
 
-use super::{Script, convert, deadline::{Deadline, MAX_TIME}, dialect, json, msgpack, sha1};
+use super::{
+    Script, convert,
+    deadline::{Deadline, MAX_TIME},
+    dialect, json, msgpack, sha1,
+};
 use crate::frontend::redis::{
-    commands::{self, Action},
+    commands,
     reply::{Error, Outcome, Protocol, Reply, quote},
     store::Store,
 };
@@ -63,13 +67,15 @@ pub(super) fn compile(body: &[u8]) -> Result<Vec<u8>, Error> {
     // On the first line, so that errors keep their line numbers.
     let compile = |body: &[u8]| compiler().compile([b"local KEYS, ARGV = ...; ", body].concat());
     // An error should quote the client's text. And a chain of over 120 `..` has enough registers only as it is.
-    compile(&dialect::translate(body)).or_else(|_| compile(body)).map_err(|error| {
-        let text = error.to_string();
-        let text = text.trim_start_matches("syntax error: ");
-        Error::new(format_args!(
-            "Error compiling script (new function): user_script:{text}"
-        ))
-    })
+    compile(&dialect::translate(body))
+        .or_else(|_| compile(body))
+        .map_err(|error| {
+            let text = error.to_string();
+            let text = text.trim_start_matches("syntax error: ");
+            Error::new(format_args!(
+                "Error compiling script (new function): user_script:{text}"
+            ))
+        })
 }
 
 pub(super) fn run(
@@ -86,8 +92,10 @@ pub(super) fn run(
     vm.deadline.restart();
     let reply = vm.run(script, store, keys, values, may_write);
     // A VM that stopped a script is dropped, and its memory with it.
-if let Some(error) = &store.overflow { return Err(Stopped(error.clone())); }
- if vm.deadline.has_passed() {
+    if let Some(error) = &store.overflow {
+        return Err(Stopped(error.clone()));
+    }
+    if vm.deadline.has_passed() {
         let limit = MAX_TIME.as_millis();
         return Err(Stopped::because(format_args!(
             "a script may use {limit} ms of CPU time"
@@ -107,18 +115,22 @@ impl Vm {
     fn new() -> mlua::Result<Self> {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::BIT | StdLib::DEBUG;
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
-lua.set_compiler(compiler());
-let deadline = Rc::<Deadline>::default();
-lua.load(include_str!("lua51.lua")).set_name("=lua51").exec()?;
-lua.load(include_str!("struct.lua")).set_name("=struct").exec()?;
+        lua.set_compiler(compiler());
+        let deadline = Rc::<Deadline>::default();
+        lua.load(include_str!("lua51.lua"))
+            .set_name("=lua51")
+            .exec()?;
+        lua.load(include_str!("struct.lua"))
+            .set_name("=struct")
+            .exec()?;
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
         let runner = prelude.call(natives(&lua, &deadline)?)?;
         lua.sandbox(true)?;
         // The sandbox leaves a writable table in front of the globals.
         lua.globals().set_readonly(true);
         lua.set_memory_limit(MAX_MEMORY_BYTES)?;
-let shared = Rc::clone(&deadline);
-lua.set_interrupt(move |_| shared.step().map(|()| VmState::Continue));
+        let shared = Rc::clone(&deadline);
+        lua.set_interrupt(move |_| shared.step().map(|()| VmState::Continue));
         Ok(Self {
             runner,
             deadline,
@@ -144,15 +156,16 @@ lua.set_interrupt(move |_| shared.step().map(|()| VmState::Continue));
             let invoke =
                 scope.create_function_mut(|lua, (version, args): (u8, Variadic<Value>)| {
                     let outcome = call(store, &args, may_write);
-if store.overflow.is_some() { self.deadline.expire(); }
- let failed = outcome.is_err();
+                    if store.overflow.is_some() {
+                        self.deadline.expire();
+                    }
+                    let failed = outcome.is_err();
                     Ok((
                         convert::to_lua(lua, outcome.into(), protocol(version))?,
                         failed,
                     ))
                 })?;
-            self.runner
-                .call((function, invoke, seed, keys, values))
+            self.runner.call((function, invoke, seed, keys, values))
         })?;
         if ok {
             return convert::from_lua(&result, protocol(version));
@@ -207,14 +220,18 @@ fn natives(lua: &Lua, deadline: &Rc<Deadline>) -> mlua::Result<Table> {
     table.raw_set("log", lua.create_function(log)?)?;
     table.raw_set("encode", library_function(lua, deadline, json::encode)?)?;
     table.raw_set("decode", library_function(lua, deadline, json::decode)?)?;
-table.raw_set("pack", library_function(lua, deadline, msgpack::pack)?)?;
-table.raw_set("unpack", library_function(lua, deadline, msgpack::unpack)?)?;
+    table.raw_set("pack", library_function(lua, deadline, msgpack::pack)?)?;
+    table.raw_set("unpack", library_function(lua, deadline, msgpack::unpack)?)?;
     table.raw_set("null", Value::NULL)?;
     Ok(table)
 }
 
 /// Returns its error as a second result, which the prelude raises as a string that scripts can catch.
-fn library_function<A: FromLuaMulti + 'static>(lua: &Lua, deadline: &Rc<Deadline>, function: fn(&Lua, &Deadline, A) -> mlua::Result<Value>) -> mlua::Result<Function> {
+fn library_function<A: FromLuaMulti + 'static>(
+    lua: &Lua,
+    deadline: &Rc<Deadline>,
+    function: fn(&Lua, &Deadline, A) -> mlua::Result<Value>,
+) -> mlua::Result<Function> {
     let deadline = Rc::clone(deadline);
     lua.create_function(move |lua, args: A| match function(lua, &deadline, args) {
         Err(mlua::Error::RuntimeError(message)) => Ok((Value::Nil, Some(message))),
@@ -237,16 +254,11 @@ fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
         },
     })?;
     let args = commands::arguments(&request);
-    command.check_keys(args)?;
-    match command.action {
-        Action::Write(_) if !may_write => Err(Error::new(
+    match command.function() {
+        Some((_, true)) if !may_write => Err(Error::new(
             "Write commands are not allowed from read-only scripts.",
         )),
-        Action::Pure(function) | Action::Read(function) | Action::Write(function) => {
-            function(store, args)
-        }
-        Action::Eval { .. } | Action::EvalSha { .. } | Action::Script | Action::Session(_) => {
-            Err(Error::new("This Redis command is not allowed from script"))
-        }
+        Some((function, _)) => function(store, args),
+        None => Err(Error::new("This Redis command is not allowed from script")),
     }
 }

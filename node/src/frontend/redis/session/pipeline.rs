@@ -8,8 +8,9 @@ use crate::{
     auth::Charge,
     frontend::redis::{
         batch::{self, Failure},
-        commands::SessionCommand,
+        commands::{Command, SessionCommand},
         program::{Call, Step},
+        publish::Publisher,
         reply::{Error, Outcome, Reply},
     },
 };
@@ -98,10 +99,8 @@ impl Session {
         }
     }
 
-    pub(super) fn push(&mut self, mut step: Step, charge: Option<Charge>) {
-        if let Err(error) = self.scripts.expand(step.calls_mut()) {
-            self.close_with(error);
-        } else if self.batch.is_empty() || self.batch.has_room_for(&step) {
+    pub(super) fn push(&mut self, step: Step, charge: Option<Charge>) {
+        if self.batch.is_empty() || self.batch.has_room_for(&step) {
             self.batch.push(step, charge);
         } else {
             self.deferred = Some((Deferred::Step(step), charge));
@@ -135,16 +134,42 @@ impl Session {
 
     /// Runs steps together on the selected database, and returns their replies.
     pub(super) async fn run(&mut self, steps: &[Step]) -> Result<Vec<u8>, Failure> {
-        let protocol = self.protocol;
-        if !steps.iter().any(Step::needs_database) {
-            return batch::run(steps, None, protocol).await;
+        let any = |is: fn(&Command) -> bool| {
+            steps
+                .iter()
+                .flat_map(Step::calls)
+                .any(|call| is(call.command))
+        };
+        let uses_lua = any(Command::uses_lua);
+        if !uses_lua && !any(Command::uses_channels) {
+            return self.run_resolved(steps, None).await;
         }
-        let ran = batch::run(steps, Some(&self.database().await?), protocol).await;
+        let context = self.services.entry.context()?;
+        context.broker.wait_for_snapshots().await;
+        let resolved = match uses_lua {
+            true => Some(Box::pin(self.resolve_scripts(steps)).await?),
+            false => None,
+        };
+        let publisher = self.publisher();
+        self.run_resolved(resolved.as_deref().unwrap_or(steps), publisher.as_ref())
+            .await
+    }
+
+    async fn run_resolved(
+        &mut self,
+        steps: &[Step],
+        publisher: Option<&Publisher>,
+    ) -> Result<Vec<u8>, Failure> {
+        let protocol = self.protocol;
+        if !steps.iter().any(Step::needs_keys) {
+            return batch::run(steps, None, protocol, publisher).await;
+        }
+        let ran = batch::run(steps, Some(&self.database().await?), protocol, publisher).await;
         let Err(Failure::Gone(_)) = ran else {
             return ran;
         };
         self.selected.forget();
-        batch::run(steps, Some(&self.database().await?), protocol).await
+        batch::run(steps, Some(&self.database().await?), protocol, publisher).await
     }
 
     fn begin_refusal(&mut self, error: Error, has_followers: bool) {

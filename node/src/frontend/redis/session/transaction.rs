@@ -263,14 +263,10 @@ impl Session {
             calls: all,
         } = queued;
         let calls = all.iter().filter(|call| on_connection(call).is_none());
-        let mut step = Step::Transaction {
+        let step = Step::Transaction {
             watched,
             calls: calls.cloned().collect(),
         };
-        if let Err(error) = self.scripts.expand(step.calls_mut()) {
-            self.close_with(error);
-            return Ok(());
-        }
         let before = std::mem::replace(&mut self.selected, Selected::new(database));
         let reply = self.run_audited(step).await;
         self.selected = before;

@@ -1,0 +1,168 @@
+//! `PUBLISH`, `SPUBLISH` and `PUBSUB`, which also work in transactions and scripts.
+//!
+//! Invariant: a program only collects its messages. They travel in its output, and the client's node sends them once it
+//! has that, so a run that is discarded or repeated publishes nothing.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{
+    commands::{split, word},
+    glob::Glob,
+    reply::{Error, Outcome, Reply},
+    request,
+    store::Store,
+};
+use crate::service::broker::{Broker, Databases, Kind, Message, Scope, Topic};
+
+/// Longest channel or pattern. Every message's channel is matched against all patterns.
+const MAX_NAME_BYTES: usize = 4_096;
+/// The messages of one program: as much as the largest command.
+const MAX_OUTBOX_BYTES: usize = 17 << 20;
+/// What a message costs beside its channel and content.
+const FIXED_BYTES: usize = 128;
+
+/// A node of 0.2.0 could neither run nor deliver it.
+pub(super) const NEEDS_UPGRADE: Error = Error::fixed(
+    "ERR CLUSTER_VERSION_TOO_LOW pub/sub needs cluster version 4: finalize the upgrade",
+);
+
+pub(super) fn check_name(name: &[u8]) -> Result<(), Error> {
+    if name.len() > MAX_NAME_BYTES {
+        return Err(Error::new(format_args!(
+            "a channel or pattern may have {MAX_NAME_BYTES} bytes: use a shorter one"
+        )));
+    }
+    Ok(())
+}
+
+/// For whom a program runs, and the broker of the node that runs it.
+#[derive(Clone)]
+pub(super) struct Publisher {
+    pub(super) broker: Arc<Broker>,
+    pub(super) scope: Scope,
+}
+
+/// What a program has published.
+pub(super) struct Outbox {
+    /// None below cluster version 4.
+    pub(super) publisher: Option<Publisher>,
+    pub(super) messages: Vec<Message>,
+    /// Including those of messages that were taken back.
+    pub(super) bytes: usize,
+}
+
+impl Outbox {
+    pub(super) const EMPTY: Self = Self {
+        publisher: None,
+        messages: Vec::new(),
+        bytes: 0,
+    };
+}
+
+fn publisher(store: &mut Store<'_>) -> Result<Publisher, Error> {
+    let publisher = store.outbox.publisher.clone();
+    publisher.ok_or_else(|| store.abort(NEEDS_UPGRADE))
+}
+
+pub(super) fn publish(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    collect(store, args, Kind::Channel)
+}
+
+pub(super) fn spublish(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    collect(store, args, Kind::ShardChannel)
+}
+
+fn collect(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> Outcome {
+    let ([channel, payload], _) = split(args)?;
+    let Publisher { broker, scope } = publisher(store)?;
+    check_name(channel).map_err(|error| store.abort(error))?;
+    store.outbox.bytes += channel.len() + payload.len() + FIXED_BYTES;
+    if store.outbox.bytes > MAX_OUTBOX_BYTES {
+        return Err(store.abort(Error::new(format_args!(
+            "a command, transaction or script may publish {MAX_OUTBOX_BYTES} bytes: split it"
+        ))));
+    }
+    let message = message(kind, channel, payload);
+    let receivers = broker.receivers(scope, &message.topic);
+    store.outbox.messages.push(message);
+    Ok(Reply::count(receivers))
+}
+
+/// Copied, or it would keep a whole read buffer while it waits for a peer.
+fn message(kind: Kind, channel: &[u8], payload: &[u8]) -> Message {
+    Message {
+        topic: Topic::new(kind, channel),
+        payload: Bytes::copy_from_slice(payload),
+    }
+}
+
+pub(super) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
+    let ([name], args) = split(args)?;
+    let Publisher { broker, scope } = publisher(store)?;
+    let (visible, subcommand) = (Databases(scope.allowed.0 | scope.selected.0), word(name));
+    let kind = if subcommand.starts_with("shard") {
+        Kind::ShardChannel
+    } else {
+        Kind::Channel
+    };
+    match (subcommand.as_str(), args) {
+        ("channels" | "shardchannels", [] | [_]) => {
+            let pattern = args
+                .first()
+                .map_or(Ok(Glob::ALL), |pattern| Glob::new(pattern))?;
+            let mut found = Vec::new();
+            for name in broker.names(visible, kind) {
+                store.visit_bytes(pattern.cost(&name))?;
+                found.extend(pattern.matches(&name).then_some(Reply::Bulk(name)));
+            }
+            Ok(Reply::Array(found))
+        }
+        ("numsub" | "shardnumsub", _) => {
+            store.visit(args.len())?;
+            let pairs = args.iter().flat_map(|name| {
+                let count = broker.subscribers(visible, &Topic::new(kind, name));
+                [Reply::Bulk(name.clone()), Reply::count(count)]
+            });
+            Ok(Reply::Array(pairs.collect()))
+        }
+        ("numpat", []) => Ok(Reply::count(broker.names(visible, Kind::Pattern).len())),
+        ("channels" | "shardchannels" | "numpat", _) => {
+            Err(Error::arity(&format!("pubsub|{subcommand}")))
+        }
+        _ => Err(Error::subcommand("PUBSUB", name)),
+    }
+}
+
+/// Appends messages to a program's replies: as commands, and then where they begin.
+pub(super) fn attach(messages: &[Message], output: &mut Vec<u8>) {
+    let start = output.len() as u64;
+    for Message { topic, payload } in messages {
+        let name = if topic.kind == Kind::ShardChannel {
+            "spublish"
+        } else {
+            "publish"
+        };
+        request::encode(&[name.as_bytes(), &topic.name, payload], output);
+    }
+    output.extend(start.to_be_bytes());
+}
+
+/// Takes them off again.
+pub(super) fn detach(output: &mut Vec<u8>) -> Option<Vec<Message>> {
+    let (rest, start) = output.split_last_chunk()?;
+    let start = usize::try_from(u64::from_be_bytes(*start)).ok()?;
+    let commands = request::decode_all(rest.get(start..)?)?;
+    output.truncate(start);
+    let messages = commands.iter().map(|command| {
+        let [name, channel, payload] = command.first_chunk()?;
+        let kind = if name == "spublish" {
+            Kind::ShardChannel
+        } else {
+            Kind::Channel
+        };
+        Some(message(kind, channel, payload))
+    });
+    messages.collect()
+}

@@ -1,0 +1,263 @@
+//! A connection's subscriptions, and the messages that it sends to its client.
+//!
+//! Invariants: a subscription's messages come between its two confirmations. None is sent once the user has lost a right
+//! that it had when it subscribed.
+
+use std::{
+    collections::BTreeSet,
+    future::pending,
+    sync::{Arc, LazyLock},
+};
+
+use bytes::Bytes;
+use lockstep_model::{ClusterVersion, rule::What};
+
+use super::{
+    Session,
+    keyspace::{DATABASES, namespace_of},
+};
+use crate::{
+    auth::{Service, Verb},
+    frontend::redis::{
+        commands::arguments,
+        program::Call,
+        publish::{NEEDS_UPGRADE, Publisher, check_name},
+        reply::{self, Error, Protocol, Reply},
+    },
+    service::broker::{
+        Broker, Closed, Databases, Kind, MAX_SUBSCRIPTION_BYTES, Mailbox, Scope, Topic,
+    },
+};
+
+/// The subscriptions of one connection: Celery has one for each of up to some 100,000 pending results.
+const MAX_CONNECTION_BYTES: usize = MAX_SUBSCRIPTION_BYTES / 2;
+/// Messages that are encoded for one write. The rest stay in the mailbox, where subscribers share them.
+const PUSH_BYTES: usize = 64 << 10;
+
+static NAMESPACES: LazyLock<Vec<String>> =
+    LazyLock::new(|| (0..DATABASES).map(namespace_of).collect());
+
+/// They end when this is dropped.
+#[derive(Default)]
+pub(in crate::frontend::redis) struct Subscriptions {
+    /// While there are any.
+    inbox: Option<(Arc<Broker>, Arc<Mailbox>)>,
+    topics: BTreeSet<Topic>,
+    shard_channels: usize,
+    weight: usize,
+}
+
+impl Drop for Subscriptions {
+    fn drop(&mut self) {
+        if let Some((broker, mailbox)) = &self.inbox {
+            broker.unsubscribe(mailbox, &self.topics);
+        }
+    }
+}
+
+impl Subscriptions {
+    pub(in crate::frontend::redis) fn count(&self) -> usize {
+        self.topics.len()
+    }
+
+    /// Waits until there is something for [`Session::take_pushes`]. Cancel safe.
+    pub(in crate::frontend::redis) async fn ready(&self) {
+        match &self.inbox {
+            Some((_, mailbox)) => mailbox.ready().await,
+            None => pending().await,
+        }
+    }
+}
+
+fn push_header(protocol: Protocol, length: usize, name: &str, to: &mut Vec<u8>) {
+    reply::header(
+        if protocol == Protocol::Resp3 {
+            b'>'
+        } else {
+            b'*'
+        },
+        length,
+        to,
+    );
+    reply::bulk(name.as_bytes(), to);
+}
+
+impl Session {
+    /// The selected database, and those to which the caller has this right.
+    pub(super) fn scope(&self, verb: Verb) -> Scope {
+        let allowed = match self.caller().filter(|caller| caller.check_proof().is_ok()) {
+            None => 0,
+            Some(caller) if caller.name().is_none() => u64::MAX,
+            Some(caller) => {
+                let (_, rules) = caller.describe();
+                NAMESPACES.iter().rev().fold(0, |bits, name| {
+                    let what = What::Name(name.as_bytes());
+                    (bits << 1)
+                        | u64::from(
+                            rules
+                                .iter()
+                                .any(|rule| rule.allows(Service::Cache, verb, &what)),
+                        )
+                })
+            }
+        };
+        Scope {
+            selected: Databases::only(self.selected.number.into()),
+            allowed: Databases(allowed),
+        }
+    }
+
+    /// None below cluster version 4.
+    pub(super) fn publisher(&self) -> Option<Publisher> {
+        let context = self.services.entry.context().ok()?;
+        (context.directory().version() >= ClusterVersion::V4).then(|| Publisher {
+            broker: Arc::clone(&context.broker),
+            scope: self.scope(Verb::Use),
+        })
+    }
+
+    /// Runs a command that subscribes or unsubscribes. Its confirmations go out once the other nodes know.
+    pub(super) async fn pubsub(&mut self, call: &Call) -> Result<(), Error> {
+        let (command, names) = (call.command.name, arguments(&call.request));
+        let kind = match command {
+            "psubscribe" | "punsubscribe" => Kind::Pattern,
+            "ssubscribe" | "sunsubscribe" => Kind::ShardChannel,
+            _ => Kind::Channel,
+        };
+        let topics = names.iter().map(|name| Topic::new(kind, name)).collect();
+        let context = self.services.entry.context()?;
+        if command.ends_with("unsubscribe") {
+            self.unsubscribe(command, kind, topics);
+        } else if context.directory().version() < ClusterVersion::V4 {
+            return Err(NEEDS_UPGRADE);
+        } else {
+            self.may(command, false)?;
+            names.iter().try_for_each(|name| check_name(name))?;
+            self.subscribe(&context.broker, command, topics)?;
+        }
+        context.broker.sync().await;
+        Ok(())
+    }
+
+    fn subscribe(
+        &mut self,
+        broker: &Arc<Broker>,
+        command: &str,
+        topics: Vec<Topic>,
+    ) -> Result<(), Error> {
+        let own = &self.subscriptions;
+        let new: BTreeSet<Topic> = topics
+            .iter()
+            .filter(|it| !own.topics.contains(it))
+            .cloned()
+            .collect();
+        let weight = own.weight + new.iter().map(Topic::weight).sum::<usize>();
+        let mailbox = match &own.inbox {
+            Some((_, mailbox)) => Arc::clone(mailbox),
+            None => Arc::new(Mailbox::new(self.scope(Verb::Read))),
+        };
+        if weight > MAX_CONNECTION_BYTES || !broker.subscribe(&mailbox, &new) {
+            return Err(Error::new(format_args!(
+                "a connection may have {MAX_CONNECTION_BYTES} bytes of subscriptions, and a node {MAX_SUBSCRIPTION_BYTES}: \
+                 unsubscribe from some"
+            )));
+        }
+        self.subscriptions.inbox = Some((Arc::clone(broker), mailbox));
+        self.subscriptions.weight = weight;
+        for topic in topics {
+            if self.subscriptions.topics.insert(topic.clone()) && topic.kind == Kind::ShardChannel {
+                self.subscriptions.shard_channels += 1;
+            }
+            self.confirm(command, topic.kind, Some(topic.name));
+        }
+        Ok(())
+    }
+
+    fn unsubscribe(&mut self, command: &str, kind: Kind, mut topics: Vec<Topic>) {
+        if topics.is_empty() {
+            topics.extend(
+                self.subscriptions
+                    .topics
+                    .iter()
+                    .filter(|it| it.kind == kind)
+                    .cloned(),
+            );
+        }
+        if let Some((broker, mailbox)) = &self.subscriptions.inbox {
+            broker.unsubscribe(mailbox, &topics);
+        }
+        self.push_messages(usize::MAX);
+        if topics.is_empty() {
+            self.confirm(command, kind, None);
+        }
+        for topic in topics {
+            if self.subscriptions.topics.remove(&topic) {
+                self.subscriptions.weight -= topic.weight();
+                self.subscriptions.shard_channels -= usize::from(kind == Kind::ShardChannel);
+            }
+            self.confirm(command, kind, Some(topic.name));
+        }
+        if self.subscriptions.topics.is_empty() {
+            self.subscriptions.inbox = None;
+        }
+    }
+
+    fn confirm(&mut self, command: &str, kind: Kind, name: Option<Bytes>) {
+        // It would tell the client that it has had all messages so far.
+        if self.is_closing {
+            return;
+        }
+        let own = &self.subscriptions;
+        let count = match kind {
+            Kind::ShardChannel => own.shard_channels,
+            Kind::Channel | Kind::Pattern => own.count() - own.shard_channels,
+        };
+        push_header(self.protocol, 3, command, &mut self.replies);
+        name.map_or(Reply::Nil, Reply::Bulk)
+            .encode(self.protocol, &mut self.replies);
+        Reply::count(count).encode(self.protocol, &mut self.replies);
+    }
+
+    /// Adds waiting messages to the replies, or ends a connection that has missed one. That gets no error: clients
+    /// subscribe again after a broken connection, but not after an error.
+    pub(in crate::frontend::redis) fn take_pushes(&mut self) {
+        self.push_messages(self.replies.len() + PUSH_BYTES);
+    }
+
+    fn push_messages(&mut self, max_bytes: usize) {
+        let Some((_, mailbox)) = self
+            .subscriptions
+            .inbox
+            .as_ref()
+            .filter(|_| !self.is_closing)
+        else {
+            return;
+        };
+        let waiting = mailbox.waiting();
+        if waiting > 0
+            && !self
+                .scope(Verb::Read)
+                .allowed
+                .includes(mailbox.scope.allowed)
+        {
+            mailbox.close(Closed::Revoked);
+        }
+        let to = &mut self.replies;
+        for delivery in std::iter::from_fn(|| mailbox.pop()).take(waiting) {
+            match delivery.topic.kind {
+                Kind::Channel => push_header(self.protocol, 3, "message", to),
+                Kind::ShardChannel => push_header(self.protocol, 3, "smessage", to),
+                Kind::Pattern => {
+                    push_header(self.protocol, 4, "pmessage", to);
+                    reply::bulk(&delivery.topic.name, to);
+                }
+            }
+            reply::bulk(&delivery.channel, to);
+            reply::bulk(&delivery.payload, to);
+            if to.len() >= max_bytes {
+                break;
+            }
+        }
+        self.is_closing = mailbox.is_closed();
+    }
+}

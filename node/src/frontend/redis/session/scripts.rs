@@ -1,0 +1,160 @@
+//! Looks up the scripts that a client calls by their SHA-1.
+//!
+//! Clients load a script once for a connection or a pool, and call it inside `MULTI`, where `NOSCRIPT` would leave the rest
+//! of the transaction applied. Here connections outlive leaders and reach different nodes. So every node's broker keeps all
+//! sources, and the client's node sends them along to the leader.
+//!
+//! Invariant: a transaction that calls an unknown script runs no command.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use lockstep_model::ClusterVersion;
+use tokio::task::spawn_blocking;
+
+use super::Session;
+use crate::{
+    auth::Verb,
+    frontend::redis::{
+        batch::Failure,
+        commands::{self, Action, arguments, is_flush_mode, word},
+        lru::Lru,
+        program::{Call, Step},
+        reply::Error,
+        script::{NO_SCRIPT, Script, parse_sha, sha1},
+    },
+    service::broker::{Broker, Databases, MAX_SOURCE_BYTES, Sha},
+};
+
+/// Twice the scripts that Redis 7.4 keeps of those that `EVAL` brought.
+const MAX_SCRIPTS: usize = 1_000;
+
+/// The latest scripts that a connection has found loaded, each with the number of flushes until then.
+pub(super) struct SeenScripts(Lru<Sha, u64>);
+
+impl Default for SeenScripts {
+    fn default() -> Self {
+        Self(Lru::new(MAX_SCRIPTS))
+    }
+}
+
+fn eval(may_write: bool, source: Bytes, rest: &[Bytes]) -> Result<Call, Failure> {
+    let name = Bytes::from_static(if may_write { b"eval" } else { b"eval_ro" });
+    let request: Vec<Bytes> = [name, source].iter().chain(rest).cloned().collect();
+    let command = commands::find(&request).map_err(Failure::Other)?;
+    Ok(Call { command, request })
+}
+
+impl Session {
+    /// Loads and flushes what the steps say, and returns them in a form that needs no script of the leader's.
+    pub(super) async fn resolve_scripts(&mut self, steps: &[Step]) -> Result<Vec<Step>, Failure> {
+        let is_alone = steps.len() == 1;
+        let is_script = |call: &Call| matches!(call.command.action, Action::Script);
+        if !is_alone && steps.iter().flat_map(Step::calls).any(is_script) {
+            // If the batch were split later, the steps before this one would see its effect.
+            return Err(Failure::TooMuch(Error::new("SCRIPT runs by itself")));
+        }
+        let context = self.services.entry.context()?;
+        let broker = &context.broker;
+        // What was loaded through a node of 0.2.0 is only on the leader.
+        let is_mixed = context.directory().version() < ClusterVersion::V4;
+        let (mut steps, mut sent) = (steps.to_vec(), HashSet::new());
+        for step in &mut steps {
+            let is_transaction = matches!(step, Step::Transaction { .. });
+            for call in step.calls_mut() {
+                match (call.command.action, arguments(&call.request)) {
+                    (Action::Eval { .. }, [source, ..]) => {
+                        self.load_script(broker, source, false).await
+                    }
+                    (Action::Script, _) => {
+                        sent.clear();
+                        self.script_command(broker, call).await?;
+                    }
+                    (Action::EvalSha { may_write }, [name, rest @ ..])
+                        if sent.insert(name.clone()) =>
+                    {
+                        match parse_sha(name).and_then(|sha| self.source(broker, sha)) {
+                            Some(source) => *call = eval(may_write, source, rest)?,
+                            None if is_mixed && !is_transaction => sent.clear(),
+                            None if is_alone => {
+                                return Err(Failure::Other(self.unknown_script(broker, name)));
+                            }
+                            None => return Err(Failure::TooMuch(NO_SCRIPT)),
+                        }
+                    }
+                    _ => {}
+                }
+            }
+            if is_transaction {
+                // It may be aborted before it has compiled its scripts.
+                sent.clear();
+            }
+        }
+        Ok(steps)
+    }
+
+    /// The leader still gives the reply, because that may belong inside a transaction's.
+    async fn script_command(&mut self, broker: &Broker, call: &mut Call) -> Result<(), Failure> {
+        let ([name], args) = commands::split(arguments(&call.request)).map_err(Failure::Other)?;
+        match (word(name).as_str(), args) {
+            ("load", [source]) => self.load_script(broker, source, true).await,
+            ("flush", _) if is_flush_mode(args) => {
+                broker.flush_scripts(self.scope(Verb::Use).allowed).await
+            }
+            ("exists", [_, ..]) => {
+                let found = args
+                    .iter()
+                    .map(|name| parse_sha(name).and_then(|sha| self.source(broker, sha)));
+                let flags: String = found
+                    .map(|it| if it.is_some() { "1," } else { "0," })
+                    .collect();
+                *call = eval(false, format!("return {{{flags}}}").into(), &["0".into()])?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// A source may hold secrets, so it takes the right to a database in which it was loaded.
+    fn source(&mut self, broker: &Broker, sha: Sha) -> Option<Bytes> {
+        let flushes = broker.script_flushes();
+        let (source, databases) = broker.script(&sha)?;
+        let is_visible = databases.overlaps(Databases::only(self.selected.number.into()))
+            || databases.overlaps(self.scope(Verb::Read).allowed);
+        is_visible.then(|| {
+            self.scripts.0.insert(sha, flushes, 1);
+            source
+        })
+    }
+
+    async fn load_script(&mut self, broker: &Broker, source: &Bytes, is_pinned: bool) {
+        let (sha, selected) = (sha1(source), Databases::only(self.selected.number.into()));
+        let flushes = broker.script_flushes();
+        let known = broker.script(&sha).map(|(_, databases)| databases);
+        if known.is_none() {
+            let source = source.clone();
+            let compiles = spawn_blocking(move || Script::compile(&source).is_ok());
+            if !compiles.await.unwrap_or(false) {
+                return;
+            }
+        }
+        // `SCRIPT LOAD` always goes out: another node may have evicted what this one still has.
+        if is_pinned || !known.is_some_and(|databases| databases.includes(selected)) {
+            broker.load_script(&sha, source, selected, is_pinned).await;
+        }
+        self.scripts.0.insert(sha, flushes, 1);
+    }
+
+    /// Ends the connection if the script was evicted: clients such as ioredis load it again only on a new one.
+    fn unknown_script(&mut self, broker: &Broker, name: &[u8]) -> Error {
+        if parse_sha(name).and_then(|sha| self.scripts.0.get(sha)) != Some(broker.script_flushes())
+        {
+            return NO_SCRIPT;
+        }
+        self.is_closing = true;
+        Error::new(format_args!(
+            "this node keeps {MAX_SOURCE_BYTES} bytes of scripts, and has dropped one that this connection loaded: \
+             connect again, and load it"
+        ))
+    }
+}
