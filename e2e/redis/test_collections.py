@@ -52,6 +52,7 @@ def test_a_name_that_no_key_can_have_is_a_miss(wires: list[Wire], key: str) -> N
         (["SRANDMEMBER", "s", -1_000], "a reply may have"),
         (["SSCAN", "s", 0, "MATCH", "?" * 20_000], "a pattern may have"),
         (["COPY", "l", "m", "DB", 1], "another database"),
+        (["OBJECT", "FREQ", "l"], "does not serve"),
     ],
 )
 def test_a_limit_that_redis_lacks_undoes_everything(wires: list[Wire], command: list[Word], words: str) -> None:
@@ -83,7 +84,6 @@ def test_random_elements_are_distinct_unless_the_count_is_negative(wires: list[W
         samples = wire.pipeline([[command, key, 7]] * 50)
         assert {len(set(sample)) for sample in samples} == {7}
         assert {name for sample in samples for name in sample} == set(names)
-        # So many that the command needs a thread of its own.
         repeated = wire(command, key, -20_000)
         assert (len(repeated), set(repeated)) == (20_000, set(names))
     assert sorted([wire("SPOP", "s"), *wire("SPOP", "s", 4), *wire("SMEMBERS", "s")]) == names

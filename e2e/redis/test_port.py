@@ -106,14 +106,13 @@ def test_scripts_stay_in_their_sandbox(wires: list[Wire]) -> None:
 
 def test_bounds_are_named_and_leave_no_partial_write(wires: list[Wire]) -> None:
     wire, many = wires[0], [f"k{number}" for number in range(5_000)]
-    assert "1024 bytes" in wire("GET", "k" * 1_025)
-    assert "ten years" in wire("SET", "k", 1, "EX", 10**9)
-    assert "65536 bytes" in wire("HSET", "h", "f", "v" * 70_000)
-    assert "4096 keys" in wire("MSET", *(word for key in many for word in (key, 1)))
+    assert "8000 bytes" in wire("MSET", "small", 1, "k" * 8_001, 1)
+    assert "a TTL may be" in wire("SET", "k", 1, "EX", 10**13)
+    assert "16777216" in wire("HSET", "h", "small", 1, "large", b"v" * (16 * MIB + 1))
     assert "16777216" in wire("MSET", "small", 1, "large", b"v" * (16 * MIB + 1))
     ranges = [["SETRANGE", key, 9 * MIB, "v"] for key in "ab"]
     assert "16777216 bytes" in wire.pipeline([["MULTI"], *ranges, ["EXEC"]])[-1]
-    assert wire("LPUSH", "k", 1).startswith("-ERR unknown command 'LPUSH': Lockstep has no lists")
+    assert wire("XADD", "k", "*", "f", 1).startswith("-ERR unknown command 'XADD': Lockstep has no streams")
     assert wire("DBSIZE") == 0
     wire("MSET", many[0], 1, many[-1], 2)
     assert wire("MGET", *many) == [b"1", *["$-1"] * 4_998, b"2"]
