@@ -3,6 +3,7 @@
 //! Invariant: a message takes effect only if it is addressed to this cluster, this node, and a
 //! replica that is here.
 
+mod addressee;
 mod append;
 mod election;
 pub mod execute;
@@ -12,7 +13,7 @@ mod replicate;
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
-use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, ShardId, cache::id::NamespaceId};
+use lockstep_model::{ClusterVersion, Millis, NodeId, Revision, cache::id::NamespaceId};
 use lockstep_proto::raft::v1::{self as pb, peer_service_server::PeerService};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -33,12 +34,12 @@ use crate::{
     error::fault::Fault,
     net::{peer::sender::Sender, request::RequestError, served::Served, transport::origin::Remote},
     raft::{together::together, wire},
-    replica::{Replica, members},
+    replica::members,
     service::{
         accounts::following,
         admin::{backup::frozen, cluster_version, nodes},
         broker,
-        cache::{coherence::downlink, convert, inspect, renewal, through},
+        cache::{blocking, coherence::downlink, convert, inspect, renewal, through},
         context::{EntryPoint, NodeContext},
         locks::changes::{relay, target::Target},
         queues::partition,
@@ -80,40 +81,6 @@ impl PeerServer {
     fn context(&self) -> Result<Arc<NodeContext>, Status> {
         Ok(self.entry.context()?)
     }
-
-    /// Checks whom a message is for.
-    fn addressed(&self, to: Option<pb::Addressee>) -> Result<ShardId, Status> {
-        let to = to.ok_or_else(|| Status::invalid_argument("the message names no addressee"))?;
-        let router = self.router()?;
-        let directory = router.directory();
-        if to.cluster_id.as_ref() != directory.cluster.0 || NodeId(to.node_id) != directory.me {
-            return Err(Status::failed_precondition(format!(
-                "the message is for node {} of another cluster or address; this is node {} of {}",
-                to.node_id, directory.me, directory.cluster
-            )));
-        }
-        Ok(ShardId(to.shard))
-    }
-
-    /// Refuses a leader or candidate that speaks for another node, or is not [admitted](older_copy) yet.
-    fn admit(&self, sender: &Sender, vote: Option<&pb::RaftVote>) -> Result<(), Status> {
-        let router = self.router()?;
-        sender.votes(vote, router.directory())?;
-        let admitted = vote.map_or(Ok(()), |vote| router.copy_check.admits(vote.node_id));
-        admitted.map_err(Status::unavailable)
-    }
-
-    fn replica(&self, to: Option<pb::Addressee>) -> Result<Arc<Replica>, Status> {
-        let shard = self.addressed(to)?;
-        let router = self.router()?;
-        router.replica(shard).ok_or_else(|| {
-            if router.is_opened() {
-                Status::not_found(format!("shard {shard} has no replica on this node"))
-            } else {
-                Status::unavailable("this node's replicas are being opened")
-            }
-        })
-    }
 }
 
 #[tonic::async_trait]
@@ -122,7 +89,7 @@ impl PeerService for PeerServer {
     type HeartbeatStream = Answers<pb::HeartbeatResponse>;
     type ConsumePartitionStream = ReceiverStream<Result<pb::ConsumePartitionResponse, Status>>;
     type ExchangeCacheLinesStream = ReceiverStream<Result<pb::ExchangeCacheLinesResponse, Status>>;
-    type AwaitCacheKeysStream = crate::service::cache::blocking::Notices;
+    type AwaitCacheKeysStream = blocking::Notices;
     type ExecuteStream = Served<pb::ExecuteResponse>;
     type FreezeShardStream = frozen::Answers;
     type ReadShardStream = shard_state::Parts;
@@ -326,8 +293,7 @@ impl PeerService for PeerServer {
         let mut reports = request.into_inner();
         let mut first = reports.message().await?.unwrap_or_default();
         self.addressed(first.to.take())?;
-        crate::service::cache::blocking::serve(&*self.context()?, &first, reports)
-            .map(Response::new)
+        blocking::serve(&*self.context()?, &first, reports).map(Response::new)
     }
 
     async fn exchange_cache_lines(
