@@ -190,11 +190,26 @@ port-clients: python-environment
 		--requirement e2e/redis/requirements.txt --requirement e2e/sqs/requirements-own.txt
 	npm --prefix e2e/redis install --no-package-lock --ignore-scripts --no-audit --no-fund
 
-test-redis: build ## Test the Redis port with Django's, redis-py's and Redis's own suites (ARGS="own django redis-py tcl")
+test-redis: build ## Test the Redis port with Django's, redis-py's and Redis's own suites (ARGS="own django redis-py tcl tcl:type/list")
 	@.ci/setup.sh python node tcl
 	@e2e/redis/prepare '$(CARGO_TARGET_DIR)/redis-clients'
 	@$(WITH_REDIS) LOCKSTEP_BIN='$(BIN)' PYTHONPATH='$(CURDIR)/clients/python/tests' \
 		'$(CARGO_TARGET_DIR)/redis-clients/venv/bin/python' e2e/redis/run.py '$(CARGO_TARGET_DIR)/redis-clients' $(ARGS)
+
+REDIS_PROGRAMS := $(CARGO_TARGET_DIR)/redis-programs
+WITH_REDIS_PROGRAMS := $(WITH_REDIS) LOCKSTEP_BIN='$(BIN)' REDIS_PROGRAMS='$(REDIS_PROGRAMS)' \
+	PATH="$(REDIS_PROGRAMS)/bookworm/usr/bin:$$PATH" \
+	PYTHONPATH='$(CURDIR)/clients/python/tests:$(CURDIR)/e2e/redis' '$(REDIS_PROGRAMS)/venv/bin/python'
+.PHONY: redis-programs e2e-redis-programs e2e-redis-jobs
+redis-programs: build
+	@.ci/setup.sh python node redis-programs
+	e2e/redis/programs/prepare '$(REDIS_PROGRAMS)'
+
+e2e-redis-programs: redis-programs ## Run well-known Python, Node.js, Ruby and PHP programs on the Redis port (ARGS="sidekiq bull")
+	@$(WITH_REDIS_PROGRAMS) e2e/redis/programs/uses.py $(ARGS)
+
+e2e-redis-jobs: redis-programs ## Have Sidekiq and Celery finish 10,000 jobs each while nodes are killed and restarted (ARGS="--jobs 900 celery")
+	@$(WITH_REDIS_PROGRAMS) e2e/redis/programs/jobs.py $(ARGS)
 
 # An environment of its own, because the outside suites pin their packages.
 SQS_PYTHON := $(CARGO_TARGET_DIR)/sqs-python

@@ -71,6 +71,14 @@ missing() {
         shellcheck) has shellcheck || echo shellcheck ;;
         tcl) has tclsh && tclsh <<<'exit [catch {package require tls}]' || printf '%s\n' tcl tcl-tls ;;
         awscli) [[ -x /usr/bin/aws ]] || echo awscli ;;
+        redis-programs)
+            has redis-cli || echo redis-tools
+            local package
+            for package in ruby-{sidekiq,rack-attack,activesupport} php-{cli,redis,symfony-cache,symfony-lock} \
+                php-illuminate-{cache,queue,redis}; do
+                [[ $(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null) == installed ]] || echo "$package"
+            done
+            ;;
         nextest | deny | test-packages) ;;
         *)
             echo "setup: unknown need: $1" >&2

@@ -1,0 +1,114 @@
+"""Runs a scenario for each well-known program, on three nodes behind one address, with TLS and only `cache use`.
+
+Exits with 1 unless exactly those that need streams fail.
+"""
+
+import argparse
+import contextlib
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import redis
+from balancer import Balancer
+from cluster import Cluster, until
+from deployment import Deployment
+
+import database
+from processes import HERE, RUBY_WITH_SIDEKIQ_7, access, background
+
+NAMES = {
+    (sys.executable, HERE / "scenarios.py"): """
+        django-redis django-cacheops django-channels flask-caching flask-session flask-limiter
+        flask-limiter-moving-window dogpile-cache fastapi-cache2 python-redis-lock celery-broker celery-results
+        dramatiq huey rq redis-cli redis-exporter docker-registry""",
+    ("node", HERE.parent / "libraries.mjs"): "keyv connect-redis rate-limiter-flexible rate-limit-redis redlock",
+    ("node", HERE / "scenarios.mjs"): "socket.io redis-semaphore bottleneck bull bullmq",
+    ("ruby", HERE / "scenarios.rb"): "rails-cache rack-attack sidekiq",
+    ("php", HERE / "scenarios.php"): """
+        phpredis-sessions symfony-cache symfony-cache-tags symfony-lock
+        laravel-cache-and-locks laravel-cache-tags laravel-queue""",
+}
+COMMANDS = {name: [*command, name] for command, names in NAMES.items() for name in names.split()}
+COMMANDS["sidekiq-7"] = [*RUBY_WITH_SIDEKIQ_7, HERE / "scenarios.rb", "sidekiq"]
+NEED_STREAMS = {"bullmq", "rq"}
+# Version 2.8 cannot use TLS for Redis.
+WITHOUT_TLS = "docker-registry"
+# Seconds for a scenario, on a loaded machine.
+LIMIT = 180
+
+
+def start_lockstep(stack: contextlib.ExitStack, directory: Path) -> dict[str, str]:
+    """Start a deployment, and return the variables for its clients."""
+    cluster = Deployment(directory, {"SHARDS": "1"})
+    stack.callback(cluster.stop)
+    return access(cluster, database.create(cluster, 0), cluster.redis_address)
+
+
+def start_without_tls(stack: contextlib.ExitStack, directory: Path) -> dict[str, str]:
+    """The same without TLS and users."""
+    cluster = Cluster(directory, 3, {"SHARDS": "1"}, front_ends=True)
+    stack.callback(cluster.stop)
+    balancer = stack.enter_context(contextlib.closing(Balancer(cluster.redis_addresses, lambda _: True)))
+    return {"REDIS_URL": f"redis://{balancer.address}"}
+
+
+def start_redis(stack: contextlib.ExitStack, directory: Path) -> dict[str, str]:
+    """The same with a real Redis, whose commands go to monitor.log."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = str(listener.getsockname()[1])
+    log = directory / "redis.log"
+    stack.enter_context(background([os.environ["LOCKSTEP_REDIS"], "--bind", "127.0.0.1", "--port", port], {}, log))
+    until("Redis listens", lambda: "Ready to accept" in log.read_text())
+    stack.enter_context(background(["redis-cli", "-p", port, "monitor"], {}, directory / "monitor.log"))
+    return {"REDIS_URL": f"redis://127.0.0.1:{port}"}
+
+
+def works(name: str, variables: dict[str, str], directory: Path) -> bool:
+    """Run a scenario on an empty database."""
+    trust = {"ssl_ca_certs": variables["SSL_CERT_FILE"]} if "SSL_CERT_FILE" in variables else {}
+    with redis.from_url(variables["REDIS_URL"], socket_timeout=LIMIT, **trust) as client:
+        client.flushdb()
+    log = directory / "output.log"
+    with background(COMMANDS[name], variables, log) as process, contextlib.suppress(subprocess.TimeoutExpired):
+        process.wait(LIMIT)
+    if process.returncode == 0:
+        print(f"works: {name}", flush=True)
+    else:
+        why = "it needs streams" if name in NEED_STREAMS else log.read_text(errors="replace")[-1500:]
+        print(f"FAILS: {name}, with {process.returncode}: {why}", flush=True)
+    return process.returncode == 0
+
+
+def main() -> int:
+    """Return the exit code."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("names", nargs="*", default=list(COMMANDS), help=", ".join(COMMANDS))
+    parser.add_argument("--redis", action="store_true", help="use a real Redis, and record the commands that it gets")
+    asked = parser.parse_args()
+    if unknown := set(asked.names) - COMMANDS.keys():
+        parser.error(f"no such scenario: {', '.join(unknown)}; see --help")
+    root, failed = Path(tempfile.mkdtemp(prefix="lockstep-programs-")), set()
+    print(f"logs are in {root}", flush=True)
+    with contextlib.ExitStack() as stack:
+        shared = (start_redis if asked.redis else start_lockstep)(stack, root)
+        for name in dict.fromkeys(asked.names):
+            (root / name).mkdir()
+            with contextlib.ExitStack() as own:
+                variables = start_without_tls(own, root / name) if name == WITHOUT_TLS and not asked.redis else shared
+                if not works(name, variables, root / name):
+                    failed.add(name)
+    expected = set() if asked.redis else NEED_STREAMS & set(asked.names)
+    count, goal = len(set(asked.names) - failed), len(set(asked.names) - expected)
+    print(f"figure programs_working {count} count goal >= {goal} {'met' if count >= goal else 'short'}")
+    if failed == expected and not asked.redis:
+        shutil.rmtree(root)
+    return int(failed != expected)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
