@@ -1,5 +1,7 @@
 """Runs the tests of the Redis port: run.py DIRECTORY [SUITE...], where `prepare` has filled the directory.
 
+The suite `tcl:UNIT` is one of Redis's files, such as `tcl:type/list`. `tcl:UNIT:PATTERN` selects tests by name.
+
 Invariant: a test of an outside suite may fail only if expected-failures.txt gives a reason, and never by a node's
 panic. Tests that need a command which Lockstep refuses by name are left out, so each suite also has a least number of
 passes.
@@ -13,6 +15,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -30,10 +33,13 @@ WORK = Path(sys.argv[1]).resolve()
 # Seconds for one program, on a slow machine.
 LIMIT = 900
 TCL_UNITS = "type/string type/incr type/hash expire keyspace scan multi scripting protocol"
-TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save -slow -large-memory"
+TCL_COLLECTION_UNITS = "type/list type/set type/zset sort pubsub"
+TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save -large-memory"
 # These send tens of thousands of commands, one at a time. Three nodes would take minutes, so they get a single one.
 TCL_BULK_UNITS = "type/string type/hash"
 TCL_BULK = "/^(SETNX against expired volatile key|Hash fuzzing|Stress test the hash)"
+# These take minutes even there, so they are left to `tcl-full`, with those that Redis itself tags as slow.
+TCL_LONG = "/^([SZ]DIFF fuzzing|ZSET skiplist order consistency|.RANDMEMBER histogram)"
 
 # By the name of a test: "passed", "failed: " and why, "skipped: " and why, or LEFT_OUT.
 Outcomes = dict[str, str]
@@ -93,9 +99,9 @@ def django(scratch: Path, cluster: Deployment, user: User) -> Outcomes:
     return {name: words.get(word, f"failed: {text[-2000:]}") for name, word in results}
 
 
-def redis_py(scratch: Path, cluster: Deployment, user: User) -> Outcomes:
-    """redis-py's tests of commands, pipelines, locks, scripts and encodings."""
-    files = [f"tests/test_{name}.py" for name in ["commands", "pipeline", "lock", "scripting", "encoding"]]
+def redis_py(names: str, scratch: Path, cluster: Deployment, user: User) -> Outcomes:
+    """redis-py's tests in the named files."""
+    files = [f"tests/test_{name}.py" for name in names.split()]
     report = scratch / "outcomes.json"
     url = database.python_url(cluster, user)
     urls = [f"--{option}={url}" for option in ["redis-url", "redis-mod-url", "redis-ssl-url"]]
@@ -122,17 +128,29 @@ def has_tcl_with_tls() -> bool:
     return bool(shutil.which("tclsh")) and subprocess.run(["tclsh"], input=script, check=False).returncode == 0
 
 
-def tcl(selection: str, names: str, scratch: Path, cluster: Deployment, user: User) -> Outcomes:
-    """Redis's own tests in the named units. `selection` is `--only` or `--skiptest`, for the bulk tests."""
+def adapt_tcl(tests: Path, *, slow: bool) -> None:
+    """Prepare a copy of Redis's tests."""
+
+    def edit(name: str, pattern: str, replacement: str) -> None:
+        (tests / name).write_text(re.sub(pattern, replacement, (tests / name).read_text(), flags=re.MULTILINE))
+
+    shutil.copy(HERE / "guest.tcl", tests)
+    edit("test_helper.tcl", r"^(?=proc test_client_main)", "source tests/guest.tcl\n")
+    # The file runs twice: first with functions, then with scripts.
+    edit("unit/scripting.tcl", r"foreach is_eval \{0 1\}", "foreach is_eval {1}")
+    if not slow:
+        # Their data is written outside the tests, so skipping them would save nothing.
+        edit("unit/sort.tcl", r"^ *10{3,} (lpush|sadd) .*", "")
+
+
+def tcl(
+    names: str, selection: list[str], scratch: Path, cluster: Deployment, user: User, *, slow: bool = False
+) -> Outcomes:
+    """Redis's own tests in the named units. `selection` has the runner's options `--only` and `--skiptest`."""
     source = WORK / "apt/redis-7.0.15/tests"
     if not source.exists() or not has_tcl_with_tls():
         return {"tcl": "skipped: it needs tclsh, its package tls, and Debian's source packages"}
-    units = shutil.copytree(source, scratch / "tests") / "unit"
-    # These lines only choose and measure how Redis stores a hash, and would end the whole file.
-    hashes, scripting = units / "type/hash.tcl", units / "scripting.tcl"
-    hashes.write_text(re.sub(r"(?m)^.*(config.[gs]et hash-max-|\[memory_usage).*$", "", hashes.read_text()))
-    # The file runs twice: first with functions, then with scripts.
-    scripting.write_text(scripting.read_text().replace("foreach is_eval {0 1}", "foreach is_eval {1}"))
+    adapt_tcl(shutil.copytree(source, scratch / "tests"), slow=slow)
     outcomes = {}
     # The runner sends no password, but a client certificate.
     tls = shutil.copytree(cluster.certificate(user), scratch / "tests/tls")
@@ -140,33 +158,41 @@ def tcl(selection: str, names: str, scratch: Path, cluster: Deployment, user: Us
         (tls / f"tls.{kind}").rename(tls / f"client.{kind}")
     host, port = cluster.redis_address.split(":")
     command = ["tclsh", "tests/test_helper.tcl", "--host", host, "--port", port, "--clients", "1", "--durable"]
-    command += [
-        selection,
-        TCL_BULK,
-        "--tls",
-        "--singledb",
-        "--ignore-encoding",
-        "--ignore-digest",
-        "--tags",
-        TCL_TAGS,
-        "--timeout",
-        "300",
-    ]
+    command += ["--tls", "--singledb", "--ignore-encoding", "--ignore-digest", "--timeout", "300", *selection]
+    command += ["--tags", TCL_TAGS if slow else f"{TCL_TAGS} -slow"]
     for unit in names.split():
-        own_port = str(random.randrange(20_000, 22_000))
+        own_port, began = str(random.randrange(20_000, 22_000)), time.monotonic()
         text = output([*command, "--baseport", own_port, "--single", f"unit/{unit}"], scratch, TERM="dumb")
-        say(f"tcl: {unit}: {text.count('[ok]: ')} ok")
+        (WORK / f"tcl-{unit.replace('/', '-')}-{len(cluster.pids)}-nodes.log").write_text(text)
+        say(f"tcl: {unit}: {text.count('[ok]: ')} ok in {time.monotonic() - began:.0f} s")
         outcomes |= tcl_outcomes(unit, text)
     return outcomes
 
 
 def all_tcl(scratch: Path) -> Outcomes:
-    """Redis's bulk tests and its others, side by side."""
-    (scratch / "bulk").mkdir()
-    with ThreadPoolExecutor(1) as pool:
-        bulk = pool.submit(on_own_cluster, partial(tcl, "--only", TCL_BULK_UNITS), scratch / "bulk", 1)
-        others = on_own_cluster(partial(tcl, "--skiptest", TCL_UNITS), scratch)
-    return others | {name: outcome for name, outcome in bulk.result().items() if outcome != LEFT_OUT}
+    """Redis's tests without the slow ones, on three clusters side by side."""
+    parts = [
+        (partial(tcl, TCL_UNITS, ["--skiptest", TCL_BULK]), 3),
+        (partial(tcl, TCL_COLLECTION_UNITS, ["--skiptest", TCL_LONG]), 3),
+        (partial(tcl, TCL_BULK_UNITS, ["--only", TCL_BULK]), 1),
+    ]
+    with ThreadPoolExecutor(len(parts)) as pool:
+        runs = [pool.submit(on_own_cluster, part, Path(tempfile.mkdtemp(dir=scratch)), nodes) for part, nodes in parts]
+    results = [result for run in runs for result in run.result().items()]
+    # Where parts share a name, the last in this order counts.
+    return dict(sorted(results, key=lambda result: (result[1] != LEFT_OUT, result[1] != "passed")))
+
+
+def full_tcl(scratch: Path) -> Outcomes:
+    """All of Redis's tests of collections, on a single node."""
+    return on_own_cluster(partial(tcl, f"{TCL_COLLECTION_UNITS} type/list-2 type/list-3", [], slow=True), scratch, 1)
+
+
+def one_tcl(name: str, scratch: Path) -> Outcomes:
+    """The suite `tcl:UNIT` or `tcl:UNIT:PATTERN`."""
+    unit, _, pattern = name.removeprefix("tcl:").partition(":")
+    selection = ["--only", f"/{pattern}"] if pattern else ["--skiptest", TCL_BULK, "--skiptest", TCL_LONG]
+    return on_own_cluster(partial(tcl, unit, selection), scratch)
 
 
 def tcl_outcomes(unit: str, text: str) -> Outcomes:
@@ -198,14 +224,20 @@ def expected(suite: str) -> dict[str, str]:
 SUITES: dict[str, tuple[Callable[[Path], Outcomes], int]] = {
     "tcl": (all_tcl, 315),
     "own": (own, 28),
-    "redis-py": (partial(on_own_cluster, redis_py), 270),
+    "redis-py": (partial(on_own_cluster, partial(redis_py, "commands pipeline lock scripting encoding")), 270),
     "django": (partial(on_own_cluster, django), 59),
+}
+# These run only when named. They take long, or expect an answer within a second, and so need an idle machine.
+EXTRA_SUITES = {
+    "tcl-full": (full_tcl, 1),
+    "redis-py-pubsub": (partial(on_own_cluster, partial(redis_py, "pubsub")), 1),
 }
 
 
 def judge(suite: str) -> Counter[str]:
     """Run a suite, and count the tests that passed, failed unexpectedly, and were skipped."""
-    (run, least), reasons = SUITES[suite], expected(suite)
+    run, least = (partial(one_tcl, suite), 1) if suite.startswith("tcl:") else (SUITES | EXTRA_SUITES)[suite]
+    reasons = expected("tcl" if suite.startswith("tcl") else suite)
     with tempfile.TemporaryDirectory() as scratch:
         outcomes = run(Path(scratch))
     failures = {name: outcome for name, outcome in outcomes.items() if outcome.startswith("failed")}

@@ -1,0 +1,36 @@
+# Adapts the runner of Redis's own tests to another server. It changes no test's commands on data, and no assertion on them.
+
+# These settings only choose how Redis stores a value. Outside a test, their refusal would end the whole file.
+rename r send_command
+proc r {args} {
+    if {[lindex $args 0] eq "config" && [regexp {^(hash|list|set|zset)-|^(save|sanitize-dump-payload)$} [lindex $args 2]]} {
+        return [list [lindex $args 2] 0]
+    }
+    send_command {*}$args
+}
+
+# What the original returns for an allocator that it does not know.
+proc memory_usage {key} { return 1 }
+
+# Some tests wait for only a second, which is too short on a loaded machine.
+rename wait_for_condition wait_briefly
+proc wait_for_condition {tries delay args} {
+    uplevel 1 [list wait_briefly [expr {max($tries * $delay, 10000) / 10}] 10 {*}$args]
+}
+
+# A test that fails leaves its clients blocked, and they would take the elements of later tests.
+set ::deferring_clients {}
+rename redis_deferring_client open_deferring_client
+proc redis_deferring_client {args} {
+    lindex [lappend ::deferring_clients [open_deferring_client {*}$args]] end
+}
+
+rename test run_test
+proc test {args} {
+    set ::deferring_clients {}
+    set failures $::num_failed
+    uplevel 1 [list run_test {*}$args]
+    if {$::num_failed > $failures} {
+        foreach client $::deferring_clients { catch {$client close} }
+    }
+}
