@@ -77,6 +77,12 @@ impl Services {
                     transaction.0 = [(aim, step)].into();
                 }
             }
+            CacheCommand::Commit(commit) => {
+                if let Some((_, mut step)) = commit.transaction.0.pop_first() {
+                    step.expected = step.expected.map(|_| present);
+                    commit.transaction.0 = [(aim, step)].into();
+                }
+            }
             CacheCommand::Forget => {}
         }
         Some(command.into())

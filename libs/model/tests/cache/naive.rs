@@ -68,6 +68,7 @@ impl Naive {
                 None
             }
             CacheCommand::Write { key, write } => self.write(key, write).err(),
+            CacheCommand::Commit(commit) => self.transact(&commit.transaction).err(),
             CacheCommand::Transact(transaction) => self.transact(transaction).err(),
             CacheCommand::Expire { key, version, then } => {
                 let now = self.now;

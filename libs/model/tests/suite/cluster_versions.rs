@@ -21,6 +21,7 @@ const TAGS: &[(ClusterVersion, u8, RangeInclusive<u8>)] = &[
     (ClusterVersion::V2, 6, 1..=10),
     (ClusterVersion::V3, 6, 18..=18),
     (ClusterVersion::V3, 6, 90..=90),
+    (ClusterVersion::V4, 6, 91..=91),
     (ClusterVersion::V3, META, 16..=17),
     (ClusterVersion::V3, META, 100..=100),
     (ClusterVersion::V3, 5, 18..=22),

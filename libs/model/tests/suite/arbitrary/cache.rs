@@ -6,6 +6,7 @@ use lockstep_model::{
     Reply, Serial, ShardTime,
     body::{Body, BodyRef},
     cache::{
+        collection::{Edit, Edits, Size},
         content::{self, Answers, Told},
         id::{
             AgentId, CacheKey, Change, ClientId, GrantNumber, Kind, NamespaceId, NamespaceName,
@@ -14,6 +15,7 @@ use lockstep_model::{
         memory::{
             Definition, WritePolicy,
             command::{Load, RowWrite, ValueWrite},
+            commit::{CollectionWrite, Commit, Origin},
             query::KeyView,
             redis::{Password, Redis, Text},
             transact::{KeyStep, KeyWrite, Transaction},
@@ -108,7 +110,15 @@ pub(crate) fn ttl() -> impl Strategy<Value = Ttl> {
 }
 
 fn transaction(value: impl Strategy<Value = ValueWrite>) -> impl Strategy<Value = Transaction> {
-    let kind = prop_oneof![Just(Kind::Bytes), Just(Kind::Hash)];
+    let kind = prop::sample::select(
+        &[
+            Kind::Bytes,
+            Kind::Hash,
+            Kind::Set,
+            Kind::SortedSet,
+            Kind::List,
+        ][..],
+    );
     let change = (version(), value, kind, option::of(number()));
     let change = change.prop_map(|(version, value, kind, expires)| KeyWrite {
         version,
@@ -119,6 +129,50 @@ fn transaction(value: impl Strategy<Value = ValueWrite>) -> impl Strategy<Value 
     let step = (option::of(version()), option::of(change));
     let step = step.prop_map(|(expected, write)| KeyStep { expected, write });
     vec((key(), step), 0..4).prop_map(|steps| Transaction(steps.into_iter().collect()))
+}
+
+fn commit() -> impl Strategy<Value = CacheCommand> {
+    let edits = vec(
+        (0..8_usize, 0..3_usize, vec(0..2_u8, 0..2), any::<f64>()),
+        0..8,
+    );
+    let write =
+        (0..2_usize, 0..3_usize, 0..2_usize, edits).prop_map(|(step, origin, source, choices)| {
+            let mut edits = Edits::default();
+            for (which, rank, ref name, score) in choices {
+                let all = [
+                    Edit::Put { name, value: name },
+                    Edit::Add { name },
+                    Edit::Score { name, score },
+                    Edit::Remove { name },
+                    Edit::Insert { rank, name },
+                    Edit::Replace { rank, name },
+                    Edit::RemoveRange {
+                        start: rank,
+                        end: 2,
+                    },
+                    Edit::RemoveEqual { name, count: -1 },
+                ];
+                if let Some(edit) = all.get(which) {
+                    edits.push(*edit);
+                }
+            }
+            let origin = match origin {
+                0 => Origin::Empty,
+                1 => Origin::Key(source),
+                _ => Origin::Copy(source),
+            };
+            CollectionWrite {
+                step,
+                origin,
+                edits,
+            }
+        });
+    (transaction(Just(ValueWrite::Keep)), vec(write, 0..3)).prop_map(|parts| {
+        let mut commit = Box::<Commit>::default();
+        (commit.transaction, commit.collections) = parts;
+        CacheCommand::Commit(commit)
+    })
 }
 
 pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
@@ -171,6 +225,7 @@ pub(crate) fn command() -> impl Strategy<Value = CacheCommand> {
         agent().prop_map(|agent| CacheCommand::Dismiss { agent }),
         Just(CacheCommand::Forget),
         transaction.prop_map(CacheCommand::Transact),
+        commit(),
         (key(), version(), version()).prop_map(|(key, version, then)| CacheCommand::Lapse {
             key,
             version,
@@ -264,6 +319,10 @@ pub(super) fn answer() -> BoxedStrategy<Answer> {
     let view = view.prop_map(|(version, body, expires, answers)| KeyView {
         version,
         body,
+        collection: expires.filter(|_| body.is_none()).map(|len| Size {
+            len,
+            bytes: len / 2,
+        }),
         kind: match body {
             Some(body) if body.length % 2 == 1 => Kind::Hash,
             Some(_) | None => Kind::Bytes,
