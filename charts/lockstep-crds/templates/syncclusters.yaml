@@ -968,6 +968,12 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      groupsClaim:
+                        description: The claim with a caller's groups, as a name or a JSON pointer. Default `groups`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
                       issuer:
                         description: The issuer that a token must name.
                         maxLength: 2048

@@ -48,6 +48,10 @@ pub struct Oidc {
     /// Where the provider publishes its keys: an `https` URL.
     #[schemars(regex(pattern = r"^https://.+$"))]
     pub jwks_url: String,
+    /// The claim with a caller's groups, as a name or a JSON pointer. Default `groups`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub groups_claim: Option<String>,
     /// A Secret whose `ca.crt` has certified that server. Default: the public CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]

@@ -33,6 +33,10 @@ pub(super) fn environment(valid: &Valid) -> impl Iterator<Item = EnvVar> {
         variable("LOCKSTEP_OIDC_ISSUER", oidc.map(|oidc| &oidc.issuer)),
         variable("LOCKSTEP_OIDC_AUDIENCE", oidc.map(|oidc| &oidc.audience)),
         variable("LOCKSTEP_OIDC_JWKS", oidc.map(|oidc| &oidc.jwks_url)),
+        variable(
+            "LOCKSTEP_OIDC_GROUPS_CLAIM",
+            oidc.and_then(|oidc| oidc.groups_claim.as_ref()),
+        ),
     ];
     variables.into_iter().flatten()
 }

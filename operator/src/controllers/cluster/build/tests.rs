@@ -530,6 +530,16 @@ fn a_pod_that_is_not_ready_can_be_evicted_where_kubernetes_knows_the_field() {
 }
 
 #[test]
+fn nodes_are_told_the_claim_with_groups() {
+    let oidc = json!({"issuer": "i", "audience": "a", "jwksUrl": "https://i/keys", "groupsClaim": "/realm/roles"});
+    let objects = objects(json!({"tls": {}, "auth": {"oidc": oidc}})).unwrap();
+    assert_eq!(
+        environment(&objects, "LOCKSTEP_OIDC_GROUPS_CLAIM"),
+        "/realm/roles"
+    );
+}
+
+#[test]
 fn nodes_trust_the_ca_of_an_identity_provider() {
     let oidc = json!({"issuer": "i", "audience": "a", "jwksUrl": "https://i/keys", "caSecretName": "corporate"});
     let objects = objects(json!({"tls": {}, "auth": {"oidc": oidc}})).unwrap();
