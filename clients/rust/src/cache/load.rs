@@ -36,6 +36,11 @@ const HASH_BYTES: usize = 16;
 /// A full namespace fails every miss, and must not flood the log.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+tokio::task_local! {
+    /// The locks of the loads that the current future runs inside of.
+    static ENCLOSING: Vec<String>;
+}
+
 /// Why [`Cache::get_or_load`] has no value.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -96,7 +101,7 @@ impl Cache {
     ///
     /// If the cluster is down or refuses the value, the loaded value is returned all the same, and a warning is logged.
     /// If a load stores nothing, each process that waited loads for itself. A loader that hangs holds the others up, so
-    /// give it a timeout. Cancel safe.
+    /// give it a timeout. If a loader asks for its own key in the same task, the inner loader runs at once. Cancel safe.
     ///
     /// A miss takes the lock `cache-load/NAMESPACE/HASH`, in a session that this value and its clones share. That needs
     /// the right `lock use cache-load/NAMESPACE/*`.
@@ -152,6 +157,13 @@ impl Cache {
         };
         write::check_lifetime(Some(write::lifetime(ttl)))?;
         let name = lock_name(&self.namespace, key);
+        let mut enclosing = ENCLOSING.try_with(Vec::clone).unwrap_or_default();
+        if enclosing.contains(&name) {
+            // It would wait for itself. The outer load stores the value.
+            return Box::pin(load()).await.map_err(LoadError::Loader);
+        }
+        enclosing.push(name.clone());
+        let load = || ENCLOSING.scope(enclosing, load());
         // Boxed, so that hits do not carry the state of a miss.
         let miss = Box::pin(async {
             let turn = match read {

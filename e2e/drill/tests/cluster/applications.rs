@@ -77,6 +77,18 @@ async fn a_failed_or_overtaken_load_stores_nothing(cache: &Cache) -> anyhow::Res
     Ok(())
 }
 
+async fn a_loader_may_ask_for_its_own_key(client: &Client) -> anyhow::Result<()> {
+    let (cache, other) = (client.cache(NAME), client.cache(NAME));
+    for (key, inner) in [("fay", &cache), ("gus", &other)] {
+        let own =
+            || Box::pin(inner.get_or_load(key, None, || async { Ok::<_, Infallible>("red") }));
+        let indirect = || Box::pin(cache.get_or_load(format!("{key}/part"), None, own));
+        ensure!(cache.get_or_load(key, None, indirect).await? == "red");
+        ensure!(cache.get(key).await?.is_some());
+    }
+    Ok(())
+}
+
 async fn what_cannot_be_stored_is_returned(client: &Client) -> anyhow::Result<()> {
     let cache = client.cache(NAME);
     let deleted = || async { cache.delete("dan").await.map(|_| "old") };
@@ -147,6 +159,7 @@ async fn a_missing_value_is_loaded_once() -> anyhow::Result<()> {
         let other = NamespaceOptions::new().one_shard(true);
         ensure!(client.namespaces().declare_with(NAME, &other).await? == namespace);
         Box::pin(what_cannot_be_stored_is_returned(&client)).await?;
+        Box::pin(a_loader_may_ask_for_its_own_key(&client)).await?;
         Box::pin(processes_do_not_fail_one_by_one(&client)).await?;
         Box::pin(callers_share_one_load(&client)).await?;
         Box::pin(a_failed_or_overtaken_load_stores_nothing(
