@@ -272,7 +272,7 @@ func (r *run) performWithoutSession(ctx context.Context, s step, on any, options
 		request := fixed(map[string]any{"sessionId": fmt.Sprint(uint64(on.(*Lock).session.ID())), "atOnce": true})
 		return nil, r.client.gateway.request(ctx, call{method: sessionService + "CloseSession", request: request})
 	case "opposite_order":
-		return r.oppositeOrder(ctx, r.scope+s.Names[0], r.scope+s.Names[1])
+		return r.oppositeOrder(ctx, r.scope+s.Names[0], r.scope+s.Names[1], every)
 	case "resize":
 		return nil, r.client.ResizeSemaphore(ctx, name, s.Size)
 	case "due":
@@ -289,12 +289,16 @@ func (r *run) performWithoutSession(ctx context.Context, s step, on any, options
 	return nil, fmt.Errorf("no such operation: %s", s.Do)
 }
 
-func (r *run) oppositeOrder(ctx context.Context, a, b string) (victims int, err error) {
+func (r *run) oppositeOrder(ctx context.Context, a, b string, every time.Duration) (victims int, err error) {
 	var bothHold sync.WaitGroup
 	bothHold.Add(2)
 	nest := func(first, second string) <-chan error {
 		return inBackground(func() error {
-			defer must(r.client.Lock(ctx, first)).Release(ctx)
+			if every > 0 {
+				defer must(r.client.Job(first, every).Next(ctx)).Release(ctx)
+			} else {
+				defer must(r.client.Lock(ctx, first)).Release(ctx)
+			}
 			bothHold.Done()
 			bothHold.Wait()
 			inner, err := r.client.Lock(ctx, second)

@@ -19,6 +19,8 @@ const (
 
 // Job runs once for each period, across all processes that use its name. A period that was not completed is run
 // again, so the work should be safe to repeat; one that was completed never is.
+//
+// As with Client.Lock, the deadlock detector counts the job's lock as the calling goroutine's.
 type Job struct {
 	client  *Client
 	name    string
@@ -119,7 +121,7 @@ func (j *Job) check() error {
 }
 
 func (j *Job) begin(ctx context.Context) (*Run, time.Duration, error) {
-	lock, err := j.client.Lock(ctx, j.name, Owner(""), func(o *options) { o.maxHold = j.options.maxHold })
+	lock, err := j.client.Lock(ctx, j.name, func(o *options) { o.maxHold, o.waitsForOwn = j.options.maxHold, true })
 	if err != nil {
 		return nil, 0, err
 	}

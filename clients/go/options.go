@@ -22,8 +22,10 @@ type options struct {
 	maxHold *time.Duration
 	// isNested says that the caller holds other locks.
 	isNested bool
-	offset   time.Duration
-	catchUp  int
+	// waitsForOwn lets a job wait for its last run, which the goroutine may have handed to another.
+	waitsForOwn bool
+	offset      time.Duration
+	catchUp     int
 }
 
 // NoWait fails with ErrLocked unless the request can be granted at once.

@@ -78,7 +78,7 @@ func (all *owners) choose(goroutine string, specs []LockSpec, o options) (string
 	for _, spec := range specs {
 		for _, lock := range own.locks[spec.Name] {
 			isHeld, canShare := lock.Err() == nil, spec.Shared && lock.Shared()
-			if isHeld && !canShare && o.mayWait() {
+			if isHeld && !canShare && o.mayWait() && !o.waitsForOwn {
 				return "", selfDeadlock(spec.Name)
 			}
 			// A reader keeps its owner where it can, or it would queue behind a writer that waits for it.

@@ -44,12 +44,13 @@ class Operations(TopicOperations):
         (holder,) = (await self.client.get_lock(hold.name)).holders
         await self.client.close_session(holder.session, at_once=True)
 
-    async def opposite_order(self, names: list[str]) -> int:
+    async def opposite_order(self, names: list[str], every_ms: int = 0) -> int:
         both_hold = asyncio.Barrier(2)
 
         async def is_victim(first: str, second: str) -> bool:
+            name = f"{self.scope}/{first}"
             with contextlib.suppress(DeadlockError):
-                async with self.client.lock(f"{self.scope}/{first}"):
+                async with self.client.job(name, every=every_ms / 1000).next() if every_ms else self.client.lock(name):
                     await both_hold.wait()
                     async with self.client.lock(f"{self.scope}/{second}"):
                         return False

@@ -36,6 +36,23 @@ def test_a_failed_run_is_logged_and_repeated(cluster: Cluster, name: str, caplog
     assert "the database is away" in caplog.text
 
 
+def test_a_run_belongs_to_its_thread(cluster: Cluster, name: str) -> None:
+    stop = threading.Event()
+
+    def handle(run: lockstep.Run) -> None:
+        stop.set()
+        with pytest.raises(lockstep.DeadlockError):
+            client.lock(run.name, timeout=1)
+
+    with lockstep.connect(*cluster.endpoints) as client:
+        job = client.job(name, every=YEAR)
+        job.run(handle, stop=stop)
+        assert job.due() is None
+        with client.job(f"{name}/due", every=YEAR).due() as due, client.job(f"{name}/next", every=YEAR).next() as run:
+            handle(due)
+            handle(run)
+
+
 def test_a_signal_lets_the_run_finish(cluster: Cluster, name: str) -> None:
     with lockstep.connect(*cluster.endpoints) as client:
         job = client.job(name, every=YEAR)

@@ -227,7 +227,7 @@ class Job(Face[aio.Job]):
 
     def due(self) -> Run | None:
         """The oldest period that is due, if any. It waits for a run of another process, which may yet fail."""
-        run = take(self.inner.due())
+        run = take(self.inner._due(self.inner._caller()))
         return None if run is None else Run(run)
 
     def next(self) -> Run:
@@ -249,7 +249,7 @@ class Job(Face[aio.Job]):
 
         run = None
         with on_shutdown(lambda: signalled.append(True)) if stop is None else nullcontext():
-            while (run := take(self.inner._next_unless(stopped, run))) is not None:
+            while (run := take(self.inner._next_unless(stopped, run, self.inner._caller()))) is not None:
                 try:
                     with Run(run) as held:
                         check_finished(handler(held))

@@ -10,6 +10,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use lockstep_model::{
     id::{FencingToken, Millis},
     locks::{mode::Mode, schedule::PERIOD_RANGE},
@@ -37,6 +38,8 @@ const MAX_SLEEP: Duration = Duration::from_secs(60);
 
 /// A periodic job. Each period is run under the lock of the job's name, and is due until a run of it is completed.
 /// So a run that is cut short is repeated: use [`Period::start`] as an idempotency key.
+///
+/// As with [`Client::lock`], the deadlock detector counts that lock as the calling task's.
 #[derive(Clone)]
 #[must_use = "a job does nothing until `run`, `next` or `due` is called"]
 pub struct Job {
@@ -120,6 +123,19 @@ impl Job {
     /// As [`Self::next`].
     pub async fn run<F, E>(
         &self,
+        handler: impl FnMut(Period) -> F,
+    ) -> Result<Infallible, AcquireError>
+    where
+        F: Future<Output = Result<(), E>>,
+        E: fmt::Display,
+    {
+        // This gives it its own waker, and so its own owner: jobs in one `select!` or `join!` do not wait for each other.
+        let mut alone = FuturesUnordered::from_iter([self.run_periods(handler)]);
+        alone.select_next_some().await
+    }
+
+    async fn run_periods<F, E>(
+        &self,
         mut handler: impl FnMut(Period) -> F,
     ) -> Result<Infallible, AcquireError>
     where
@@ -200,7 +216,6 @@ impl Job {
             ));
         }
         let terms = Terms {
-            owner: Some(String::new()),
             max_hold: self.max_hold,
             ..Terms::default()
         };

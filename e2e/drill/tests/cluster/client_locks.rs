@@ -41,6 +41,7 @@ async fn locks_and_jobs_need_no_session() -> Result<()> {
             Box::pin(a_dropped_guard_makes_no_victim(&client)).await?;
             Box::pin(waiters_leave_room_for_the_release(&client)).await?;
             Box::pin(a_failed_period_is_run_again(&client)).await?;
+            Box::pin(each_job_in_a_select_owns_its_locks(&client)).await?;
             let said = cluster.script(SCRIPT, tempfile::tempdir()?.path()).await?;
             ensure!(said == "failed 1\nran\nrefused\nanew\nended 74\n", "{said}");
             Box::pin(a_limit_outlives_a_restart(cluster, &client)).await
@@ -133,6 +134,28 @@ async fn a_failed_period_is_run_again(client: &Client) -> Result<()> {
         .map(|first| [0, 1, 1, 2].map(|nth| *first + every * nth));
     ensure!(expected.is_some_and(|it| starts == it), "{starts:?}");
     Ok(())
+}
+
+/// With one owner for both jobs, the detector would see no cycle here, and elsewhere one that is none.
+async fn each_job_in_a_select_owns_its_locks(client: &Client) -> Result<()> {
+    let both_run = &tokio::sync::Barrier::new(2);
+    let victim = &tokio::sync::Notify::new();
+    let run = |own: &'static str, other: &'static str| async move {
+        let handler = move |_| async move {
+            both_run.wait().await;
+            let taken = client.lock(other).acquire().await;
+            if matches!(taken, Err(AcquireError::Deadlock { .. })) {
+                victim.notify_one();
+            }
+            taken.map(drop)
+        };
+        client.job(own, LIMIT).run(handler).await
+    };
+    tokio::select! {
+        ended = run("left", "right") => anyhow::bail!("{ended:?}"),
+        ended = run("right", "left") => anyhow::bail!("{ended:?}"),
+        () = victim.notified() => Ok(()),
+    }
 }
 
 async fn a_limit_outlives_a_restart(cluster: &mut Cluster, client: &Client) -> Result<()> {

@@ -29,7 +29,9 @@ pub(crate) async fn carry_out(case: &Case, step: &Step) -> Result<Value> {
         }
         ("resize", []) => client.resize_semaphore(&name, step.size).await?,
         ("due" | "next_run", []) => return begin_run(case, step).await,
-        ("opposite_order", [one, other]) => return opposite_order(case, one, other).await,
+        ("opposite_order", [one, other]) => {
+            return opposite_order(case, one, other, step.every_ms).await;
+        }
         ("periods_apart", [early, late]) => {
             let start = |label: &str| case.periods.lock().get(label).copied().context("no run");
             let apart = start(late)?.duration_since(start(early)?)?;
@@ -72,15 +74,24 @@ async fn begin_run(case: &Case, step: &Step) -> Result<Value> {
 }
 
 /// The number of victims.
-async fn opposite_order(case: &Case, one: &str, other: &str) -> Result<Value> {
+async fn opposite_order(case: &Case, one: &str, other: &str, every_ms: u64) -> Result<Value> {
     let (both_hold, mut tasks) = (Arc::new(Barrier::new(2)), JoinSet::new());
     for names in [[one, other], [other, one]] {
-        let [outer, inner] = names.map(|name| case.client.lock(case.lock_name(name)));
+        let [outer, inner] = names.map(|name| case.lock_name(name));
+        let client = case.client.clone();
         let both_hold = Arc::clone(&both_hold);
         tasks.spawn(async move {
-            let _outer = outer.acquire().await?;
+            let _outer = match every_ms {
+                0 => Made::Lock(client.lock(outer).acquire().await?),
+                _ => Made::Run(
+                    client
+                        .job(outer, Duration::from_millis(every_ms))
+                        .next()
+                        .await?,
+                ),
+            };
             both_hold.wait().await;
-            inner.acquire().await.map(drop)
+            client.lock(inner).acquire().await.map(drop)
         });
     }
     let mut victims = 0;

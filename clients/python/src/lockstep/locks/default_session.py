@@ -21,10 +21,11 @@ from lockstep.locks.session import SessionCore
 from lockstep.locks.wait import Wait
 from lockstep.opening import Opening
 
-__all__ = ["DefaultSession", "is_outage"]
+__all__ = ["DefaultSession", "OwnedOpening", "is_outage"]
 
 _log = logging.getLogger("lockstep")
 
+H = TypeVar("H", bound=Hold)
 T = TypeVar("T")
 
 
@@ -42,29 +43,32 @@ class DefaultSession:
         self._session: SessionCore | None = None
         self._opening: asyncio.Task[SessionCore | Exception] | None = None
         self._has_warned = False
-        self._owners = Owners()
+        self.owners = Owners()
         self.closed = asyncio.Event()
 
     def lock(self, request: Request, timeout: float | timedelta | None, owner: str | None) -> Opening[Lock]:
         """Take locks; without an `owner`, as the thread or task that calls this."""
 
-        async def as_named(name: str) -> Lock:
-            grants = await self.acquire(request, timeout, name)
+        async def take(who: Owner | str) -> Lock:
+            grants = await self.acquire(request, timeout, who)
             return Lock(grants[0].session, grants)
 
-        def as_caller(caller: Owner) -> Awaitable[Lock]:
-            return self._retry(lambda session, left: caller.lock(session, request, left), timeout, caller)
-
-        return _OwnedOpening(self._owners, as_caller) if owner is None else Opening(as_named(owner))
+        return OwnedOpening(self.owners, take) if owner is None else Opening(take(owner))
 
     async def semaphore(self, request: Request, timeout: float | timedelta | None, owner: str) -> Hold:
         """Take permits."""
         grants = await self.acquire(request, timeout, owner)
         return Hold(grants[0].session, grants)
 
-    async def acquire(self, request: Request, timeout: float | timedelta | None, owner: str) -> list[Grant]:
-        """Wait for grants."""
-        return await self._retry(lambda session, left: request.acquire(session, left, owner), timeout)
+    async def acquire(
+        self, request: Request, timeout: float | timedelta | None, owner: Owner | str, *, waits_for_own: bool = False
+    ) -> list[Grant]:
+        """Wait for grants; see `Owner.acquire`."""
+        if isinstance(owner, str):
+            return await self._retry(lambda session, left: request.acquire(session, left, owner), timeout)
+        return await self._retry(
+            lambda session, left: owner.acquire(session, request, left, waits_for_own=waits_for_own), timeout, owner
+        )
 
     async def _retry(
         self,
@@ -127,18 +131,20 @@ class DefaultSession:
         return self._session
 
 
-class _OwnedOpening(Opening[Lock]):
+class OwnedOpening(Opening[H]):
     """Belongs to the task that enters it, or else to the one that made it: `wait_for` awaits it in another."""
 
-    def __init__(self, owners: Owners, take: Callable[[Owner], Awaitable[Lock]]) -> None:
+    def __init__(self, owners: Owners, take: Callable[[Owner], Awaitable[H]]) -> None:
+        """Nothing happens before it is awaited or entered."""
         self._owners = owners
         self._caller = owners.current()
 
-        async def opening() -> Lock:
+        async def opening() -> H:
             return await take(self._caller)
 
         super().__init__(opening())
 
-    async def __aenter__(self) -> Lock:
+    async def __aenter__(self) -> H:
+        """Take it as the current task."""
         self._caller = self._owners.current()
         return await super().__aenter__()

@@ -16,9 +16,10 @@ from lockstep.connection import backoff, clock
 from lockstep.connection.wire import LOCKS
 from lockstep.errors import InvalidArgumentError, LockstepError, RefusedError, SessionLostError, UnknownOutcomeError
 from lockstep.handlers import WrongHandlerError, awaitable, check_handler
-from lockstep.locks.default_session import DefaultSession, is_outage
+from lockstep.locks.default_session import DefaultSession, OwnedOpening, is_outage
 from lockstep.locks.grant import Grant, span_millis
 from lockstep.locks.hold import Hold
+from lockstep.locks.owner import Owner
 from lockstep.locks.request import Request
 from lockstep.opening import Opening
 from lockstep.signals import on_shutdown
@@ -101,12 +102,11 @@ class Job:
 
     async def due(self) -> Run | None:
         """The oldest period that is due, if any. It waits for a run of another process, which may yet fail."""
-        found = await self._poll()
-        return found if isinstance(found, Run) else None
+        return await self._due(self._caller())
 
     def next(self) -> Opening[Run]:
         """Wait until a period is due and falls to this process, however long the cluster is away."""
-        return Opening(self._next(0))
+        return OwnedOpening(self._session.owners, lambda caller: self._next(0, caller))
 
     async def run(self, handler: Callable[[Run], Awaitable[object]], *, stop: asyncio.Event | None = None) -> None:
         """Run `handler` for each period that falls to this process, until SIGTERM or SIGINT; or until `stop` is set.
@@ -118,7 +118,7 @@ class Job:
         stopping, loop, run = stop or asyncio.Event(), asyncio.get_running_loop(), None
         signals = on_shutdown(lambda: loop.call_soon_threadsafe(stopping.set))
         with signals if stop is None else contextlib.nullcontext():
-            while (run := await self._next_unless(stopping.wait, run)) is not None:
+            while (run := await self._next_unless(stopping.wait, run, self._caller())) is not None:
                 try:
                     async with run:
                         await awaitable(handler(run))
@@ -127,9 +127,19 @@ class Job:
                 except Exception as error:
                     log_failure(run, error)
 
-    async def _next_unless(self, stopped: Callable[[], Awaitable[object]], last: Run | None) -> Run | None:
+    def _caller(self) -> Owner:
+        """The calling thread or task, which owns the job's lock: a deadlock with its other locks is then found."""
+        return self._session.owners.current()
+
+    async def _due(self, caller: Owner) -> Run | None:
+        found = await self._poll(caller)
+        return found if isinstance(found, Run) else None
+
+    async def _next_unless(
+        self, stopped: Callable[[], Awaitable[object]], last: Run | None, caller: Owner
+    ) -> Run | None:
         """The run after `last`; None once `stopped` has returned."""
-        coming = asyncio.create_task(self._next(0 if last is None or last.is_completed else self._retry_pause))
+        coming = asyncio.create_task(self._next(0 if last is None or last.is_completed else self._retry_pause, caller))
         stopping, run = asyncio.ensure_future(stopped()), None
         try:
             await asyncio.wait([coming, stopping], return_when=asyncio.FIRST_COMPLETED)
@@ -141,21 +151,21 @@ class Job:
             if run is None and not coming.cancel() and not coming.cancelled() and coming.exception() is None:
                 coming.result().release_soon()
 
-    async def _next(self, pause: float) -> Run:
+    async def _next(self, pause: float, caller: Owner) -> Run:
         found: Run | float = pause
         while not isinstance(found, Run):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(found, _LONGEST_SLEEP)):
                     await self._session.closed.wait()
-            found = await self._poll()
+            found = await self._poll(caller)
         return found
 
-    async def _poll(self) -> Run | float:
+    async def _poll(self, caller: Owner) -> Run | float:
         """A run, or the seconds until the next one."""
         failures = 0
         while True:
             try:
-                return await self._begin()
+                return await self._begin(caller)
             except LockstepError as error:
                 is_stale = isinstance(error, RefusedError) and error.reason == "STALE_TOKEN"
                 if not (is_stale or is_outage(error) or isinstance(error, SessionLostError)):
@@ -165,8 +175,8 @@ class Job:
             failures += 1
             await asyncio.sleep(backoff.pause(failures))
 
-    async def _begin(self) -> Run | float:
-        grants = await self._session.acquire(self._request, None, "")
+    async def _begin(self, caller: Owner) -> Run | float:
+        grants = await self._session.acquire(self._request, None, caller, waits_for_own=True)
         session = grants[0].session
         try:
             begun = await session.call(LOCKS.BeginRun, name=self.name, token=grants[0].token, **self._schedule)

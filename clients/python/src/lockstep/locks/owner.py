@@ -35,12 +35,14 @@ class Owner:
         """Whether it relies on a lock of this session."""
         return any(grant.is_held and grant.session is session for grant in self._grants)
 
-    async def lock(self, session: SessionCore, request: Request, timeout: float | None) -> Lock:
-        """Take locks in its name."""
+    async def acquire(
+        self, session: SessionCore, request: Request, timeout: float | None, *, waits_for_own: bool
+    ) -> list[Grant]:
+        """Take locks in its name. With `waits_for_own`, one that it holds is assumed to have been handed on."""
         self._forget_ended(session)
         again = [grant for grant in self._grants if grant.name in request.names]
         conflict = next((it for it in again if not (it.is_shared and it.name in request.shared)), None)
-        if conflict is not None and timeout != 0:
+        if conflict is not None and timeout != 0 and not waits_for_own:
             raise self._deadlock(conflict)
         # A reader keeps its owner where it can, or it would queue behind a writer that waits for it.
         is_limited = any(request.max_hold_ms or grant.ends < math.inf for grant in again)
@@ -56,13 +58,12 @@ class Owner:
         finally:
             self._pending -= 1
         self._grants += grants
-        held = Lock(session, grants)
         for grant in again:
             # An upgrade by another thread can overtake a request that takes a shared lock again.
             if grant.is_held and (grant.is_upgrading or not grant.is_shared):
-                held.release_soon()
+                Lock(session, grants).release_soon()
                 raise self._deadlock(grant)
-        return held
+        return grants
 
     def _forget_ended(self, session: SessionCore) -> None:
         """Take a new name if the cluster may still have a hold of the old one, which could make a false victim."""
