@@ -3,7 +3,7 @@
 Invariant: nothing is decided here. Any thread may use any of these objects.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from datetime import timedelta
 from pathlib import Path
@@ -15,7 +15,7 @@ from typing import Any, Self, overload
 from lockstep import aio, thread_worker
 from lockstep.arguments import as_bytes
 from lockstep.background import Face, begin, blocking, each, wait_for
-from lockstep.blocking_locks import Candidate, Hold, Job, Leadership, Lock, Observer, Run, Session, Watch, take
+from lockstep.blocking_locks import Candidate, Hold, Job, Leadership, Lock, Observer, Run, Session, Watch, taking
 from lockstep.closable import Closable
 from lockstep.errors import LockstepError
 from lockstep.events import CacheEvent, Position
@@ -379,6 +379,8 @@ class Admin(Face[aio.Admin]):
 class Client(Closable[aio.Client]):
     """A client of one cluster, made by `connect`."""
 
+    lock = taking(aio.Client.lock, Lock)
+    semaphore = taking(aio.Client.semaphore, Hold)
     leader = blocking(aio.Client.leader)
     validate = blocking(aio.Client.validate)
     resize_semaphore = blocking(aio.Client.resize_semaphore)
@@ -393,32 +395,6 @@ class Client(Closable[aio.Client]):
     list_namespaces = blocking(aio.Client.list_namespaces)
     cache_activity = blocking(aio.Client.cache_activity)
     set_endpoints = blocking(aio.Client.set_endpoints)
-
-    def lock(
-        self,
-        *names: str,
-        shared: bool | Set[str] = False,
-        timeout: float | timedelta | None = None,
-        owner: str | None = None,
-        max_hold: float | timedelta | None = None,
-    ) -> Lock:
-        """Take a lock, or several at once, as this thread; see `lockstep.aio.Client.lock`."""
-        return Lock(take(self.inner.lock(*names, shared=shared, timeout=timeout, owner=owner, max_hold=max_hold)))
-
-    def semaphore(
-        self,
-        name: str,
-        size: int,
-        *,
-        permits: int = 1,
-        timeout: float | timedelta | None = None,
-        owner: str = "",
-        max_hold: float | timedelta | None = None,
-    ) -> Hold:
-        """Take permits of a semaphore, in the same session as `lock`."""
-        return Hold(
-            take(self.inner.semaphore(name, size, permits=permits, timeout=timeout, owner=owner, max_hold=max_hold))
-        )
 
     def job(
         self,

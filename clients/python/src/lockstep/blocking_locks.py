@@ -4,12 +4,14 @@ Invariant: nothing is decided here. Any thread may use any of these objects.
 """
 
 import asyncio
+import functools
+import inspect
 import threading
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import nullcontext
-from datetime import datetime, timedelta
+from datetime import datetime
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Concatenate, ParamSpec, Self, TypeVar
 
 from lockstep import aio
 from lockstep.background import Face, begin, blocking, each, wait_for
@@ -19,8 +21,11 @@ from lockstep.handlers import WrongHandlerError, check_finished, check_handler
 from lockstep.locks.job import log_failure
 from lockstep.signals import on_shutdown
 
-__all__ = ["Candidate", "Hold", "Job", "Leadership", "Lock", "Observer", "Run", "Session", "Watch", "take"]
+__all__ = ["Candidate", "Hold", "Job", "Leadership", "Lock", "Observer", "Run", "Session", "Watch", "taking"]
 
+A = TypeVar("A")
+F = TypeVar("F")
+P = ParamSpec("P")
 H = TypeVar("H", bound=aio.Hold)
 T = TypeVar("T", bound=aio.Hold | None)
 
@@ -45,6 +50,19 @@ def take(request: Awaitable[T]) -> T:
     except BaseException:
         begin(give_back())
         raise
+
+
+def taking(
+    method: Callable[Concatenate[A, P], Awaitable[H]], wrap: Callable[[H], F]
+) -> Callable[Concatenate[Face[A], P], F]:
+    """Turn a method whose hold is awaited into one that blocks, and returns it as the class `wrap`."""
+
+    @functools.wraps(method)
+    def call(face: Face[A], /, *args: P.args, **kwargs: P.kwargs) -> F:
+        return wrap(take(method(face.inner, *args, **kwargs)))
+
+    vars(call)["__signature__"] = inspect.signature(method).replace(return_annotation=wrap)
+    return call
 
 
 class _Held(Face[H]):
@@ -121,6 +139,9 @@ class Leadership(_Held[aio.Leadership]):
 class Session(Closable[aio.Session]):
     """An open session; see `lockstep.aio.Session` for the options of its requests."""
 
+    lock = taking(aio.Session.lock, Lock)
+    semaphore = taking(aio.Session.semaphore, Hold)
+    lead = taking(aio.Session.lead, Leadership)
     barrier = blocking(aio.Session.barrier)
     wait_lost = blocking(aio.Session.wait_lost)
 
@@ -133,38 +154,6 @@ class Session(Closable[aio.Session]):
     def is_alive(self) -> bool:
         """False once somebody else may have what it held."""
         return self.inner.is_alive
-
-    def lock(
-        self,
-        *names: str,
-        shared: bool | Set[str] = False,
-        timeout: float | timedelta | None = None,
-        owner: str = "",
-        max_hold: float | timedelta | None = None,
-    ) -> Lock:
-        """Take a lock, or several at once, all or nothing. A shared one excludes exclusive ones only."""
-        return Lock(take(self.inner.lock(*names, shared=shared, timeout=timeout, owner=owner, max_hold=max_hold)))
-
-    def semaphore(
-        self,
-        name: str,
-        size: int,
-        *,
-        permits: int = 1,
-        timeout: float | timedelta | None = None,
-        owner: str = "",
-        max_hold: float | timedelta | None = None,
-    ) -> Hold:
-        """Take permits of a semaphore. All its users must name the same `size`, unless it was resized."""
-        return Hold(
-            take(self.inner.semaphore(name, size, permits=permits, timeout=timeout, owner=owner, max_hold=max_hold))
-        )
-
-    def lead(
-        self, election: str, value: bytes | str = b"", *, timeout: float | timedelta | None = None, owner: str = ""
-    ) -> Leadership:
-        """Wait to lead an election, and publish a value from that moment, such as an address: at most 4,096 bytes."""
-        return Leadership(take(self.inner.lead(election, value, timeout=timeout, owner=owner)))
 
 
 class Watch(Closable[aio.Watch]):
