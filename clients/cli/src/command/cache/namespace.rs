@@ -54,20 +54,16 @@ pub(super) async fn act(
             options.apply(&mut settings)?;
             let redis = RedisOptions::read(&options, &settings, output)?;
             redis.apply(&mut settings);
-            let namespaces = match one_shard {
-                true => redis.namespaces(client).with_one_shard(),
-                false => redis.namespaces(client),
-            };
             let eviction = options.eviction().unwrap_or_default();
+            let all = lockstep_client::NamespaceOptions::from(&settings).eviction(eviction);
+            let (all, namespaces) = (all.one_shard(one_shard), redis.namespaces(client));
             if declares {
-                namespaces
-                    .declare_with_eviction(&name, &settings, eviction)
-                    .await?;
+                namespaces.declare_with(&name, &all).await?;
                 let found = namespaces.describe(&name).await?;
                 let extras = (found.eviction, found.one_shard);
                 changed(&found.info.namespace, extras, "exists", output)?;
             } else {
-                let created = namespaces.create_with_eviction(&name, &settings, eviction);
+                let created = namespaces.create_with(&name, &all);
                 changed(&created.await?, (eviction, one_shard), "created", output)?;
             }
             redis.check(client, &name, output).await;

@@ -25,8 +25,24 @@ impl Namespaces {
         name: &str,
         options: &NamespaceOptions,
     ) -> Result<Namespace, RequestError> {
-        self.send_create(name, NamespaceSettings::default(), options)
-            .await
+        let mut settings = NamespaceSettings::default();
+        options.apply(&mut settings)?;
+        let settings = self.to_wire(&settings, options);
+        let one_shard = settings.one_shard;
+        let request = CreateNamespaceRequest {
+            name: name.to_owned(),
+            settings: Some(settings),
+            manager: String::new(),
+        };
+        let created = self
+            .client
+            .unary(CacheServiceClient::create_namespace, request);
+        let namespace = created.await?.namespace;
+        if one_shard && !namespace.as_ref().is_some_and(has_one_shard) {
+            let message = "the node is too old for one_shard, and has created the namespace without: delete it, and upgrade the cluster";
+            return Err(ServerError::too_old(message).into());
+        }
+        confirmed(namespace, options.eviction)
     }
 
     /// Creates a namespace unless one of this name exists, which keeps its settings: for a program's start. Needs only
@@ -39,8 +55,16 @@ impl Namespaces {
         name: &str,
         options: &NamespaceOptions,
     ) -> Result<Namespace, RequestError> {
-        self.send_declare(name, NamespaceSettings::default(), options)
-            .await
+        let mut settings = NamespaceSettings::default();
+        options.apply(&mut settings)?;
+        let request = DeclareNamespaceRequest {
+            name: name.to_owned(),
+            settings: Some(self.to_wire(&settings, options)),
+        };
+        let declared = self
+            .client
+            .unary(CacheServiceClient::declare_namespace, request);
+        Ok(declared.await?.namespace.unwrap_or_default().into())
     }
 
     /// As [`Self::declare_with`], from whole settings.
@@ -52,22 +76,7 @@ impl Namespaces {
         name: &str,
         settings: &NamespaceSettings,
     ) -> Result<Namespace, RequestError> {
-        self.declare_with_eviction(name, settings, Eviction::None)
-            .await
-    }
-
-    /// As [`Self::declare`], and says what happens when a new namespace is full.
-    ///
-    /// # Errors
-    /// As [`Self::declare_with`].
-    pub async fn declare_with_eviction(
-        &self,
-        name: &str,
-        settings: &NamespaceSettings,
-        eviction: Eviction,
-    ) -> Result<Namespace, RequestError> {
-        let options = NamespaceOptions::new().eviction(eviction);
-        self.send_declare(name, settings.clone(), &options).await
+        self.declare_with(name, &settings.into()).await
     }
 
     /// Changes the settings that `options` name, in one step. The others stay, even if somebody else changes them at the
@@ -108,8 +117,8 @@ impl Namespaces {
         settings: &NamespaceSettings,
         eviction: Eviction,
     ) -> Result<Namespace, RequestError> {
-        let options = NamespaceOptions::new().eviction(eviction);
-        self.send_create(name, settings.clone(), &options).await
+        let options = NamespaceOptions::from(settings).eviction(eviction);
+        self.create_with(name, &options).await
     }
 
     /// As [`Self::change_with`], for a change that depends on the present settings: `change` may be called again if
@@ -152,48 +161,6 @@ impl Namespaces {
     ) -> Result<Namespace, RequestError> {
         self.replace(name, expected_revision, settings, &NamespaceOptions::new())
             .await
-    }
-
-    async fn send_create(
-        &self,
-        name: &str,
-        mut settings: NamespaceSettings,
-        options: &NamespaceOptions,
-    ) -> Result<Namespace, RequestError> {
-        options.apply(&mut settings)?;
-        let settings = self.to_wire(&settings, options);
-        let one_shard = settings.one_shard;
-        let request = CreateNamespaceRequest {
-            name: name.to_owned(),
-            settings: Some(settings),
-            manager: String::new(),
-        };
-        let created = self
-            .client
-            .unary(CacheServiceClient::create_namespace, request);
-        let namespace = created.await?.namespace;
-        if one_shard && !namespace.as_ref().is_some_and(has_one_shard) {
-            let message = "the node is too old for one_shard, and has created the namespace without: delete it, and upgrade the cluster";
-            return Err(ServerError::too_old(message).into());
-        }
-        confirmed(namespace, options.eviction)
-    }
-
-    async fn send_declare(
-        &self,
-        name: &str,
-        mut settings: NamespaceSettings,
-        options: &NamespaceOptions,
-    ) -> Result<Namespace, RequestError> {
-        options.apply(&mut settings)?;
-        let request = DeclareNamespaceRequest {
-            name: name.to_owned(),
-            settings: Some(self.to_wire(&settings, options)),
-        };
-        let declared = self
-            .client
-            .unary(CacheServiceClient::declare_namespace, request);
-        Ok(declared.await?.namespace.unwrap_or_default().into())
     }
 
     async fn modify(

@@ -45,6 +45,21 @@ impl fmt::Debug for Identity {
     }
 }
 
+impl From<&NamespaceSettings> for NamespaceOptions {
+    fn from(settings: &NamespaceSettings) -> Self {
+        Self {
+            write_policy: Some(settings.write_policy),
+            default_ttl: Some(settings.default_ttl),
+            max_value_bytes: Some(settings.max_value_bytes),
+            max_bytes: Some(settings.max_bytes),
+            near_cache: Some(settings.near_cache),
+            require_encryption: Some(settings.require_encryption),
+            redis: settings.redis.clone(),
+            ..Self::default()
+        }
+    }
+}
+
 impl NamespaceOptions {
     /// Options that set nothing.
     pub fn new() -> Self {
