@@ -10,6 +10,8 @@ from cluster import Cluster, until
 import lockstep
 
 RATE = 10
+# Release 0.2.0 started with these lines.
+MISLEADING = "orders lock use a, b\nord* lock use a\n"
 
 
 @pytest.fixture(scope="module")
@@ -26,7 +28,7 @@ def secure(pki: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clus
     ctl("certs", "issue", str(pki), "--client", "ops")
     auth = pki / "auth"
     auth.mkdir()
-    (auth / "rights").write_text("ops * admin *\norders lock use orders/*\n")
+    (auth / "rights").write_text("ops * admin *\norders lock use orders/*\n" + MISLEADING)
     (pki / "orders.token").write_text(ctl("token", "new", "orders", "--add-to", str(auth / "tokens")))
     settings = {"TLS_DIR": str(pki / "node-1"), "AUTH_DIR": str(auth)}
     settings |= {"LIMIT_REQUESTS_PER_SECOND": str(RATE), "LIMIT_SESSIONS": "1"}
@@ -37,6 +39,14 @@ def secure(pki: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clus
 
 class _Nowhere:
     endpoints = ("127.0.0.1:1",)
+
+
+def test_a_misleading_rule_is_taken_literally_with_a_warning(secure: Cluster, pki: Path) -> None:
+    with lockstep.connect(*secure.endpoints, authority=pki / "ca.crt", token_file=pki / "orders.token") as client:
+        assert not client.get_lock("a, b").holders
+        with pytest.raises(lockstep.RefusedError, match="PERMISSION_DENIED"):
+            client.get_lock("a")
+    until("both are logged", lambda: all(f"rights, line {line}: " in secure.log(0).read_text() for line in (3, 4)))
 
 
 def test_a_token_says_who_calls(secure: Cluster, pki: Path) -> None:
