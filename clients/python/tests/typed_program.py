@@ -142,3 +142,11 @@ async def async_cache(client: aio.Client) -> None:
     assert_type(await flags.get_or_load("a", load), bytes)
     assert_type(await flags.update(eviction="lru"), aio.NamespaceDefinition)
     assert_type(await client.admin().who_am_i(), aio.Identity)
+
+
+def durations(queue: lockstep.Queue, cache: lockstep.Cache, hour: timedelta) -> None:
+    assert_type(queue.declare(retention=hour).settings["retention"], float)
+    assert_type(cache.declare(default_ttl=hour).settings["default_ttl"], float)
+    queue.update(**queue.update(visibility=hour).settings)
+    cache.update(**cache.update(default_ttl=hour).settings)
+    queue.update(visibility="1h")  # type: ignore[arg-type]

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, get_overloads
+from typing import Any, Unpack, get_args, get_origin, get_overloads, is_typeddict
 
 _MODULES = ["lockstep", "lockstep.aio", "lockstep.errors", "lockstep.events"]
 _PROTOCOLS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__iter__", "__next__", "__aiter__", "__anext__"}
@@ -82,7 +82,7 @@ def _signature(path: str, function: Any, skip: int) -> Iterator[str]:
         stars = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(kind, "")
         annotation = _type(parameter.annotation)
         # A parameter that also takes None or a timedelta still takes all that it did without.
-        forms = {annotation, annotation.replace(" | timedelta", "")}
+        forms = {annotation, annotation.replace(" | timedelta", ""), *_without_timedeltas(parameter.annotation)}
         for accepted in forms | {form.removesuffix(" | None") for form in forms}:
             yield f"{path}({stars}{name}: {accepted})"
         if kind in {parameter.POSITIONAL_ONLY, parameter.POSITIONAL_OR_KEYWORD}:
@@ -93,6 +93,18 @@ def _signature(path: str, function: Any, skip: int) -> Iterator[str]:
             yield f"{path}({name}={parameter.default!r})"
         elif not stars:
             yield f"{path} requires {name}"
+
+
+def _without_timedeltas(annotation: object) -> Iterator[str]:
+    """For an unpacked `TypedDict`, yield those of its module that differ only in taking no timedelta."""
+    if get_origin(annotation) is not Unpack:
+        return
+    (wide,) = get_args(annotation)
+    narrowed = {name: _type(kind).replace(" | timedelta", "") for name, kind in wide.__annotations__.items()}
+    for other in filter(is_typeddict, vars(sys.modules[wide.__module__]).values()):
+        keys = {name: _type(kind) for name, kind in other.__annotations__.items()}
+        if keys == narrowed and other.__required_keys__ == wide.__required_keys__:
+            yield _type(Unpack[other])
 
 
 def _type(annotation: object) -> str:

@@ -20,7 +20,7 @@ from lockstep.caches.load import Load, Loads
 from lockstep.caches.namespace import (
     NamespaceDefinition,
     NamespaceInfo,
-    NamespaceSettings,
+    NamespaceOptions,
     RedisSettings,
     apply,
     confirm,
@@ -82,13 +82,13 @@ class Cache:
         values in each shard; 0 is no limit. A write beyond it is refused, unless `eviction="lru"` deletes the least
         recently used keys to make room. `redis` puts a Redis behind it. docs/use/cache.md explains the others.
         """
-        wanted = NamespaceSettings(
-            default_ttl=seconds(default_ttl),
+        wanted = NamespaceOptions(
+            default_ttl=default_ttl,
             write_policy=write_policy,
             max_bytes=max_bytes,
             eviction=eviction,
             redis=redis,
-            write_back_delay=seconds(write_back_delay),
+            write_back_delay=write_back_delay,
             max_value_bytes=max_value_bytes,
             near_cache=near_cache,
             require_encryption=require_encryption,
@@ -97,7 +97,7 @@ class Cache:
         request = cache.CreateNamespaceRequest(name=self.namespace, settings=apply(wanted, cache.NamespaceSettings()))
         confirm(wanted, (await self._caller.nodes.call(CACHE.CreateNamespace, request)).namespace)
 
-    async def declare(self, **settings: Unpack[NamespaceSettings]) -> NamespaceDefinition:
+    async def declare(self, **settings: Unpack[NamespaceOptions]) -> NamespaceDefinition:
         """Create the namespace unless it exists, in which case it keeps its settings: for a program's start.
 
         It takes the arguments of `create`, and needs only the right to use the namespace; creating one with `redis`
@@ -113,7 +113,7 @@ class Cache:
         return NamespaceInfo.from_wire(await self._describe())
 
     async def update(
-        self, *, if_revision: int | None = None, **changes: Unpack[NamespaceSettings]
+        self, *, if_revision: int | None = None, **changes: Unpack[NamespaceOptions]
     ) -> NamespaceDefinition:
         """Change some settings of the namespace; with `if_revision`, only if nobody else has since."""
 

@@ -104,7 +104,10 @@ def connect(
 
 
 class Client:
-    """A client of one cluster, made by `connect`."""
+    """A client of one cluster, made by `connect`.
+
+    A list needs the right to read all of it. With `readable_only`, it leaves out what the caller may not read instead.
+    """
 
     def __init__(self, nodes: Nodes, channels: Channels) -> None:
         """Begin to learn which nodes there are."""
@@ -191,9 +194,11 @@ class Client:
         return Topic(self._nodes, name, self._users)
 
     @paged
-    async def list_topics(self, *, page_size: int = 100, page_token: str = "") -> Page[TopicInfo]:
+    async def list_topics(
+        self, *, page_size: int = 100, page_token: str = "", readable_only: bool = False
+    ) -> Page[TopicInfo]:
         """Topics and their subscriptions, by name; at most 1,000 a page."""
-        return await list_topics(self._nodes, page_size, page_token)
+        return await list_topics(self._nodes, page_size, page_token, readable_only=readable_only)
 
     def cache(self, namespace: str) -> Cache:
         """The keys of a namespace of the cache."""
@@ -205,19 +210,23 @@ class Client:
 
     @paged
     async def list_queues(
-        self, prefix: str = "", *, page_size: int = 100, page_token: str = ""
+        self, prefix: str = "", *, page_size: int = 100, page_token: str = "", readable_only: bool = False
     ) -> Page[QueueDefinition]:
         """Queues whose names begin with a prefix, by name; at most 1,000 a page."""
-        request = QUEUES.ListQueues.request(prefix=prefix, page_size=page_size, page_token=page_token)
+        request = QUEUES.ListQueues.request(
+            prefix=prefix, page_size=page_size, page_token=page_token, readable_only=readable_only
+        )
         found = await self._nodes.call(QUEUES.ListQueues, request)
         # An older node ignores the prefix.
         queues = [QueueDefinition.from_wire(queue) for queue in found.queues if queue.name.startswith(prefix)]
         return Page(queues, found.next_page_token)
 
     @paged
-    async def list_namespaces(self, *, page_size: int = 100, page_token: str = "") -> Page[NamespaceDefinition]:
+    async def list_namespaces(
+        self, *, page_size: int = 100, page_token: str = "", readable_only: bool = False
+    ) -> Page[NamespaceDefinition]:
         """Namespaces of the cache, by name; at most 1,000 a page."""
-        request = CACHE.ListNamespaces.request(page_size=page_size, page_token=page_token)
+        request = CACHE.ListNamespaces.request(page_size=page_size, page_token=page_token, readable_only=readable_only)
         found = await self._nodes.call(CACHE.ListNamespaces, request)
         return Page(list(map(NamespaceDefinition.from_wire, found.namespaces)), found.next_page_token)
 
@@ -267,9 +276,13 @@ class Client:
         return LockInfo.from_wire((await self._nodes.call(LOCKS.GetLock, lock.GetLockRequest(name=name))).lock)
 
     @paged
-    async def list_locks(self, prefix: str = "", *, page_size: int = 100, page_token: str = "") -> Page[LockInfo]:
+    async def list_locks(
+        self, prefix: str = "", *, page_size: int = 100, page_token: str = "", readable_only: bool = False
+    ) -> Page[LockInfo]:
         """Locks that are held or waited for, by name; at most 1,000 a page."""
-        request = lock.ListLocksRequest(prefix=prefix, page_size=page_size, page_token=page_token)
+        request = lock.ListLocksRequest(
+            prefix=prefix, page_size=page_size, page_token=page_token, readable_only=readable_only
+        )
         found = await self._nodes.call(LOCKS.ListLocks, request)
         return Page(list(map(LockInfo.from_wire, found.locks)), found.next_page_token)
 

@@ -6,6 +6,7 @@ Invariant: settings that were read can be passed to `create` and `update`.
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any, Literal, Required, Self, TypedDict
 
 from lockstep.arguments import WrongTypeError, choice, flag, integer, millis
@@ -16,6 +17,7 @@ from lockstep.locks.view import constant
 __all__ = [
     "NamespaceDefinition",
     "NamespaceInfo",
+    "NamespaceOptions",
     "NamespaceSettings",
     "RedisSettings",
     "RedisStatus",
@@ -37,12 +39,8 @@ class RedisSettings(TypedDict, total=False):
     client_key: str
 
 
-class NamespaceSettings(TypedDict, total=False):
-    """The arguments of `Cache.create`."""
-
-    default_ttl: float
+class _WithoutDurations(TypedDict, total=False):
     write_policy: Literal["back", "back-local", "through"] | None
-    write_back_delay: float
     max_bytes: int
     max_value_bytes: int
     eviction: Literal["none", "lru"]
@@ -50,6 +48,20 @@ class NamespaceSettings(TypedDict, total=False):
     require_encryption: bool
     one_shard: bool
     redis: RedisSettings | None
+
+
+class NamespaceSettings(_WithoutDurations, total=False):
+    """The arguments of `Cache.create`, with times in seconds."""
+
+    default_ttl: float
+    write_back_delay: float
+
+
+class NamespaceOptions(_WithoutDurations, total=False):
+    """`NamespaceSettings` as arguments, where a time may also be a `timedelta`."""
+
+    default_ttl: float | timedelta
+    write_back_delay: float | timedelta
 
 
 def apply(changes: Mapping[str, Any], settings: Any) -> Any:

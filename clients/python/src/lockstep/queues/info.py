@@ -6,6 +6,7 @@ Invariant: this adds nothing to what the nodes say, except sums. Settings that w
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields
+from datetime import timedelta
 from typing import Any, Literal, Self, TypedDict
 
 from lockstep.arguments import WrongTypeError, choice, flag, integer, millis, text
@@ -22,6 +23,7 @@ __all__ = [
     "PeekedMessage",
     "QueueDefinition",
     "QueueInfo",
+    "QueueOptions",
     "QueueSettings",
     "Totals",
     "apply",
@@ -45,11 +47,8 @@ _COUNTS = {
 }
 
 
-class QueueSettings(TypedDict, total=False):
-    """What a queue is; docs/use/queues.md explains it. Times are in seconds, and 0 stands for a default."""
-
+class _WithoutDurations(TypedDict, total=False):
     partitions: int
-    visibility: float
     max_deliveries: int
     """`UNLIMITED` never gives a message up."""
     dead_letter_queue: str
@@ -59,12 +58,26 @@ class QueueSettings(TypedDict, total=False):
     paused: bool
     overflow: Literal["reject", "drop-oldest"]
     max_message_bytes: int
-    id_window: float
     max_in_flight: int
     require_encryption: bool
-    retention: float
     count_timeouts: bool
     labels: Mapping[str, str]
+
+
+class QueueSettings(_WithoutDurations, total=False):
+    """What a queue is; docs/use/queues.md explains it. Times are in seconds, and 0 stands for a default."""
+
+    visibility: float
+    id_window: float
+    retention: float
+
+
+class QueueOptions(_WithoutDurations, total=False):
+    """`QueueSettings` as arguments, where a time may also be a `timedelta`."""
+
+    visibility: float | timedelta
+    id_window: float | timedelta
+    retention: float | timedelta
 
 
 def apply(changes: Mapping[str, Any], settings: Any) -> Any:
@@ -139,12 +152,14 @@ class Depth:
     """Most are served by all partitions, so a queue has as many as its busiest partition."""
     oldest: float = field(default=0, compare=False)
     """Age of the oldest message that is ready, delayed or in flight, in seconds; 0 if there is none."""
+    dead_letters_received: int = field(default=0, compare=False)
+    """Those of `ready` and `delayed` that another queue has given up. Only `describe` counts them."""
 
     @classmethod
     def of(cls, partitions: Iterable[Any]) -> Self:
         """What some `PartitionInfo`s hold together."""
         parts = list(partitions)
-        names = ("ready", "delayed", "in_flight", "dead", "moving", "bytes")
+        names = ("ready", "delayed", "in_flight", "dead", "moving", "bytes", "dead_letters_received")
         return cls(
             **{name: sum(getattr(part, name) for part in parts) for name in names},
             consumers=max((part.consumers for part in parts), default=0),
@@ -193,13 +208,21 @@ class QueueInfo:
     depth: Depth
     totals: Totals
     partitions: list[PartitionInfo]
+    in_dead_letter_queue: int | None = None
+    """How many of its messages wait in its dead-letter queue; None if it has none, or the number is unknown."""
+
+    @property
+    def dead_letters(self) -> int:
+        """How many dead letters it holds: its own, and those of other queues."""
+        return self.depth.dead + self.depth.moving + self.depth.dead_letters_received
 
     @classmethod
     def from_wire(cls, found: Any) -> Self:
         """Take over a `GetQueueResponse`."""
         parts = found.partitions
         partitions = [PartitionInfo(part.partition, part.shard, Depth.of([part]), Totals.of([part])) for part in parts]
-        return cls(QueueDefinition.from_wire(found.queue), Depth.of(parts), Totals.of(parts), partitions)
+        moved = found.in_dead_letter_queue if found.HasField("in_dead_letter_queue") else None
+        return cls(QueueDefinition.from_wire(found.queue), Depth.of(parts), Totals.of(parts), partitions, moved)
 
 
 @dataclass(frozen=True)

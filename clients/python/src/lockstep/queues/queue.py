@@ -12,7 +12,7 @@ from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any, Literal, Unpack
 
-from lockstep.arguments import integer, seconds
+from lockstep.arguments import integer
 from lockstep.connection.nodes import Nodes
 from lockstep.connection.wire import QUEUES, queue
 from lockstep.errors import InvalidArgumentError
@@ -28,7 +28,7 @@ from lockstep.queues.info import (
     PeekedMessage,
     QueueDefinition,
     QueueInfo,
-    QueueSettings,
+    QueueOptions,
     apply,
     confirm,
 )
@@ -78,9 +78,9 @@ class Queue:
         `visibility` is how long a delivery is leased to a consumer that does not extend the lease, in seconds.
         `max_length` holds for each partition. docs/use/queues.md explains the others.
         """
-        wanted = QueueSettings(
+        wanted = QueueOptions(
             partitions=partitions,
-            visibility=seconds(visibility),
+            visibility=visibility,
             max_deliveries=max_deliveries,
             dead_letter_queue=dead_letter_queue,
             max_length=max_length,
@@ -89,7 +89,7 @@ class Queue:
             paused=paused,
             overflow=overflow,
             max_message_bytes=max_message_bytes,
-            id_window=seconds(id_window),
+            id_window=id_window,
             max_in_flight=max_in_flight,
             require_encryption=require_encryption,
         )
@@ -99,7 +99,7 @@ class Queue:
         request = queue.CreateQueueRequest(name=self.name, settings=apply(given, queue.QueueSettings()))
         confirm(given, (await self._nodes.call(QUEUES.CreateQueue, request)).queue)
 
-    async def declare(self, **settings: Unpack[QueueSettings]) -> QueueDefinition:
+    async def declare(self, **settings: Unpack[QueueOptions]) -> QueueDefinition:
         """Create the queue unless it exists, in which case it keeps its settings: for a program's start.
 
         It takes the arguments of `create`, and needs only the right to use the queue and its dead-letter queue.
@@ -109,14 +109,15 @@ class Queue:
 
     async def describe(self) -> QueueInfo:
         """Its settings, and what it holds."""
-        return QueueInfo.from_wire(await self._describe())
+        request = queue.GetQueueRequest(name=self.name, with_dead_letters=True)
+        return QueueInfo.from_wire(await self._nodes.call(QUEUES.GetQueue, request))
 
     async def topics(self) -> list[str]:
         """The names of the topics that feed it. Nodes of release 0.2.0 and older name none."""
         request = queue.GetQueueRequest(name=self.name, with_topics=True)
         return list((await self._nodes.call(QUEUES.GetQueue, request)).topics)
 
-    async def update(self, *, if_revision: int | None = None, **changes: Unpack[QueueSettings]) -> QueueDefinition:
+    async def update(self, *, if_revision: int | None = None, **changes: Unpack[QueueOptions]) -> QueueDefinition:
         """Change some settings, all but `partitions`; with `if_revision`, only if nobody else has since."""
 
         async def read() -> Any:

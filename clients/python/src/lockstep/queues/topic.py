@@ -85,7 +85,8 @@ class Topic:
         return Opening(opening())
 
 
-async def list_topics(nodes: Nodes, page_size: int, page_token: str) -> Page[TopicInfo]:
+async def list_topics(nodes: Nodes, page_size: int, page_token: str, *, readable_only: bool) -> Page[TopicInfo]:
     """A page of topics, by name."""
-    found = await nodes.call(TOPICS.ListTopics, queue.ListTopicsRequest(page_size=page_size, page_token=page_token))
+    request = queue.ListTopicsRequest(page_size=page_size, page_token=page_token, readable_only=readable_only)
+    found = await nodes.call(TOPICS.ListTopics, request)
     return Page(list(map(TopicInfo.from_wire, found.topics)), found.next_page_token)
