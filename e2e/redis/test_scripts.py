@@ -1,4 +1,4 @@
-"""A script stays loaded for as long as the connection that loaded it."""
+"""A script stays loaded for all connections, and a missing one never leaves a transaction half done."""
 
 import hashlib
 import json
@@ -59,3 +59,21 @@ def test_a_connection_whose_script_was_dropped_ends_before_its_transaction(clust
     assert "connect again" in replies[-1]
     assert wires[0].read() is None
     assert wires[1]("EXISTS", "half") == 0
+
+
+def test_a_script_is_known_on_every_node_and_database_under_any_leader(cluster: Cluster, wires: list[Wire]) -> None:
+    name = wires[0]("SCRIPT", "LOAD", "return 'shared'")
+    change_leader(cluster)
+    for wire in wires[1:]:
+        wire("SELECT", 2)
+        until("the node has the script", lambda wire=wire: wire("SCRIPT", "EXISTS", name, "x") == [1, 0])
+        assert wire.pipeline([["MULTI"], ["EVALSHA", name, 0], ["EXEC"]])[-1] == [b"shared"]
+    wires[1]("SCRIPT", "FLUSH")
+    until("the flush has spread", lambda: str(wires[0]("EVALSHA", name, 0)).startswith("-NOSCRIPT"))
+
+
+def test_a_transaction_with_an_unknown_script_runs_no_command(wires: list[Wire]) -> None:
+    assert wires[0]("SCRIPT", "LOAD", "return (").startswith("-ERR Error compiling")
+    transaction = [["MULTI"], ["INCR", "n"], ["EVALSHA", sha("return ("), 0], ["EXEC"]]
+    first, *_, refusal, last = wires[0].pipeline([["INCR", "n"], *transaction, ["INCR", "n"]])
+    assert (first, refusal[:9], last) == (1, "-NOSCRIPT", 2)

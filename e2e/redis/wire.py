@@ -48,6 +48,7 @@ class Wire:
             return [self.read() for _ in range(int(rest))]
         if mark == "%":
             return {self.read(): self.read() for _ in range(int(rest))}
-        if mark == "~":
-            return ("set", *sorted(self.read() for _ in range(int(rest))))
+        if mark in {"~", ">"}:
+            items = [self.read() for _ in range(int(rest))]
+            return ("set", *sorted(items)) if mark == "~" else ("push", *items)
         return line or None

@@ -301,3 +301,65 @@ impl Sent {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::service::broker::{Kind, Mailbox, Scope, Topic};
+
+    const SCOPE: Scope = Scope {
+        selected: Databases(1),
+        allowed: Databases(1),
+    };
+
+    fn exchange(from: &mut State, to: &mut State) {
+        let request = from.request(to.me);
+        let sent = Sent::of(&request, &from.backlog);
+        let response = to.receive(request).unwrap();
+        from.answered(to.me, sent, response);
+    }
+
+    /// Three nodes. The first has a message in its backlog, for a subscriber on the second.
+    fn cluster() -> ([State; 3], Arc<Mailbox>) {
+        let ids = [1, 2, 3].map(NodeId);
+        let [mut first, mut second, third] = ids.map(|me| State::new(me, ids));
+        let (topic, mailbox) = (
+            Topic::new(Kind::Channel, b"c"),
+            Arc::new(Mailbox::new(SCOPE)),
+        );
+        second.subscriptions.add(&topic, &mailbox);
+        exchange(&mut first, &mut second);
+        first.append(Event::Message(pb::BrokerMessage {
+            topic: Some(topic.encode(SCOPE)),
+            payload: Bytes::new(),
+        }));
+        ([first, second, third], mailbox)
+    }
+
+    #[test]
+    fn a_repeated_or_overtaken_request_delivers_nothing_twice() {
+        let ([mut publisher, mut receiver, _], mailbox) = cluster();
+        let overtaken = publisher.request(receiver.me);
+        let unanswered = publisher.request(receiver.me);
+        receiver.receive(unanswered).unwrap();
+        exchange(&mut publisher, &mut receiver);
+        assert_eq!(receiver.receive(overtaken), None);
+        assert_eq!((mailbox.waiting(), mailbox.is_closed()), (1, false));
+    }
+
+    #[test]
+    fn a_third_node_reports_the_backlog_of_a_dead_one_only_if_its_publisher_was_answered() {
+        for was_answered in [false, true] {
+            let ([mut publisher, mut receiver, mut witness], mailbox) = cluster();
+            publisher.peer(receiver.me).is_late = was_answered;
+            exchange(&mut publisher, &mut witness);
+            witness.unreachable(publisher.me);
+            exchange(&mut receiver, &mut witness);
+            assert_eq!(mailbox.is_closed(), was_answered);
+        }
+    }
+}
