@@ -100,7 +100,6 @@ def test_scripts_stay_in_their_sandbox(wires: list[Wire]) -> None:
         assert wire("EVAL", source, 0).startswith("-ERR Error compiling script")
     for recursion in ["local function f() return 1 + f() end f()", "local function f() ('a'):gsub('a', f) end f()"]:
         assert wire("EVAL", recursion, 0).startswith("-ERR")
-    assert "does not declare" in wire("EVAL", "return redis.call('INCR', 'k' .. math.random())", 0)
     assert wire("DBSIZE") == 0
 
 

@@ -18,6 +18,8 @@ mod naive;
 #[cfg(test)]
 mod near;
 #[cfg(test)]
+mod receipts;
+#[cfg(test)]
 mod redis;
 #[cfg(test)]
 mod repeats;
