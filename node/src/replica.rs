@@ -337,6 +337,12 @@ impl Replica {
         if let Answer::Queue(QueueAnswer::Queue(Some(view))) = &mut answer {
             view.now = self.time.now();
         }
+        if let Answer::Queue(QueueAnswer::Queues(views)) = &mut answer {
+            let now = self.time.now();
+            for view in views {
+                view.now = now;
+            }
+        }
         if let Answer::Backup(answer) = &mut answer {
             answer.now = self.time.now();
         }

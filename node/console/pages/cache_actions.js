@@ -1,6 +1,6 @@
 // A namespace's settings, and what can be done with it and its keys.
 
-import { cache } from './calls.js';
+import { cache, createOrDeclare } from './calls.js';
 import { operand, quoted } from './health.js';
 import { to } from './route.js';
 import { BYTES, DURATION, choice, settingsForm } from './settings.js';
@@ -35,7 +35,7 @@ export function createNamespace() {
     title: 'Create a namespace',
     fields: [{ name: 'name', label: 'Name', required: true, trim: true }, ...form.fields],
     line: (values) => values.name && `lockstepctl cache ns create${form.options(values)} ${operand(values.name)}`,
-    run: (values) => cache('CreateNamespace', { name: values.name, settings: form.settings(values) }).then(() => 'Created.'),
+    run: (values) => createOrDeclare(cache, 'Namespace', { name: values.name, settings: form.settings(values) }),
     next: ({ name }) => to('cache', { namespace: name }),
   };
 }

@@ -64,6 +64,18 @@ export async function call(name, message = {}, signal = undefined) {
   throw new Fault(answer.code, answer.reason, answer.message);
 }
 
+/** Creates a `kind` of a service. The right to use it is only enough to declare it, which keeps one that exists. */
+export async function createOrDeclare(service, kind, message) {
+  try {
+    await service(`Create${kind}`, message);
+    return 'Created.';
+  } catch (fault) {
+    if (fault.code !== 'permission_denied') throw fault;
+    await service(`Declare${kind}`, message);
+    return 'It exists now. If it did before, it has kept its settings.';
+  }
+}
+
 export const auth = (method, message, signal) => call(`lockstep.auth.v1.AuthService/${method}`, message, signal);
 export const cluster = (method, message, signal) => call(`lockstep.cluster.v1.ClusterService/${method}`, message, signal);
 export const sessionCall = (method, message, signal) => call(`lockstep.session.v1.SessionService/${method}`, message, signal);

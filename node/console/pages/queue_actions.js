@@ -1,6 +1,6 @@
 // A queue's settings, and what can be done with it.
 
-import { queues } from './calls.js';
+import { createOrDeclare, queues } from './calls.js';
 import { operand } from './health.js';
 import { publishing } from './publish.js';
 import { to } from './route.js';
@@ -48,7 +48,7 @@ export function create() {
     title: 'Create a queue',
     fields: [{ name: 'name', label: 'Name', required: true, trim: true, wide: true }, ...form.fields],
     line: (values) => values.name && queueCommand(`create${form.options(values)}`, values.name),
-    run: (values) => queues('CreateQueue', { name: values.name, settings: form.settings(values) }).then(() => 'Created.'),
+    run: (values) => createOrDeclare(queues, 'Queue', { name: values.name, settings: form.settings(values) }),
     next: ({ name }) => to('queues', { queue: name }),
   };
 }

@@ -309,7 +309,20 @@ test('dead letters in a dead-letter queue are counted and linked, and Purge says
     await page.getByText('2 from other queues').waitFor();
     await page.getByRole('button', { name: 'Purge' }).click();
     await page.getByRole('dialog').getByText('also deletes the 2 dead letters').waitFor();
+    const age = () => page.evaluate(async () => (await (await import('/console/calls.js')).call('queues', { prefix: 'failed', rows: 1 })).all.oldestAgeMs);
+    const first = await age();
+    await until(async () => (await age()) > first, 'the totals age while nothing is written');
   });
+});
+
+test('the right to use a name creates its queue and its namespace', { skip }, async () => {
+  await ctl('user', 'add', 'team', '--allow', '* use team');
+  tokens.team = await ctl('token', 'new', 'team');
+  await as('team', 'queues', async (page) => {
+    await act(page, 'Create queue', /queue use other/, { Name: 'other' });
+    await act(page, 'Create queue', /exists now/, { Name: 'team' });
+  });
+  await as('team', 'cache', (page) => act(page, 'Create namespace', /exists now/, { Name: 'team' }));
 });
 
 test('a large token of a slow issuer signs in with the rights of its groups', { skip }, async () => {

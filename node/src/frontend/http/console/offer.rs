@@ -44,6 +44,7 @@ const FOR_KNOWN: Methods = &[
         QUEUE,
         &[
             "CreateQueue",
+            "DeclareQueue",
             "DeleteDeadLetter",
             "DeleteQueue",
             "Peek",
@@ -70,6 +71,7 @@ const FOR_KNOWN: Methods = &[
         CACHE,
         &[
             "CreateNamespace",
+            "DeclareNamespace",
             "Delete",
             "DeleteNamespace",
             "Get",
