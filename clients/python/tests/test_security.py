@@ -1,5 +1,6 @@
 """TLS, certificates, tokens and limits."""
 
+import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -117,6 +118,16 @@ def test_a_wrong_file_is_named(secure: Cluster, pki: Path) -> None:
     ]:
         with pytest.raises(lockstep.InvalidArgumentError, match=words):
             lockstep.connect(*secure.endpoints, **{"authority": pki / "ca.crt", **files})
+
+
+def test_a_token_that_is_too_large_is_named(secure: Cluster, pki: Path) -> None:
+    large = pki / "large.token"
+    large.write_text("x" * 20_000)
+    with pytest.raises(lockstep.InvalidArgumentError, match="fewer groups"):
+        lockstep.connect(*secure.endpoints, authority=pki / "ca.crt", token_file=large)
+    with pytest.raises(subprocess.CalledProcessError) as refused:
+        secure.ctl(f"--ca={pki / 'ca.crt'}", f"--token-file={large}", "whoami")
+    assert "fewer groups" in refused.value.stderr
 
 
 def test_new_files_are_taken_while_a_session_lives(secure: Cluster, pki: Path, monkeypatch: pytest.MonkeyPatch) -> None:

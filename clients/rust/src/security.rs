@@ -293,8 +293,17 @@ impl Interceptor for Bearer {
     }
 }
 
+/// A node takes 16 KiB of headers. Beyond that HTTP/2 refuses the call, which looks like an outage.
+const MAX_TOKEN_BYTES: usize = 16_000;
+
 fn token(file: &Path) -> Result<MetadataValue<Ascii>, SecurityError> {
     let text = read(file, text::decode)?;
+    if text.trim().len() > MAX_TOKEN_BYTES {
+        return Err(SecurityError::Lacks {
+            path: file.to_owned(),
+            what: "token of at most 16,000 bytes: get one with fewer groups",
+        });
+    }
     let value = format!("Bearer {}", text.trim()).parse::<MetadataValue<Ascii>>();
     let mut value = value
         .ok()

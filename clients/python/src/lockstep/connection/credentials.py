@@ -20,6 +20,8 @@ __all__ = ["Credentials"]
 _API_VERSION = ("lockstep-api-version", "3")
 
 File = Path | str | None
+# A node takes 16 KiB of headers. Beyond that HTTP/2 refuses the call, which looks like an outage.
+_MAX_TOKEN_BYTES = 16_000
 
 
 class _MissingFileError(InvalidArgumentError, FileNotFoundError):
@@ -96,6 +98,8 @@ class Credentials:
             raise InvalidArgumentError(f"{source} has no token")
         if not (token.isascii() and token.isprintable()):
             raise InvalidArgumentError(f"{source} must have one token, and nothing else")
+        if len(token) > _MAX_TOKEN_BYTES:
+            raise InvalidArgumentError(f"{source} has over {_MAX_TOKEN_BYTES:,} bytes: get a token with fewer groups")
         return (_API_VERSION, ("authorization", f"Bearer {token}"))
 
     def _refuse_password(self) -> NoReturn:
