@@ -83,3 +83,15 @@ def test_collections_survive_a_backup_and_a_crash_encrypted(
         assert (wire("TTL", "z") > 10**10, wire("GET", long_key)) == (True, b"long")
     finally:
         other.stop()
+
+
+def test_copies_that_would_exhaust_the_memory_are_refused(tmp_path: Path) -> None:
+    small = Cluster(tmp_path, 1, {"SHARDS": "1", "MEMORY_MIB": "320"}, front_ends=True)
+    try:
+        wire = Wire(small.redis_addresses[0])
+        assert wire("RPUSH", "l", b"x" * (1 << 20)) == 1
+        refused = wire.pipeline([("MULTI",), *[("COPY", "l", nth) for nth in range(240)], ("EXEC",)])[-1]
+        assert "OOM" in refused
+        assert [wire("COPY", "l", "one"), wire("DBSIZE")] == [1, 2]
+    finally:
+        small.stop()

@@ -54,6 +54,8 @@ const AGING_LOOKS: u64 = 50;
 const SHORT: u64 = 62;
 /// Below this share it takes them again, in percent.
 const SHORT_UNTIL: u64 = 58;
+/// A claim fades over about so many looks: far longer than its commit takes.
+const CLAIM_LOOKS: u64 = 16;
 /// Allocations at each look, and their size: see [`return_unused_pages`].
 const NUDGES: usize = 1_000;
 const NUDGE_BYTES: usize = 2 << 10;
@@ -71,6 +73,8 @@ pub struct Memory {
     /// What the process may use, in bytes; none where nothing says so.
     limit: Option<u64>,
     used: AtomicU64,
+    /// Bytes of recent [`Self::claim`]s, which `used` may not show yet.
+    claimed: AtomicU64,
     /// For how many looks in a row it was above [`HIGH`].
     high_looks: AtomicU64,
     /// For how many it was not.
@@ -86,6 +90,7 @@ impl Memory {
         let memory = Self {
             limit: limit(configured),
             used: AtomicU64::new(0),
+            claimed: AtomicU64::new(0),
             high_looks: AtomicU64::new(0),
             calm_looks: AtomicU64::new(0),
             low: AtomicBool::new(false),
@@ -132,6 +137,15 @@ impl Memory {
         self.limit() / 100 * SHORT
     }
 
+    /// Announces an allocation that comes too fast for the next look. False if it would pass the [`Self::watermark`].
+    #[must_use]
+    pub fn claim(&self, bytes: u64) -> bool {
+        let free = self.watermark().saturating_sub(self.used());
+        let add = |claimed: u64| Some(claimed + bytes).filter(|sum| *sum <= free);
+        let order = Ordering::Relaxed;
+        self.limit.is_none() || self.claimed.fetch_update(order, order, add).is_ok()
+    }
+
     /// What the node refuses for lack of memory, and what to do.
     #[must_use]
     pub fn problem(&self) -> Option<&'static str> {
@@ -156,6 +170,8 @@ impl Memory {
 
     fn learn(&self, used: u64) {
         self.used.store(used, Ordering::Relaxed);
+        let faded = self.claimed.load(Ordering::Relaxed) / CLAIM_LOOKS;
+        self.claimed.fetch_sub(faded, Ordering::Relaxed);
         let Some(limit) = self.limit else { return };
         let was_low = self.is_low();
         let is_above = |mark: u64| used > limit / 100 * mark;
@@ -307,6 +323,7 @@ mod tests {
         let memory = Memory {
             limit: Some(1_000),
             used: AtomicU64::new(0),
+            claimed: AtomicU64::new(0),
             high_looks: AtomicU64::new(0),
             calm_looks: AtomicU64::new(0),
             low: AtomicBool::new(false),

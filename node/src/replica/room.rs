@@ -126,6 +126,12 @@ impl Replica {
         Room::of(&self.space, &self.memory).max(others)
     }
 
+    /// See [`Memory::claim`].
+    #[must_use]
+    pub fn claim_memory(&self, bytes: u64) -> bool {
+        self.memory.claim(bytes)
+    }
+
     /// Why nothing is taken on here that needs more room; none if it is.
     #[must_use]
     pub fn refuses_growth(&self) -> Option<RequestError> {

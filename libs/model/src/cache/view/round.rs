@@ -252,6 +252,12 @@ impl View {
         self.cost.written + self.cost.copied as usize
     }
 
+    /// Bytes of the collections that it has copied.
+    #[must_use]
+    pub const fn copied_bytes(&self) -> u64 {
+        self.cost.copied
+    }
+
     /// True if the present program stores something, which a shard without room refuses.
     #[must_use]
     pub const fn needs_room(&self) -> bool {

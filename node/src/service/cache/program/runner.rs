@@ -263,9 +263,12 @@ impl Batch {
         if !task.has_room_for(reply) {
             return Err(Failure::NotDone);
         }
+        let home = &self.execution.source.home;
         if let Some(no_room) = self.no_room.filter(|_| view.needs_room()) {
-            let shard = self.execution.source.home.shard();
-            return Err(refusal(CallError::NoRoom(shard, no_room)));
+            return Err(refusal(CallError::NoRoom(home.shard(), no_room)));
+        }
+        if !home.admit_copies(view.copied_bytes()) {
+            return Err(refusal(CallError::NoRoom(home.shard(), NoRoom::Memory)));
         }
         match self.budget.as_mut().map(|it| it.spend(view.growth())) {
             None | Some(Ok(())) => Ok(()),

@@ -116,6 +116,12 @@ impl ShardHome {
         });
     }
 
+    /// False if this node has no memory for copies of so many bytes. One short command could otherwise end every replica.
+    #[must_use]
+    pub fn admit_copies(&self, bytes: u64) -> bool {
+        bytes == 0 || self.replica.claim_memory(bytes)
+    }
+
     /// An agent has used keys, in this order.
     pub fn used(self: &Arc<Self>, keys: impl Iterator<Item = CacheKey>) {
         self.evict(|state, memory| {
