@@ -1,17 +1,18 @@
 //! A client that dies as a fault begins. It has a session at home in every shard, and each holds a lock in every shard.
 //!
-//! Invariant: nothing renews or closes its sessions, so only their expiry frees the locks.
+//! Invariant: once it is set up, nothing renews or closes its sessions, so only their expiry frees the locks.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
 use lockstep_client::Client;
 use lockstep_harness::{cluster::Cluster, console::say, credentials::client_config, poll::until};
-use lockstep_model::{SessionId, ring::Ring};
+use lockstep_model::{SessionId, ShardId, ring::Ring};
 use lockstep_proto::{
     lock::v1::{AcquireOperation, AcquireRequest, LockMode, LockSpec, NoWait, Wait, wait},
     session::v1::{KeepAliveRequest, OpenSessionRequest, OpenSessionResponse},
 };
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::{HOLD, TICK};
@@ -19,6 +20,9 @@ use crate::load::Arena;
 
 /// Of its sessions.
 pub(super) const TTL: Duration = Duration::from_secs(5);
+
+/// A session for each shard.
+type Homes = Mutex<BTreeMap<ShardId, OpenSessionResponse>>;
 
 pub(super) struct DeadClient {
     /// Looks at the locks.
@@ -30,34 +34,21 @@ impl DeadClient {
     pub(super) async fn create(cluster: &Cluster, arena: &Arena) -> anyhow::Result<Self> {
         let witness = Client::connect(client_config(cluster.endpoints())).await?;
         let locks: Vec<String> = arena.quiet.values().map(|lock| lock.name.clone()).collect();
-        let (sessions, door) = (cluster.sessions(0)?, cluster.locks(0)?);
-        let shards = cluster.options().shards;
-        let (ring, mut homes) = (Ring::new(shards), BTreeMap::new());
-        let open = OpenSessionRequest {
-            ttl_ms: u64::try_from(TTL.as_millis())?,
-            ..OpenSessionRequest::default()
-        };
-        // Ids are random, and with them the homes.
-        while homes.len() < shards as usize {
-            let opened = sessions.clone().open_session(open.clone()).await?;
-            let opened = opened.into_inner();
-            homes.insert(ring.shard_of_session(SessionId(opened.session_id)), opened);
-        }
-        try_join_all(homes.values().map(|session| async {
-            for lock in &locks {
-                door.clone().acquire(share(session, lock)).await?;
+        let homes = Homes::default();
+        // On a busy machine the set-up takes longer than a TTL.
+        let renewing = async {
+            loop {
+                sleep(TTL / 5).await;
+                if let Err(error) = renew(cluster, &homes).await {
+                    break error;
+                }
             }
-            anyhow::Ok(())
-        }))
-        .await?;
-        try_join_all(homes.values().map(|session| async {
-            let last = KeepAliveRequest {
-                session_id: session.session_id,
-                session_secret: session.session_secret.clone(),
-            };
-            sessions.clone().keep_alive(last).await
-        }))
-        .await?;
+        };
+        tokio::select! {
+            held = hold(cluster, &homes, &locks) => held?,
+            error = renewing => return Err(error),
+        }
+        renew(cluster, &homes).await?;
         Ok(Self { witness, locks })
     }
 
@@ -78,6 +69,42 @@ impl DeadClient {
         let free = free.await;
         free.inspect_err(|late| say(format_args!("  {late}"))).ok()
     }
+}
+
+async fn hold(cluster: &Cluster, homes: &Homes, locks: &[String]) -> anyhow::Result<()> {
+    let shards = cluster.options().shards;
+    let (ring, mut sessions) = (Ring::new(shards), cluster.sessions(0)?);
+    let open = OpenSessionRequest {
+        ttl_ms: u64::try_from(TTL.as_millis())?,
+        ..OpenSessionRequest::default()
+    };
+    // Ids are random, and with them the homes.
+    while homes.lock().len() < shards as usize {
+        let opened = sessions.open_session(open.clone()).await?.into_inner();
+        let home = ring.shard_of_session(SessionId(opened.session_id));
+        homes.lock().insert(home, opened);
+    }
+    let (opened, service) = (homes.lock().clone(), cluster.locks(0)?);
+    let held = opened.values().map(|session| async {
+        for lock in locks {
+            service.clone().acquire(share(session, lock)).await?;
+        }
+        anyhow::Ok(())
+    });
+    try_join_all(held).await.map(drop)
+}
+
+async fn renew(cluster: &Cluster, homes: &Homes) -> anyhow::Result<()> {
+    let (opened, service) = (homes.lock().clone(), cluster.sessions(0)?);
+    let renewed = opened.values().map(|session| async {
+        let request = KeepAliveRequest {
+            session_id: session.session_id,
+            session_secret: session.session_secret.clone(),
+        };
+        service.clone().keep_alive(request).await
+    });
+    try_join_all(renewed).await?;
+    Ok(())
 }
 
 fn share(session: &OpenSessionResponse, lock: &str) -> AcquireRequest {
