@@ -152,6 +152,16 @@ async fn a_cut_link_moves_all_leaders_and_only_isolation_costs_clients() -> anyh
 
         cluster.links()?.isolate(0);
         sends_clients_away(cluster, 0, kept, "reaches no majority").await?;
+
+        // A handover to the isolated node would end in an election.
+        let endpoint = cluster.addresses(2)?.client;
+        let transfer =
+            format!("! lockstepctl --endpoints {endpoint} leader transfer node-3 --to node-1 2>&1");
+        let attempts = cluster.said(2, "took over leadership in time")?;
+        let said = cluster.script(&transfer, cluster.dir()).await?;
+        ensure!(said.contains("handed over 0 of"), "{said}");
+        ensure!(cluster.said(2, "took over leadership in time")? == attempts);
+
         cluster.links()?.heal();
         redis_says(cluster, 0, "+OK").await.map(drop)
     })
