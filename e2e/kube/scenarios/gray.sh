@@ -34,7 +34,7 @@ scenario_isolated() {
         skip 'isolated: pods of this cluster cannot be cut off from here'
         return
     fi
-    local start
+    local start before
     create_gray
     start_gray_clients
     start=$(now)
@@ -52,6 +52,10 @@ scenario_isolated() {
     else
         skip 'isolated: PLUGIN names no program'
     fi
+    before=$(gray_pods_by_age)
+    patch_cluster gray '{"log":{"filter":"info,openraft=error"}}'
+    # The cut goes by address, so it ends with the old pods.
+    check 'isolated: a roll begins although no pod is ready' await $((2 * change_limit)) 'every pod is new' old_gray_pods "$before"
     kube heal
     delete_gray
 }
