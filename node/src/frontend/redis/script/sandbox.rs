@@ -247,14 +247,16 @@ fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
     let command = commands::find(&request).map_err(|refusal| match commands::named(name) {
         Some(_) => Error::new("Wrong number of args calling Redis command from script"),
         None => match refusal.0.split_once("': Lockstep") {
-            Some((_, advice)) => Error::new(format_args!(
+            // Redis would go on, so the script must not keep what it has written so far.
+            Some((_, advice)) => store.abort(Error::new(format_args!(
                 "Unknown Redis command called from script: Lockstep{advice}"
-            )),
+            ))),
             None => Error::new("Unknown Redis command called from script"),
         },
     })?;
     let args = commands::arguments(&request);
-    match command.function() {
+    // In a script, `FLUSHDB` would escape the audit log.
+    match command.function().filter(|_| command.name != "flushdb") {
         Some((_, true)) if !may_write => Err(Error::new(
             "Write commands are not allowed from read-only scripts.",
         )),
