@@ -79,8 +79,10 @@ pub(super) async fn count(context: &NodeContext, record: &NamespaceRecord) -> Re
         let no_reports = ReceiverStream::new(mpsc::channel(1).1);
         let notices = open(context, (shard, record.namespace), no_reports).await;
         let mut notices = notices.ok_or(CallError::NoHome(shard))?;
-        let greeting = notices.next().await.and_then(Result::ok);
-        waiters += greeting.ok_or(CallError::NoHome(shard))?.waiters;
+        // To its end: a connection on which many streams are reset gets closed.
+        while let Some(notice) = notices.next().await {
+            waiters += notice.map_err(|_| CallError::NoHome(shard))?.waiters;
+        }
     }
     Ok(waiters)
 }
