@@ -46,6 +46,8 @@ def test_cursors_and_scripts_work_through_any_node(wires: list[Wire]) -> None:
         found, turn = found + page, turn + 1
     assert (sorted(found), turn) == (sorted(keys), 4)
     sha = wires[0]("SCRIPT", "LOAD", "return 7")
+    # A client waits only a second for a starved node.
+    until("all nodes have it", lambda: all(wire("SCRIPT", "EXISTS", sha) == [1] for wire in wires))
     assert [wire("EVALSHA", sha, 0) for wire in wires] == [7, 7, 7]
     assert wires[1].pipeline([["SELECT", 1], ["EVALSHA", sha, 0]]) == ["+OK", 7]
 

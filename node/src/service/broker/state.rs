@@ -136,7 +136,12 @@ impl State {
     pub(super) fn has_news_for(&mut self, node: NodeId) -> bool {
         let (end, behind) = (self.backlog.end(), self.behind());
         let peer = self.peer(node);
-        peer.acknowledged < end || !peer.has_our_snapshot || peer.told_behind != behind
+        // Only an answer ends lateness, and the next client should wait for this peer again.
+        let may_have_caught_up = peer.is_late && peer.received.has_snapshot;
+        may_have_caught_up
+            || peer.acknowledged < end
+            || !peer.has_our_snapshot
+            || peer.told_behind != behind
     }
 
     /// A request without events.
