@@ -32,7 +32,7 @@ def test_native_writes_and_expiry_end_a_collection(cluster: Cluster, wires: list
     for wire in wires * 2:
         assert [wire(*command) for command in types] == ["+hash", "+set", "+zset", "+list"]
     with pytest.raises(subprocess.CalledProcessError):
-        cluster.ctl("cache", "get", "redis-0", "s")
+        cluster.ctl("cache", "incr", "redis-0", "s")
     cluster.ctl("cache", "put", "redis-0", "s", "native")
     cluster.ctl("cache", "del", "redis-0", "z")
     assert wires[1]("PEXPIRE", "l", 1) == 1
@@ -56,8 +56,7 @@ def test_a_full_namespace_refuses_elements_or_evicts(cluster: Cluster, wires: li
     assert [wire("SADD", nth, element) for nth in range(6)] == [1] * 6
     until("the oldest sets are evicted", lambda: wire("DBSIZE") <= 3)
     assert [wire("SCARD", 0), wire("SCARD", 5)] == [0, 1]
-    for name in ["redis-41", "redis-42"]:
-        cluster.ctl("cache", "ns", "rm", name)
+    assert [wire("FLUSHDB"), wire("SELECT", 41), wire("FLUSHDB")] == ["+OK"] * 3
 
 
 def test_collections_survive_a_backup_and_a_crash_encrypted(
