@@ -242,7 +242,7 @@ impl Encode for Row {
         version.encode_into(out);
         match value {
             Some(Stored::Collection(collection, index)) => {
-                put(out, COLLECTION, &[collection, index])
+                put(out, COLLECTION, &[collection, index]);
             }
             Some(Stored::Bytes(_) | Stored::LegacyHash(_)) | None => {
                 put_body(out, self.body(), self.kind());

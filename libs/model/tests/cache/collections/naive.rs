@@ -41,7 +41,7 @@ impl Naive {
             Edit::Add { name } => put(name, b"", 0.0),
             Edit::Score { name, score } => put(name, b"", score),
             Edit::Remove { name } | Edit::RemoveEqual { name, count: 0 } => {
-                all.retain(|it| it.0 != name)
+                all.retain(|it| it.0 != name);
             }
             Edit::Insert { rank, name } => all.insert(rank.min(len), (name.to_vec(), vec![], 0.0)),
             Edit::Replace { rank, name } if rank < len => all[rank].0 = name.to_vec(),

@@ -268,7 +268,7 @@ impl Encoder<'_> {
             match (key.as_string(), number_of(&key)) {
                 (Some(name), _) => self.string(&name.as_bytes())?,
                 (None, Some(number)) => {
-                    self.string(number::general(number, self.digits).as_bytes())?
+                    self.string(number::general(number, self.digits).as_bytes())?;
                 }
                 (None, None) => {
                     return refuse(key.type_name(), "table key must be a number or string");

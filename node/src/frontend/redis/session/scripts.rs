@@ -64,7 +64,7 @@ impl Session {
             for call in step.calls_mut() {
                 match (call.command.action, arguments(&call.request)) {
                     (Action::Eval { .. }, [source, ..]) => {
-                        self.load_script(broker, source, false).await
+                        self.load_script(broker, source, false).await;
                     }
                     (Action::Script, _) => {
                         sent.clear();
@@ -99,7 +99,7 @@ impl Session {
         match (word(name).as_str(), args) {
             ("load", [source]) => self.load_script(broker, source, true).await,
             ("flush", _) if is_flush_mode(args) => {
-                broker.flush_scripts(self.scope(Verb::Use).allowed).await
+                broker.flush_scripts(self.scope(Verb::Use).allowed).await;
             }
             ("exists", [_, ..]) => {
                 let found = args

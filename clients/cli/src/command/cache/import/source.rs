@@ -136,7 +136,7 @@ impl Source {
                 Some(CollectionKind::Hash) => pipeline.add(&[b"HGETALL", name]),
                 Some(CollectionKind::Set) => pipeline.add(&[b"SMEMBERS", name]),
                 Some(CollectionKind::SortedSet) => {
-                    pipeline.add(&[b"ZRANGE", name, b"0", b"-1", b"WITHSCORES"])
+                    pipeline.add(&[b"ZRANGE", name, b"0", b"-1", b"WITHSCORES"]);
                 }
                 Some(CollectionKind::List) => pipeline.add(&[b"LRANGE", name, b"0", b"-1"]),
             }
