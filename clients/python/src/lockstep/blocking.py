@@ -10,13 +10,13 @@ from pathlib import Path
 from threading import BoundedSemaphore
 from threading import Event as StopEvent
 from types import TracebackType
-from typing import Any, Self, overload
+from typing import Any, overload
 
 from lockstep import aio, thread_worker
 from lockstep.arguments import as_bytes
 from lockstep.background import Face, begin, blocking, each, wait_for
 from lockstep.blocking_locks import Candidate, Hold, Job, Leadership, Lock, Observer, Run, Session, Watch, taking
-from lockstep.closable import Closable
+from lockstep.closable import Closable, Leased
 from lockstep.errors import LockstepError
 from lockstep.events import CacheEvent, Position
 from lockstep.handlers import check_handler
@@ -73,7 +73,7 @@ class Producer(Closable[aio.Producer]):
         return answer
 
 
-class Delivery(Face[aio.Delivery]):
+class Delivery(Leased[aio.Delivery]):
     """A message, and the lease on it. A `with` block acknowledges it, or has it tried again after an exception."""
 
     ack = blocking(aio.Delivery.ack)
@@ -124,16 +124,6 @@ class Delivery(Face[aio.Delivery]):
     def is_leased(self) -> bool:
         """False if another consumer may have the message by now."""
         return self.inner.is_leased
-
-    def __enter__(self) -> Self:
-        """Handle it in a block."""
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        """Settle it, unless the block did."""
-        wait_for(self.inner.leave(error))
 
 
 class Consumer(Closable[aio.Consumer]):

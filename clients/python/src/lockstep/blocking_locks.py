@@ -10,12 +10,11 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import nullcontext
 from datetime import datetime
-from types import TracebackType
-from typing import Concatenate, ParamSpec, Self, TypeVar
+from typing import Concatenate, ParamSpec, TypeVar
 
 from lockstep import aio
 from lockstep.background import Face, begin, blocking, each, wait_for
-from lockstep.closable import Closable
+from lockstep.closable import Closable, Leased
 from lockstep.events import Event, Position
 from lockstep.handlers import WrongHandlerError, check_finished, check_handler
 from lockstep.locks.job import log_failure
@@ -65,7 +64,7 @@ def taking(
     return call
 
 
-class _Held(Face[H]):
+class _Held(Leased[H]):
     """What a session holds. A `with` block gives it back, and raises `SessionLostError` if it was lost before."""
 
     renew = blocking(aio.Hold.renew)
@@ -94,16 +93,6 @@ class _Held(Face[H]):
     def release(self) -> None:
         """Give it back. That goes on in the background if no answer comes in time."""
         wait_for(self.inner.release())
-
-    def __enter__(self) -> Self:
-        """Hold it for a block."""
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        """Give it back, or say that it was lost."""
-        wait_for(self.inner.leave(error))
 
 
 class Hold(_Held[aio.Hold]):

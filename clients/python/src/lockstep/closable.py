@@ -1,4 +1,4 @@
-"""The base of the blocking client's objects that can be closed.
+"""The bases of the blocking client's objects that a `with` block ends.
 
 Invariant: a forked process closes nothing that it has inherited.
 """
@@ -8,14 +8,19 @@ from typing import Protocol, Self, TypeVar
 
 from lockstep.background import Face, wait_for
 
-__all__ = ["Closable"]
+__all__ = ["Closable", "Leased"]
 
 
 class _Closes(Protocol):
     async def close(self) -> None: ...
 
 
+class _Leaves(Protocol):
+    async def leave(self, error: BaseException | None) -> None: ...
+
+
 C = TypeVar("C", bound=_Closes)
+L = TypeVar("L", bound=_Leaves)
 
 
 class Closable(Face[C]):
@@ -35,3 +40,17 @@ class Closable(Face[C]):
     ) -> None:
         """Close it."""
         self.close()
+
+
+class Leased(Face[L]):
+    """A hold or a delivery, whose end depends on whether its `with` block has failed."""
+
+    def __enter__(self) -> Self:
+        """Keep it for a block."""
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Release or settle it, unless the block did."""
+        wait_for(self.inner.leave(error))
