@@ -5,6 +5,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use lockstep_model::cache::id::MAX_KEY_BYTES;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::{
@@ -240,6 +241,19 @@ async fn read(
     finished.await.ok().flatten().ok_or_else(failed)
 }
 
+/// Adds the keys that a leader asks for to sorted `keys`.
+fn declare(keys: &mut Vec<Bytes>, more: Vec<Bytes>) -> Result<(), Failure> {
+    // Below cluster version 4 long keys are not sent, so an older leader keeps asking for them.
+    let is_withheld = |key: &Bytes| key.len() > MAX_KEY_BYTES && keys.binary_search(key).is_ok();
+    if more.iter().any(is_withheld) {
+        return Err(Failure::TooMuch(Error::new(format_args!(
+            "a key may have {MAX_KEY_BYTES} bytes below cluster version 4: finish the upgrade"
+        ))));
+    }
+    keys.extend(more);
+    Ok(())
+}
+
 /// Runs the steps atomically, and returns their replies. `database` may be missing if no step needs it.
 pub(super) async fn run(
     steps: &[Step],
@@ -296,7 +310,7 @@ pub(super) async fn run(
                 return Ok(replies);
             }
             Finished::TooLarge(error) => return Err(Failure::TooMuch(error)),
-            Finished::Needs(more) => keys.extend(more),
+            Finished::Needs(more) => declare(&mut keys, more)?,
         }
     }
     Err(Failure::TooMuch(Error::new(
