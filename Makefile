@@ -334,7 +334,7 @@ bench-queue: benchmarks ## Measure queues beside JetStream's and RabbitMQ's, abo
 bench-cache: benchmarks ## Measure the cache beside Redis 8, about 15 minutes; figures: e2e/bench/results/ (ARGS)
 	@LOCKSTEP_REDIS="$$(e2e/bench/redis8 '$(PEERS)')" '$(BIN)/bench-cache' $(ARGS)
 
-bench-redis: benchmarks ## Measure the Redis port beside Redis 8, about 6 minutes; figures: e2e/bench/results/ (ARGS)
+bench-redis: benchmarks ## Measure the Redis port beside Redis 8, about 15 minutes; figures: e2e/bench/results/ (ARGS="--parts members,size")
 	@LOCKSTEP_REDIS="$$(e2e/bench/redis8 '$(PEERS)')" '$(BIN)/bench-redis' $(ARGS)
 
 bench-state: benchmarks ## Measure writes, restarts, idle shards and a large move, about 8 minutes (ARGS="--parts restart")
