@@ -33,4 +33,10 @@ proc test {args} {
     if {$::num_failed > $failures} {
         foreach client $::deferring_clients { catch {$client close} }
     }
+    # The next test counts waiters and subscribers, so all nodes must have seen these leave.
+    if {[llength $::deferring_clients] && [regexp {list|zset|pubsub} $::curfile]} {
+        wait_for_condition 1 1 {[s blocked_clients] == 0 && [r pubsub numpat] == 0 && [r pubsub channels] eq {}} else {
+            fail "closed clients still wait or subscribe"
+        }
+    }
 }

@@ -33,13 +33,13 @@ WORK = Path(sys.argv[1]).resolve()
 # Seconds for one program, on a slow machine.
 LIMIT = 900
 TCL_UNITS = "type/string type/incr type/hash expire keyspace scan multi scripting protocol"
-TCL_COLLECTION_UNITS = "type/list type/set type/zset sort pubsub"
+TCL_COLLECTION_UNITS = "type/list type/set type/zset sort pubsub bitops bitfield"
 TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save -large-memory"
 # These send tens of thousands of commands, one at a time. Three nodes would take minutes, so they get a single one.
 TCL_BULK_UNITS = "type/string type/hash"
 TCL_BULK = "/^(SETNX against expired volatile key|Hash fuzzing|Stress test the hash)"
 # These take minutes even there, so they are left to `tcl-full`, with those that Redis itself tags as slow.
-TCL_LONG = "/^([SZ]DIFF fuzzing|ZSET skiplist order consistency|.RANDMEMBER histogram)"
+TCL_LONG = "/^([SZ]DIFF fuzzing|(SET)?BIT.* fuzz|Mass RPOP|LINDEX (consistency|random)|ZSETs ZRANK augmented|ZSET skiplist order consistency|.RANDMEMBER histogram)"
 
 # By the name of a test: "passed", "failed: " and why, "skipped: " and why, or LEFT_OUT.
 Outcomes = dict[str, str]
@@ -115,6 +115,8 @@ def redis_py(names: str, scratch: Path, cluster: Deployment, user: User) -> Outc
         "--timeout=60",
         "-m",
         "not onlycluster",
+        # After 0.1 s it abandons a thread, whose write then fails the next test.
+        "--deselect=tests/test_commands.py::TestRedisCommands::test_interrupted_command",
         *urls,
         *files,
     ]
@@ -138,6 +140,11 @@ def adapt_tcl(tests: Path, *, slow: bool) -> None:
     edit("test_helper.tcl", r"^(?=proc test_client_main)", "source tests/guest.tcl\n")
     # The file runs twice: first with functions, then with scripts.
     edit("unit/scripting.tcl", r"foreach is_eval \{0 1\}", "foreach is_eval {1}")
+    # These assume that a command which was sent has arrived, or that the next client is served within a second.
+    edit("unit/type/list.tcl", r"\$rd([12]) brpoplpush blist.* 0$", r"\g<0>; wait_for_blocked_clients_count \1")
+    edit("unit/type/list.tcl", r"(bpop_command.*) ((?:0\.)?1\n(?: *wait_for_blocked_client\n)? *r rpush)", r"\1 6\2")
+    edit("unit/pubsub.tcl", r"^ *p?unsubscribe \$rd1(?=\n *assert)", r"\g<0>; $rd1 read; $rd1 read; $rd1 read")
+    edit("unit/type/list.tcl", r"(bpop_command .* foo\{t\}) 5$", r"\1 60")
     if not slow:
         # Their data is written outside the tests, so skipping them would save nothing.
         edit("unit/sort.tcl", r"^ *10{3,} (lpush|sadd) .*", "")
@@ -172,7 +179,7 @@ def tcl(
 def all_tcl(scratch: Path) -> Outcomes:
     """Redis's tests without the slow ones, on three clusters side by side."""
     parts = [
-        (partial(tcl, TCL_UNITS, ["--skiptest", TCL_BULK]), 3),
+        (partial(tcl, TCL_UNITS, ["--skiptest", TCL_BULK, "--skiptest", TCL_LONG]), 3),
         (partial(tcl, TCL_COLLECTION_UNITS, ["--skiptest", TCL_LONG]), 3),
         (partial(tcl, TCL_BULK_UNITS, ["--only", TCL_BULK]), 1),
     ]
