@@ -29,6 +29,8 @@ const MAX_SMALL: usize = 512;
 const FIXED_BYTES: usize = 192;
 /// Memory that a record takes beside its bytes: its header, and its share of the nodes.
 const RECORD_BYTES: usize = 24;
+/// Most bytes in a page of a scan, unless it has only one element.
+const PAGE_BYTES: usize = 4 << 20;
 
 /// See the module. Cloning takes constant time.
 #[derive(Clone)]
@@ -166,20 +168,21 @@ impl Collection {
     #[must_use]
     pub fn scan(&self, cursor: u64, count: usize) -> (u64, Vec<Element<'_>>) {
         let (tree, is_index) = match &self.0.lookup {
-            Lookup::Linear => return (0, self.iter().collect()),
+            Lookup::Linear if self.bytes() <= PAGE_BYTES as u64 => {
+                return (0, self.iter().collect());
+            }
+            Lookup::Linear => {
+                let tagged = self.iter().map(|it| (name_tag(it.name), it));
+                let mut rest: Vec<_> = tagged.filter(|(tag, _)| *tag >= cursor).collect();
+                rest.sort_by_key(|(tag, _)| *tag);
+                return page(rest.into_iter(), count);
+            }
             Lookup::Sorted => (&self.0.elements, false),
             Lookup::Index(index) => (&**index, true),
         };
-        let (mut page, mut last) = (Vec::new(), None);
-        for record in tree.range(tree.seek(Some(cursor), &|_| false)..tree.len()) {
-            // No cursor points between two names with the same hash.
-            if page.len() >= count && last.is_some_and(|last| last != record.tag) {
-                return (record.tag, page);
-            }
-            last = Some(record.tag);
-            page.push(self.element(if is_index { from_index(record) } else { record }));
-        }
-        (0, page)
+        let rest = tree.range(tree.seek(Some(cursor), &|_| false)..tree.len());
+        let element = |record| self.element(if is_index { from_index(record) } else { record });
+        page(rest.map(|record| (record.tag, element(record))), count)
     }
 
     /// A copy that shares no memory.
@@ -241,9 +244,27 @@ impl Collection {
     }
 }
 
-/// 53 bits, because Lua and JavaScript hold cursors in doubles. Part of the stored format.
+/// The first of these elements, which are ordered by their hashes, and the hash of the next.
+fn page<'a>(
+    rest: impl Iterator<Item = (u64, Element<'a>)>,
+    count: usize,
+) -> (u64, Vec<Element<'a>>) {
+    let (mut page, mut bytes, mut last) = (Vec::new(), 0, None);
+    for (tag, element) in rest {
+        bytes += element.name.len() + element.value.len() + RECORD_BYTES;
+        // No cursor points between two names with the same hash.
+        if (page.len() >= count || bytes > PAGE_BYTES) && last.is_some_and(|last| last != tag) {
+            return (tag, page);
+        }
+        last = Some(tag);
+        page.push(element);
+    }
+    (0, page)
+}
+
+/// 46 bits, because Lua's `tostring` keeps 14 digits of a cursor. Part of the stored format.
 fn name_tag(name: &[u8]) -> u64 {
-    xxh3_64(name) >> 11
+    xxh3_64(name) >> 18
 }
 
 const SIGN: u64 = 1 << 63;

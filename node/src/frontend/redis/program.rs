@@ -26,7 +26,7 @@ use super::{
     publish::{self, Publisher},
     reply::{self, Error, MAX_REPLY_BYTES, Protocol, Reply},
     request::{self, Args},
-    script::{Scripts, Stopped, cpu_time},
+    script::{self, Scripts, Stopped},
     store::Store,
 };
 use crate::service::{
@@ -34,9 +34,7 @@ use crate::service::{
     cache::program::{Interpreter, Thread, View},
 };
 
-/// The CPU time after which a program starts no more commands.
-const MAX_CPU_TIME: Duration = Duration::from_secs(1);
-/// The costliest command copies 16 MiB, so these take a tenth of that.
+/// The costliest command copies 16 MiB, so these take a tenth of a program's CPU time.
 const COMMANDS_PER_TIME_CHECK: usize = 32;
 /// The time after which a program on a worker of the runtime starts no more commands, and runs again on another thread.
 /// The longest pipeline of ordinary commands takes a tenth of that.
@@ -288,7 +286,7 @@ impl RedisInterpreter {
         if name == "scan" {
             let cursor = u64::from_be_bytes(first[..].try_into().ok()?);
             if let [after] = rest {
-                self.cursors.save(view.namespace(), after);
+                self.cursors.save_as(view.namespace(), cursor, after);
             }
             let after = self.cursors.find(view.namespace(), cursor)?;
             return Some(Some(after.to_vec()));
@@ -324,7 +322,6 @@ pub(super) fn run(
         database: view.namespace(),
         scripts: leader.map(|it| &it.scripts),
         position: 0,
-        timed_since: None,
         deadline: (thread == Thread::Worker).then(|| Instant::now() + MAX_WORKER_TIME),
     };
     let (mut store, mut replies) = (Store::of_view(view), Vec::new());
@@ -359,8 +356,6 @@ struct Runner<'a> {
     scripts: Option<&'a Scripts>,
     /// Counts the calls of a run.
     position: usize,
-    /// In the thread's CPU time.
-    timed_since: Option<Duration>,
     /// When it has to leave a worker of the runtime.
     deadline: Option<Instant>,
 }
@@ -435,18 +430,14 @@ impl Runner<'_> {
         let is_timed =
             call.command.uses_lua() || self.position.is_multiple_of(COMMANDS_PER_TIME_CHECK);
         if is_timed {
-            let now = cpu_time();
-            if now.saturating_sub(*self.timed_since.get_or_insert(now)) > MAX_CPU_TIME {
-                let limit = MAX_CPU_TIME.as_millis();
-                let words = format!("a transaction may use {limit} ms of CPU time: split it");
-                return Err(Interrupted::TooLarge(Error::new(words)));
-            }
+            store.check_time().map_err(Interrupted::TooLarge)?;
         }
         let (script, may_write) = match (call.command.action, self.scripts) {
             (Action::Script, Some(scripts)) => {
                 return Ok(scripts.command(self.database, args).into());
             }
             (Action::Eval { may_write }, Some(scripts)) => {
+                script::check_size(first).map_err(Interrupted::TooLarge)?;
                 (scripts.load(self.database, first), may_write)
             }
             (Action::EvalSha { may_write }, Some(scripts)) => {

@@ -111,7 +111,8 @@ pub(super) fn pubsub(store: &mut Store<'_>, args: &[Bytes]) -> Outcome {
         ("channels" | "shardchannels", [] | [_]) => {
             let pattern = args
                 .first()
-                .map_or(Ok(Glob::ALL), |pattern| Glob::new(pattern))?;
+                .map_or(Ok(Glob::ALL), |pattern| Glob::new(pattern))
+                .map_err(|error| store.abort(error))?;
             let mut found = Vec::new();
             for name in broker.names(visible, kind) {
                 store.visit_bytes(pattern.cost(&name))?;

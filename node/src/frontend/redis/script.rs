@@ -17,7 +17,7 @@ use lockstep_model::cache::id::NamespaceId;
 use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-pub(super) use self::{deadline::cpu_time, sandbox::Stopped};
+pub(super) use self::sandbox::Stopped;
 use super::{
     commands::{is_flush_mode, script_arguments, split, word},
     lru::Lru,
@@ -45,6 +45,15 @@ pub(super) fn parse_sha(text: &[u8]) -> Option<Sha> {
     hex::decode_to_slice(text, &mut sha).ok().map(|()| sha)
 }
 
+pub(super) fn check_size(source: &[u8]) -> Result<(), Error> {
+    if source.len() > MAX_SCRIPT_BYTES {
+        return Err(Error::new(format_args!(
+            "a script may have {MAX_SCRIPT_BYTES} bytes"
+        )));
+    }
+    Ok(())
+}
+
 /// A compiled script.
 pub(super) struct Script {
     sha: Sha,
@@ -54,11 +63,7 @@ pub(super) struct Script {
 
 impl Script {
     pub(super) fn compile(source: &[u8]) -> Result<Self, Error> {
-        if source.len() > MAX_SCRIPT_BYTES {
-            return Err(Error::new(format_args!(
-                "a script may have {MAX_SCRIPT_BYTES} bytes"
-            )));
-        }
+        check_size(source)?;
         let (may_write, body) = if source.starts_with(b"#!") {
             let end =
                 memchr::memchr(b'\n', source).ok_or(Error::fixed("ERR Invalid script shebang"))?;

@@ -3,6 +3,8 @@
 //! Invariant: a command that hits a limit which Redis lacks sets [`Store::overflow`], so that its whole transaction or
 //! script is discarded. A key that cannot exist reads as absent.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use lockstep_model::{
     Millis,
@@ -13,11 +15,16 @@ use lockstep_model::{
         view::{Entry, Undeclared, View, WriteError},
     },
 };
+use rustix::time::{ClockId, clock_gettime};
 
 use super::{commands::scan::Cursors, publish::Outbox, reply::Error};
 use crate::process::clock;
 
-/// Most elements that a program visits: a few seconds, for which its database waits.
+/// Most CPU time of a program, for which its database waits.
+const MAX_CPU_TIME: Duration = Duration::from_secs(1);
+/// Reading the CPU clock is a system call, so these share one.
+const VISITS_PER_TIME_CHECK: usize = 4_096;
+/// Most elements that a program visits. It stops work that is announced in one piece.
 const MAX_VISITS: usize = 1 << 24;
 /// Most elements that it visits on a worker of the runtime: a few milliseconds.
 const MAX_WORKER_VISITS: usize = 1 << 15;
@@ -33,6 +40,8 @@ enum Source<'a> {
 pub(super) struct Store<'a> {
     source: Source<'a>,
     visits: usize,
+    /// In the thread's CPU time.
+    timed_since: Option<Duration>,
     /// True if the view has denied it a key.
     lacks_keys: bool,
     /// The first limit that the program has hit. Such a run must be discarded.
@@ -42,6 +51,11 @@ pub(super) struct Store<'a> {
     pub(super) is_on_worker: bool,
     /// Only the node that leads the shard has them.
     pub(super) cursors: Option<&'a Cursors>,
+}
+
+/// What this thread has used.
+pub(super) fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 /// False for a name that no key can have.
@@ -54,6 +68,7 @@ impl<'a> Store<'a> {
         Self {
             source,
             visits: 0,
+            timed_since: None,
             lacks_keys: false,
             overflow: None,
             outbox: Outbox::EMPTY,
@@ -96,10 +111,26 @@ impl<'a> Store<'a> {
 
     /// Accounts for work that the length of the command does not bound.
     pub(super) fn visit(&mut self, elements: usize) -> Result<(), Error> {
+        let checks = self.visits / VISITS_PER_TIME_CHECK;
         self.visits = self.visits.saturating_add(elements);
         if self.visits > MAX_VISITS || self.needs_thread() {
             return Err(self.abort(Error::new(format_args!(
                 "a command, transaction or script may visit {MAX_VISITS} elements: work in batches"
+            ))));
+        }
+        if self.visits / VISITS_PER_TIME_CHECK > checks {
+            self.check_time()?;
+        }
+        Ok(())
+    }
+
+    /// Counts from its first call.
+    pub(super) fn check_time(&mut self) -> Result<(), Error> {
+        let now = cpu_time();
+        if now.saturating_sub(*self.timed_since.get_or_insert(now)) > MAX_CPU_TIME {
+            let limit = MAX_CPU_TIME.as_millis();
+            return Err(self.abort(Error::new(format_args!(
+                "a command or a transaction may use {limit} ms of CPU time: split it"
             ))));
         }
         Ok(())

@@ -103,7 +103,7 @@ fn a_scan_returns_once_what_stays_while_the_rest_changes() {
         let (mut cursor, mut seen) = (0, Vec::new());
         for round in 0.. {
             let (next, page) = set.scan(cursor, 10);
-            assert!(page.len() <= 10 && next < 1 << 53);
+            assert!(page.len() <= 10 && next < 1 << 46);
             seen.extend(page.into_iter().map(|it| owned(it).0));
             if next == 0 {
                 break;

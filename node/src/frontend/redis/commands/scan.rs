@@ -17,7 +17,7 @@ use crate::frontend::redis::{
     glob::Glob,
     lru::Lru,
     number,
-    reply::{Error, MAX_REPLY_BYTES, Outcome, Reply},
+    reply::{Error, Outcome, Reply},
     store::Store,
 };
 
@@ -25,10 +25,8 @@ use crate::frontend::redis::{
 const MAX_CURSOR_BYTES: usize = 4 << 20;
 /// What a cursor costs beside its key.
 const CURSOR_BYTES: usize = 128;
-/// Clients in JavaScript and Lua keep a cursor in a float.
-const CURSOR_BITS: u32 = 53;
-/// A page of a collection has about so many bytes at most, whatever its `COUNT`, so that it fits into a reply.
-const PAGE_BYTES: u64 = MAX_REPLY_BYTES as u64 / 8;
+/// Lua's `tostring` keeps 14 digits of a cursor.
+const CURSOR_BITS: u32 = 46;
 
 type Positions = Lru<(NamespaceId, u64), Arc<[u8]>>;
 
@@ -43,11 +41,22 @@ impl Default for Cursors {
 
 impl Cursors {
     pub(in crate::frontend::redis) fn save(&self, namespace: NamespaceId, after: &[u8]) -> u64 {
-        let (cursor, weight) = (cursor_of(after), after.len() + CURSOR_BYTES);
+        let cursor = cursor_of(after);
+        self.save_as(namespace, cursor, after);
+        cursor
+    }
+
+    /// For another node's cursor: those of release 0.2.0 have more bits.
+    pub(in crate::frontend::redis) fn save_as(
+        &self,
+        namespace: NamespaceId,
+        cursor: u64,
+        after: &[u8],
+    ) {
+        let weight = after.len() + CURSOR_BYTES;
         self.0
             .lock()
             .insert((namespace, cursor), after.into(), weight);
-        cursor
     }
 
     pub(in crate::frontend::redis) fn find(
@@ -145,8 +154,7 @@ pub(super) fn collection(store: &mut Store<'_>, args: &[Bytes], kind: Kind) -> O
     if options.type_name.is_some() {
         return Err(Error::SYNTAX);
     }
-    let fitting = collection.len() as u64 * PAGE_BYTES / collection.bytes();
-    let (next, mut page) = collection.scan(position, options.count.min(fitting as usize));
+    let (next, mut page) = collection.scan(position, options.count);
     if kind == Kind::Set {
         sets::order_integers(&mut page);
     }

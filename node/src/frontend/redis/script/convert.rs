@@ -14,8 +14,8 @@ use crate::frontend::redis::{
 
 /// How deep tables may nest in a reply.
 const MAX_DEPTH: usize = 64;
-/// How deep they may nest in JSON and MessagePack. Each level takes some of the thread's stack.
-pub(super) const MAX_NESTING: usize = 256;
+/// How deep they may nest in JSON, as in Redis, and in MessagePack. Each level takes some of the thread's stack.
+pub(super) const MAX_NESTING: usize = 1_000;
 
 /// Bounds JSON and MessagePack while they are built outside the VM's heap.
 pub(super) fn check_encoded(bytes: usize) -> mlua::Result<()> {
@@ -40,7 +40,10 @@ pub(super) fn shape(table: &Table, deadline: &Deadline) -> mlua::Result<(usize, 
 }
 
 /// The arguments of `redis.call`.
-pub(super) fn request(values: &[Value]) -> Result<Args, Error> {
+pub(super) fn request(
+    values: &[Value],
+    mut on_limit: impl FnMut(Error) -> Error,
+) -> Result<Args, Error> {
     let mut bytes = 0;
     let argument = |value: &Value| {
         let argument = match (value.as_string(), number_of(value)) {
@@ -59,10 +62,10 @@ pub(super) fn request(values: &[Value]) -> Result<Args, Error> {
         };
         bytes += argument.len();
         if bytes > Limits::CLIENT.bytes {
-            return Err(Error::new(format_args!(
+            return Err(on_limit(Error::new(format_args!(
                 "a command may have {} bytes",
                 Limits::CLIENT.bytes
-            )));
+            ))));
         }
         Ok(argument)
     };

@@ -7,17 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rustix::time::{ClockId, clock_gettime};
+use crate::frontend::redis::store::cpu_time;
 
 /// Writes to a script's database wait while it runs. CPU time, so that a starved node stops no harmless script.
 pub(super) const MAX_TIME: Duration = Duration::from_secs(1);
 /// Reading a clock costs more than a turn of a loop. But one step may copy megabytes, so few share a reading.
 const STEPS_PER_READING: u8 = 16;
-
-/// What this thread has used.
-pub(in crate::frontend::redis) fn cpu_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
-}
 
 #[derive(Default)]
 pub(super) struct Deadline {
@@ -26,6 +21,8 @@ pub(super) struct Deadline {
     not_before: Cell<Option<Instant>>,
     steps: Cell<u8>,
     has_passed: Cell<bool>,
+    /// The limit for which the script was stopped early.
+    pub(super) reason: Cell<Option<String>>,
 }
 
 impl Deadline {
@@ -38,6 +35,14 @@ impl Deadline {
     /// Stops the script at its next step.
     pub(super) fn expire(&self) {
         self.has_passed.set(true);
+    }
+
+    /// Stops the script for a limit that Redis lacks.
+    pub(super) fn stop(&self, reason: String) -> mlua::Error {
+        let error = mlua::Error::runtime(&reason);
+        self.reason.set(Some(reason));
+        self.expire();
+        error
     }
 
     pub(super) const fn has_passed(&self) -> bool {

@@ -35,7 +35,7 @@ redis = {
 -- Each string takes a slot of a stack that mlua cannot grow beyond a million.
 local function command(...)
   if select("#", ...) > 2 ^ 18 then
-    fail("a command may have 262144 arguments")
+    native.stop("a command may have 262144 arguments")
   end
   return invoke(protocol, ...)
 end
@@ -205,8 +205,23 @@ local function unwrapped(ok, ...)
   end
   return ok, ...
 end
+-- Redis has no limit of memory, so no script may catch ours and go on.
+local function within_memory(ok, ...)
+  if not ok and (...) == "not enough memory" then
+    native.stop((...))
+  end
+  return ok, ...
+end
 function pcall(...)
-  return unwrapped(raw_pcall(...))
+  return unwrapped(within_memory(raw_pcall(...)))
+end
+local raw_xpcall = xpcall
+function xpcall(call, handler, ...)
+  local function handle(problem)
+    within_memory(false, problem)
+    return handler(problem)
+  end
+  return within_memory(raw_xpcall(call, handle, ...))
 end
 
 -- The time limit cannot interrupt these, so they are bounded, or made to call back into Lua.
@@ -214,7 +229,7 @@ local raw_find, raw_sort, raw_move = string.find, table.sort, table.move
 string.split = nil
 function string.find(text, pattern, ...)
   if type(text) == "string" and type(pattern) == "string" and (#text - #pattern) * #pattern > 2 ^ 30 then
-    error("the text and the pattern are too long to search", 2)
+    native.stop("the text and the pattern are too long to search")
   end
   return raw_find(text, pattern, ...)
 end
@@ -226,7 +241,7 @@ function table.sort(list, before)
 end
 function table.move(from, first, last, ...)
   if last - first > 2 ^ 20 then
-    error("too many elements to move", 2)
+    native.stop("too many elements to move")
   end
   return raw_move(from, first, last, ...)
 end
@@ -264,7 +279,7 @@ end
 return function(script, commands, seed, keys, arguments)
   invoke, protocol, line, json = commands, 2, 1, JSON_DEFAULTS
   randomseed(seed)
-  local ok, result = xpcall(script, locate, keys, arguments)
+  local ok, result = raw_xpcall(script, locate, keys, arguments)
   -- A script that ends halfway through a concatenation must not leave its operand to the next.
   local _ = "" .. __join .. ""
   invoke = nil

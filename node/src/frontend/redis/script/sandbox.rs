@@ -28,6 +28,9 @@ const MAX_MEMORY_BYTES: usize = 64 << 20;
 const MAX_GARBAGE_BYTES: usize = 1 << 20;
 /// Luau's error when an allocation is refused.
 const OUT_OF_MEMORY: &str = "not enough memory";
+const NOT_ALLOWED: Error = Error::fixed("ERR This Redis command is not allowed from script");
+/// Redis would go on after these, so a script that calls one must not keep what it has written.
+const ONLY_REDIS_ALLOWS: [&str; 5] = ["command", "flushall", "flushdb", "info", "select"];
 
 /// A script passed a bound. Its writes must be undone.
 #[derive(Clone, Debug)]
@@ -94,6 +97,11 @@ pub(super) fn run(
     // A VM that stopped a script is dropped, and its memory with it.
     if let Some(error) = &store.overflow {
         return Err(Stopped(error.clone()));
+    }
+    match vm.deadline.reason.take().as_deref() {
+        Some(OUT_OF_MEMORY) => return Err(Stopped::out_of_memory()),
+        Some(reason) => return Err(Stopped::because(reason)),
+        None => {}
     }
     if vm.deadline.has_passed() {
         let limit = MAX_TIME.as_millis();
@@ -218,6 +226,9 @@ fn natives(lua: &Lua, deadline: &Rc<Deadline>) -> mlua::Result<Table> {
         Ok(())
     };
     table.raw_set("log", lua.create_function(log)?)?;
+    let stopped = Rc::clone(deadline);
+    let stop = move |_: &Lua, reason: String| Err::<(), _>(stopped.stop(reason));
+    table.raw_set("stop", lua.create_function(stop)?)?;
     table.raw_set("encode", library_function(lua, deadline, json::encode)?)?;
     table.raw_set("decode", library_function(lua, deadline, json::decode)?)?;
     table.raw_set("pack", library_function(lua, deadline, msgpack::pack)?)?;
@@ -235,13 +246,14 @@ fn library_function<A: FromLuaMulti + 'static>(
     let deadline = Rc::clone(deadline);
     lua.create_function(move |lua, args: A| match function(lua, &deadline, args) {
         Err(mlua::Error::RuntimeError(message)) => Ok((Value::Nil, Some(message))),
+        Err(mlua::Error::MemoryError(_)) => Err(deadline.stop(OUT_OF_MEMORY.to_owned())),
         result => result.map(|value| (value, None)),
     })
 }
 
 /// `redis.call`.
 fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
-    let request = convert::request(values)?;
+    let request = convert::request(values, |limit| store.abort(limit))?;
     let none = Error::fixed("ERR Please specify at least one argument for this redis lib call");
     let name = request.first().ok_or(none)?;
     let command = commands::find(&request).map_err(|refusal| match commands::named(name) {
@@ -261,6 +273,7 @@ fn call(store: &mut Store<'_>, values: &[Value], may_write: bool) -> Outcome {
             "Write commands are not allowed from read-only scripts.",
         )),
         Some((function, _)) => function(store, args),
-        None => Err(Error::new("This Redis command is not allowed from script")),
+        None if ONLY_REDIS_ALLOWS.contains(&command.name) => Err(store.abort(NOT_ALLOWED)),
+        None => Err(NOT_ALLOWED),
     }
 }
