@@ -38,8 +38,12 @@ TCL_TAGS = "-needs:debug -needs:repl -needs:config-maxmemory -needs:config-reset
 # These send tens of thousands of commands, one at a time. Three nodes would take minutes, so they get a single one.
 TCL_BULK_UNITS = "type/string type/hash"
 TCL_BULK = "/^(SETNX against expired volatile key|Hash fuzzing|Stress test the hash)"
-# These take minutes even there, so they are left to `tcl-full`, with those that Redis itself tags as slow.
-TCL_LONG = "/^([SZ]DIFF fuzzing|(SET)?BIT.* fuzz|Mass RPOP|LINDEX (consistency|random)|ZSETs ZRANK augmented|ZSET skiplist order consistency|.RANDMEMBER histogram)"
+# These send thousands too, or test randomness and so fail by chance. They are left to `tcl-full`, with those that Redis
+# itself tags as slow.
+TCL_LONG = (
+    "/^([SZ]DIFF fuzzing|(SET)?BIT.* fuzz|Mass RPOP|LINDEX (consistency|random)|ZSET skiplist order consistency"
+    "|.RAND(MEMBER|FIELD) (histogram|with <count> -)|SCAN regression test|ZSCAN scores)"
+)
 
 # By the name of a test: "passed", "failed: " and why, "skipped: " and why, or LEFT_OUT.
 Outcomes = dict[str, str]
@@ -177,13 +181,14 @@ def tcl(
 
 
 def all_tcl(scratch: Path) -> Outcomes:
-    """Redis's tests without the slow ones, on three clusters side by side."""
+    """Redis's tests without the slow ones, on three clusters."""
     parts = [
         (partial(tcl, TCL_UNITS, ["--skiptest", TCL_BULK, "--skiptest", TCL_LONG]), 3),
-        (partial(tcl, TCL_COLLECTION_UNITS, ["--skiptest", TCL_LONG]), 3),
         (partial(tcl, TCL_BULK_UNITS, ["--only", TCL_BULK]), 1),
+        (partial(tcl, TCL_COLLECTION_UNITS, ["--skiptest", TCL_LONG]), 3),
     ]
-    with ThreadPoolExecutor(len(parts)) as pool:
+    # More at once would upset the tests of expiry, which measure time.
+    with ThreadPoolExecutor(2) as pool:
         runs = [pool.submit(on_own_cluster, part, Path(tempfile.mkdtemp(dir=scratch)), nodes) for part, nodes in parts]
     results = [result for run in runs for result in run.result().items()]
     # Where parts share a name, the last in this order counts.
@@ -191,8 +196,9 @@ def all_tcl(scratch: Path) -> Outcomes:
 
 
 def full_tcl(scratch: Path) -> Outcomes:
-    """All of Redis's tests of collections, on a single node."""
-    return on_own_cluster(partial(tcl, f"{TCL_COLLECTION_UNITS} type/list-2 type/list-3", [], slow=True), scratch, 1)
+    """All of Redis's tests of data types, on a single node."""
+    units = f"{TCL_COLLECTION_UNITS} type/list-2 type/list-3 type/hash type/string scan"
+    return on_own_cluster(partial(tcl, units, [], slow=True), scratch, 1)
 
 
 def one_tcl(name: str, scratch: Path) -> Outcomes:

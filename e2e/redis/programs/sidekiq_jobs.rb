@@ -12,12 +12,24 @@ class Note
   end
 end
 
+def produce(number)
+  Note.perform_async(number)
+rescue StandardError => e
+  warn "sending #{number} again: #{e}"
+  sleep 0.1
+  retry
+end
+
 if $PROGRAM_NAME == __FILE__
-  $stdin.each_line do |line|
-    Note.perform_async(line.to_i)
-  rescue StandardError => e
-    warn "sending #{line.to_i} again: #{e}"
-    sleep 0.1
-    retry
+  numbers = Queue.new
+  threads = Array.new(5) do
+    Thread.new do
+      while (number = numbers.pop)
+        produce(number)
+      end
+    end
   end
+  $stdin.each_line { |line| numbers << line.to_i }
+  numbers.close
+  threads.each(&:join)
 end
