@@ -44,6 +44,7 @@ TCL_LONG = (
     "/^([SZ]DIFF fuzzing|(SET)?BIT.* fuzz|Mass RPOP|LINDEX (consistency|random)|ZSET skiplist order consistency"
     "|.RAND(MEMBER|FIELD) (histogram|with <count> -)|SCAN regression test|ZSCAN scores)"
 )
+CLIENT_ONLY = "PubSubWorker PubSubDeadlock PubSubAutoReconnect PubSubMetrics PubSubTimeout PubSubBlocking Cluster Base"
 
 # By the name of a test: "passed", "failed: " and why, "skipped: " and why, or LEFT_OUT.
 Outcomes = dict[str, str]
@@ -121,6 +122,8 @@ def redis_py(names: str, scratch: Path, cluster: Deployment, user: User) -> Outc
         "not onlycluster",
         # After 0.1 s it abandons a thread, whose write then fails the next test.
         "--deselect=tests/test_commands.py::TestRedisCommands::test_interrupted_command",
+        # These test the client's own threads and timers, and can deadlock when the server is slow.
+        *(f"--deselect=tests/test_pubsub.py::Test{name}" for name in CLIENT_ONLY.split()),
         *urls,
         *files,
     ]
@@ -235,9 +238,9 @@ def expected(suite: str) -> dict[str, str]:
 
 # With the least number of passes. The longest go first.
 SUITES: dict[str, tuple[Callable[[Path], Outcomes], int]] = {
-    "tcl": (all_tcl, 315),
+    "tcl": (all_tcl, 1_010),
     "own": (own, 28),
-    "redis-py": (partial(on_own_cluster, partial(redis_py, "commands pipeline lock scripting encoding")), 270),
+    "redis-py": (partial(on_own_cluster, partial(redis_py, "commands pipeline lock scripting encoding")), 440),
     "django": (partial(on_own_cluster, django), 59),
 }
 # These run only when named. They take long, or expect an answer within a second, and so need an idle machine.
