@@ -124,6 +124,9 @@ def redis_py(names: str, scratch: Path, cluster: Deployment, user: User) -> Outc
         "--deselect=tests/test_commands.py::TestRedisCommands::test_interrupted_command",
         # These test the client's own threads and timers, and can deadlock when the server is slow.
         *(f"--deselect=tests/test_pubsub.py::Test{name}" for name in CLIENT_ONLY.split()),
+        # Its fixture connects to a Redis Cluster on a default port.
+        "-k",
+        "not rejects_regular_command_after_ssubscribe",
         *urls,
         *files,
     ]
@@ -245,8 +248,8 @@ SUITES: dict[str, tuple[Callable[[Path], Outcomes], int]] = {
 }
 # These run only when named. They take long, or expect an answer within a second, and so need an idle machine.
 EXTRA_SUITES = {
-    "tcl-full": (full_tcl, 1),
-    "redis-py-pubsub": (partial(on_own_cluster, partial(redis_py, "pubsub")), 1),
+    "tcl-full": (full_tcl, 750),
+    "redis-py-pubsub": (partial(on_own_cluster, partial(redis_py, "pubsub")), 90),
 }
 
 
