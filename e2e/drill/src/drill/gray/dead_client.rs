@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use lockstep_client::Client;
 use lockstep_harness::{cluster::Cluster, console::say, credentials::client_config, poll::until};
 use lockstep_model::{SessionId, ShardId, ring::Ring};
@@ -14,6 +14,7 @@ use lockstep_proto::{
 };
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
+use tonic::Code;
 
 use super::{HOLD, TICK};
 use crate::load::Arena;
@@ -103,8 +104,10 @@ async fn renew(cluster: &Cluster, homes: &Homes) -> anyhow::Result<()> {
         };
         service.clone().keep_alive(request).await
     });
-    try_join_all(renewed).await?;
-    Ok(())
+    // Like a client, it leaves a shard that does not answer to the next renewal.
+    let failures = join_all(renewed).await.into_iter().filter_map(Result::err);
+    let mut lasting = failures.filter(|status| status.code() != Code::Unavailable);
+    lasting.next().map_or(Ok(()), |status| Err(status.into()))
 }
 
 fn share(session: &OpenSessionResponse, lock: &str) -> AcquireRequest {
