@@ -48,7 +48,9 @@ def produce() -> None:
     with Path("results").open("w") as received:
         for number in set(map(int, Path("done").read_text().split())) & results.keys():
             with contextlib.suppress(exceptions.TimeoutError):
-                print(results.pop(number).get(RESULT_LIMIT), file=received)
+                # A worker whose connection breaks while it stores a result stores that error instead.
+                if results.pop(number).get(RESULT_LIMIT, propagate=False) == number:
+                    print(number, file=received)
 
 
 if __name__ == "__main__":
