@@ -280,12 +280,13 @@ check-model: setup ## Explore every order of events in small clusters, about 8 m
 test-check: rocksdb nextest python-environment ## Test the model check, which includes its quick run
 	@$(SUITES) check $(ARGS)
 
-gen-crds: operator ## Generate the CRDs and their reference page from their types
+gen-crds: operator ## Generate the CRDs, their reference page and charts/install.yaml; needs Helm
 	'$(BIN)/lockstep-operator' crd --reference >docs/reference/crds.md
 	set -e; for kind in syncclusters syncqueues synctopics synccaches syncusers syncbackups syncbackupschedules; do \
 		'$(BIN)/lockstep-operator' crd $$kind >crds/lockstep.dev_$$kind.yaml; \
 		'$(BIN)/lockstep-operator' crd $$kind --chart >charts/lockstep-crds/templates/$$kind.yaml; \
 	done
+	charts/render
 
 # Before the build, which takes long.
 .PHONY: kube-tools

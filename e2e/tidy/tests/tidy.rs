@@ -12,6 +12,8 @@
 mod arrows;
 #[path = "tidy/examples.rs"]
 mod examples;
+#[path = "tidy/install.rs"]
+mod install;
 #[path = "tidy/links.rs"]
 mod links;
 #[path = "tidy/outside.rs"]
