@@ -129,7 +129,7 @@ fn assert_valid(place: &str, manifest: &str) {
                     plan.err().map(|problem| vec![problem]),
                 )
             }
-            Some("Namespace" | "PersistentVolumeClaim" | "Pod") => continue,
+            Some("ConfigMap" | "Job" | "Namespace" | "PersistentVolumeClaim" | "Pod") => continue,
             other => panic!("{place}: {other:?}"),
         };
         assert_eq!(problems, None, "{place}");
