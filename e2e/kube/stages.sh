@@ -26,8 +26,8 @@ readonly with_own_operators=(
 )
 # So does this one, and its twenty clusters would starve those of any other lane.
 readonly alone=idle
-# These need all of Kubernetes, or a quiet machine. The first two begin without Lockstep installed.
-readonly first_stage='pages from_d300cc9 install create lock roll_image partition_gaps nearly_full isolated'
+# These need all of Kubernetes, or a quiet machine. The first five begin without Lockstep installed.
+readonly first_stage='example pages from_d300cc9 from_38f53c1 install create lock roll_image partition_gaps nearly_full isolated'
 readonly last_stage='partition zones releases stale_crd foreign_monitor api_server drain machine_back drain_replacing operator_machine machine delete rbac'
 
 run_stages() {

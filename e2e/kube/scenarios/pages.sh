@@ -2,19 +2,16 @@
 # Every command in docs/*/kubernetes*.md, as it stands there, from installing to uninstalling.
 
 scenario_pages() {
-    if ! has_kube || [[ ! -x $PLUGIN || $OPERATOR_IMAGE != lockstep-operator:dev ]]; then
-        skip 'pages: they need the plugin, the images of make images, and a Kubernetes whose default namespace may be emptied'
-        return
-    fi
+    can_follow_pages || return 0
     if ! at_least 23; then
         skip 'pages: kubectl wait knows no JSONPath here'
         return
     fi
     local here=default desk=$root/$logs/pages
-    rm -rf "$desk" && mkdir "$desk"
-    ln --symbolic "$root"/{charts,crds,examples} "$(realpath "$PLUGIN")" "$desk"
-    ln --symbolic /bin/true "$desk/backup.sh"
-    follow Install 'Create a cluster' 'Queues and caches' Users 'ServiceAccounts and OpenID Connect' 'Encryption at rest'
+    prepare_desk
+    # The scenario `example` follows these.
+    commands '(Install|Remove it)' >"$desk/followed"
+    follow 'Install with Helm' 'Create a cluster' 'Queues and caches' Users 'ServiceAccounts and OpenID Connect' 'Encryption at rest'
     follow 'Scale, upgrade, break' 'Backups on Kubernetes' Restore
     k delete synccluster restored >/dev/null
     follow Tenants
@@ -35,6 +32,20 @@ scenario_pages() {
     check 'pages: no command was left out' diff <(commands '.*' | sort) <(sort "$desk/followed")
     kubectl delete namespace/lockstep clusterrolebinding/lockstep-demo secret/sealed-keys pod/billing pvc/backups \
         pvc/data-restored-{0,1,2} --ignore-not-found --wait=false >/dev/null
+}
+
+can_follow_pages() {
+    if ! has_kube || [[ ! -x $PLUGIN || $OPERATOR_IMAGE != lockstep-operator:dev ]]; then
+        skip "$scenario: it needs the plugin, the images of make images, and a Kubernetes whose default namespace may be emptied"
+        return 1
+    fi
+}
+# The reader's working directory, and a Kubernetes without Lockstep.
+prepare_desk() {
+    remove_lockstep
+    rm -rf "$desk" && mkdir "$desk"
+    ln --symbolic "$root"/{charts,crds,examples} "$(realpath "$PLUGIN")" "$desk"
+    ln --symbolic /bin/true "$desk/backup.sh"
 }
 
 # commands HEADING: those of that section, one a line.

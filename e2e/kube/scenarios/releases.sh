@@ -1,55 +1,73 @@
 # shellcheck shell=bash disable=SC2154 # what is not set here is set in e2e/kube/run or lib.sh
 # Clusters of earlier releases are upgraded to this build.
 
+scenario_from_d300cc9() { upgrade_from d300cc9 2 "$OPERATOR_IMAGE_D300CC9" "$NODE_IMAGE_D300CC9"; }
+scenario_from_38f53c1() {
+    upgrade_from 38f53c1 3 "$OPERATOR_IMAGE_38F53C1" "$NODE_IMAGE_38F53C1" '"protocols":{"sqs":true,"redis":true}'
+}
+
+# upgrade_from COMMIT CLUSTER-VERSION OPERATOR-IMAGE NODE-IMAGE [JSON-OF-FIELDS]
 # The charts, the operator and the nodes of that release are upgraded as the manual says, rolled back before the cluster
-# version is raised, and upgraded again; all under load. It needs a Kubernetes without Lockstep, and leaves this build installed.
-scenario_from_d300cc9() {
-    if [[ -z $NODE_IMAGE_D300CC9 || -z $OPERATOR_IMAGE_D300CC9 ]]; then
-        skip 'from_d300cc9: NODE_IMAGE_D300CC9 and OPERATOR_IMAGE_D300CC9 name no images of that release'
+# version is raised, and upgraded again; all under load. It leaves this build installed.
+upgrade_from() {
+    local commit=$1 version=$2 old_operator=$3 old=$4 before objects
+    if [[ -z $old || -z $old_operator ]]; then
+        skip "$scenario: NODE_IMAGE_${commit^^} and OPERATOR_IMAGE_${commit^^} name no images of that release"
         return
     fi
-    local old=$NODE_IMAGE_D300CC9 before
-    install_d300cc9
-    apply_cluster aged "{$small}"
+    install_release "$commit" "$old_operator" "$old"
+    objects=$(chart_objects)
+    apply_cluster aged "{$small${5:+,$5}}"
+    apply SyncUser aged '{"clusterRef":{"name":"aged"},"permissions":[{"service":"lock","verbs":["use"]}]}'
+    apply SyncQueue aged.fifo '{"clusterRef":{"name":"aged"}}'
     apply SyncQueue aged '{"clusterRef":{"name":"aged"}}'
     await "$create_limit" 'aged is as wanted' unsettled aged 3
     becomes syncqueue/aged AsWanted
+    becomes syncqueue/aged.fifo AsWanted
+    becomes syncuser/aged AsWanted
+    # As a program has them that read its Secret once.
+    k create secret generic first-credentials --from-file token=<(entry aged token) --from-file ca.crt=<(entry aged ca.crt) >/dev/null
     cli aged queue publish aged --file /etc/os-release
     before=$(kept aged)
     start_load aged --sessions-survive
     helm upgrade "$release-crds" charts/lockstep-crds -n "$crds_namespace" >/dev/null
     patch_cluster aged '{"upgrade":{"holdClusterVersion":true}}'
     move_release "$NODE_IMAGE" held upgrade
-    check 'd300cc9: the version is held' versions_are aged '2 4'
+    check "$commit: the version is held" versions_are aged "$version 4"
+    check "$commit: the chart's objects keep their names" test -z "$(comm -23 <(echo "$objects") <(chart_objects))"
     move_release "$old" back helm rollback "$release" -n "$operator_namespace" --wait --timeout 120s
-    check 'd300cc9: its operator is back' test "$(operator_image)" = "$OPERATOR_IMAGE_D300CC9"
+    check "$commit: its operator is back" test "$(operator_image)" = "$old_operator"
+    check "$commit: the first token and CA work after the rollback" use_first_credentials
     upgrade
     patch_cluster aged '{"upgrade":null}'
-    check 'd300cc9: the version is raised after the roll' versions_are aged '4 null'
-    check 'd300cc9: an event says so' await 30 'there is an event' no_event ClusterVersionRaised
+    check "$commit: the version is raised after the roll" versions_are aged '4 null'
+    check "$commit: an event says so" await 30 'there is an event' no_event ClusterVersionRaised
     await "$change_limit" 'aged is as wanted' unsettled aged 3
-    check 'd300cc9: no volume goes, no node leaves' same_kept aged "$before"
-    check 'd300cc9: its SyncQueue is kept' becomes syncqueue/aged AsWanted
-    check 'd300cc9: with its message' grep PRETTY_NAME <(cli aged queue consume aged --count 1 --wait 20s)
+    check "$commit: no volume goes, no node leaves" same_kept aged "$before"
+    check "$commit: its SyncQueue is kept" becomes syncqueue/aged AsWanted
+    check "$commit: with its message" grep PRETTY_NAME <(cli aged queue consume aged --count 1 --wait 20s)
+    check "$commit: so is a FIFO queue with the old default of partitions" becomes syncqueue/aged.fifo AsWanted
+    check "$commit: the first token and CA work after the upgrade" use_first_credentials
     before=$(belongings aged)
     patch_cluster aged "{\"image\":\"$old\"}"
-    check 'd300cc9: a rollback is refused' await 60 'it is' unlike aged Degraded 'True IncompatibleImage *version 4*'
-    check 'd300cc9: no pod was touched' unchanged aged "$before"
-    check 'd300cc9: no violations, no lost sessions' end_load
+    check "$commit: a rollback is refused" await 60 'it is' unlike aged Degraded 'True IncompatibleImage *version 4*'
+    check "$commit: no pod was touched" unchanged aged "$before"
+    check "$commit: no violations, no lost sessions" end_load
     recreate_pod aged-1
-    check 'd300cc9: a deleted pod comes back with the new image' images_are aged "$NODE_IMAGE"
-    k delete syncqueue/aged synccluster/aged --timeout 60s >/dev/null
+    check "$commit: a deleted pod comes back with the new image" images_are aged "$NODE_IMAGE"
+    k delete syncqueue/aged{,.fifo} syncuser/aged synccluster/aged --timeout 60s >/dev/null
 }
-install_d300cc9() {
-    local charts=$logs/d300cc9
-    if quietly kubectl get crd syncclusters.lockstep.dev; then
-        clean_up
-    fi
+use_first_credentials() { client aged:7400 first-credentials "$bearer" lock run mine -- lockstepctl whoami; }
+chart_objects() { helm get manifest "$release" -n "$operator_namespace" | kubectl get --filename - --output name | sort; }
+# install_release COMMIT OPERATOR-IMAGE NODE-IMAGE
+install_release() {
+    local charts=$logs/$1
+    remove_lockstep
     mkdir -p "$charts"
-    git archive d300cc9 charts | tar --extract --directory "$charts"
+    git archive "$1" charts | tar --extract --directory "$charts"
     helm install "$release-crds" "$charts/charts/lockstep-crds" -n "$crds_namespace" --create-namespace >/dev/null
     helm install "$release" "$charts/charts/lockstep" -n "$operator_namespace" --wait --timeout 120s \
-        --set "$(helm_values "$OPERATOR_IMAGE_D300CC9" "$NODE_IMAGE_D300CC9")" >/dev/null
+        --set "$(helm_values "$2" "$3")" >/dev/null
     quietly kubectl create namespace "$namespace"
 }
 operator_image() { kubectl -n "$operator_namespace" get deployment "$release" --output 'jsonpath={.spec.template.spec.containers[0].image}'; }
@@ -146,7 +164,7 @@ move_release() {
     "${@:3}"
     images_are aged "$1"
     await "$change_limit" 'aged is as wanted' unsettled aged 3
-    figure "roll_$2" "$(since "$start")" s
+    figure "${scenario}_roll_$2" "$(since "$start")" s
 }
 images_are() { await "$change_limit" "every pod of $1 runs $2" other_images "$@"; }
 other_images() {

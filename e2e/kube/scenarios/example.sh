@@ -1,0 +1,37 @@
+# shellcheck shell=bash disable=SC2034,SC2154 # what is not set here is set in e2e/kube/run or lib.sh
+# From a Kubernetes without Lockstep to the example's output, with the manual's commands and the files as they stand.
+
+scenario_example() {
+    can_follow_pages || return 0
+    if ! at_least 30; then
+        skip 'example: install.yaml needs Kubernetes 1.30'
+        return
+    fi
+    local here=default desk=$root/$logs/pages start
+    prepare_desk
+    start=$(now)
+    follow Install
+    figure install_to_output "$(since "$start")" s
+    check 'example: it prints what the manual shows' diff <(k logs job/shop --all-containers) \
+        <(sed -n '/^## Install$/,/^### /p' docs/start/kubernetes.md | sed -n '/^```text/,/^```$/{/^```/!p}')
+    check 'example: applying both files again changes nothing' \
+        kubectl diff --filename charts/install.yaml --filename examples/kubernetes/application.yaml
+    example_ports
+    follow 'Remove it'
+    check 'example: nothing is left' await 90 'all is gone' k get pods,pvc,secrets --output name
+}
+
+# With nothing but the application's Secret. This machine does not resolve the cluster's names.
+example_ports() {
+    local url sqs address ca=$logs/shop-ca.crt
+    quietly command -v redis-cli || quietly apt-get install --yes redis-tools
+    entry shop ca.crt >"$ca"
+    url=$(entry shop REDIS_URL) sqs=$(entry shop AWS_ENDPOINT_URL_SQS) address=$(k get service demo --output 'jsonpath={.spec.clusterIP}')
+    check 'example: a Redis client counts on' \
+        test "$(redis-cli --cacert "$ca" --no-auth-warning -u "${url%@*}@$address:${url##*:}" incr shipped)" = 2
+    check 'example: an SQS client sends to its queue' grep --quiet '"MessageId"' <(
+        curl --silent --noproxy '*' --cacert "$ca" --resolve "${sqs#https://}:$address" "$sqs" \
+            --aws-sigv4 "aws:amz:$(entry shop AWS_REGION):sqs" --user "$(entry shop AWS_ACCESS_KEY_ID):unused" \
+            --header "X-Amz-Security-Token: $(entry shop AWS_SESSION_TOKEN)" --header 'X-Amz-Target: AmazonSQS.SendMessage' \
+            --header 'Content-Type: application/x-amz-json-1.0' --data "{\"QueueUrl\":\"$sqs/000000000000/orders\",\"MessageBody\":\"43\"}")
+}
