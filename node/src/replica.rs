@@ -105,6 +105,8 @@ pub struct Replica {
     pub eligibility: Eligibility,
     /// Keeps its log within its bytes.
     pub keeper: LogKeeper,
+    /// Held while the leader compares the replicas: a second marker would replace the states that they have frozen.
+    pub comparing: tokio::sync::Mutex<()>,
     /// Cancelled if what looks after it has ended by itself.
     pub untended: CancellationToken,
     /// Cancelled once its state machine has ended.
@@ -138,6 +140,7 @@ impl Replica {
             raft,
             machine: storing.machine,
             keeper: storing.keeper,
+            comparing: tokio::sync::Mutex::default(),
             untended: CancellationToken::new(),
             inert: storing.inert,
             space: storing.space,

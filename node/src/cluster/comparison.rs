@@ -67,6 +67,7 @@ async fn when_due(router: &Router, storage: &Storage, replica: &Replica) -> Resu
     if members(replica).0.len() < 2 {
         return Ok(());
     }
+    let _comparing = replica.comparing.lock().await;
     let last = replica.raft.metrics().borrow_watched().last_log_index;
     let hashed = machine(storage, replica.shard)?.hashed_index();
     let index = match hashed.filter(|_| hashed == last) {
@@ -86,6 +87,7 @@ pub async fn now(
     storage: &Storage,
     replica: &Replica,
 ) -> Result<ShardComparison, Status> {
+    let _comparing = replica.comparing.lock().await;
     let index = write_marker(replica).await?;
     Ok(compare_at(router, storage, replica, index).await)
 }
