@@ -143,6 +143,10 @@ async fn emptied(
 
 fn progress(status: &ClusterStatus, node: NodeId) -> (u32, String) {
     let known = status.nodes.iter().find(|known| known.id == node);
+    // The answering node lags behind the change, so it may also lack replicas that were placed just before.
+    if known.is_some_and(|known| known.lifecycle == Lifecycle::Active) {
+        return (u32::MAX, format!("{} is active", name(status, node)));
+    }
     let left = known.map_or(0, |known| known.shards_placed);
     let mut words = format!("{}: {left} replicas left", name(status, node));
     if let Some(obstacle) = status.obstacles.first() {

@@ -263,6 +263,10 @@ impl Cluster {
         until(format!("{name} is empty"), SETTLE_LIMIT, || async {
             let status = self.any_status().await?;
             let known = status.nodes.iter().filter(|node| node.name == name);
+            // The answering node may lag behind the drain, and behind the placement before it.
+            if (known.clone()).all(|node| node.lifecycle() == NodeLifecycle::Active) {
+                return Err("it is not known to leave".to_owned());
+            }
             match known.map(|node| node.shards_placed).sum::<u32>() {
                 0 => Ok(()),
                 left => Err(format!("{left} replicas left; {:?}", status.obstacles)),
