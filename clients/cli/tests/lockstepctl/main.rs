@@ -116,8 +116,9 @@ async fn a_lock_that_is_not_obtained_is_told_by_73_and_nothing_runs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_lock_ends_the_whole_group_and_is_told_by_74() {
     let fake = FakeCluster::start(1).await;
-    // The shell waits for its own child: only a signal to the group reaches that.
-    let script = "trap 'echo told; exit 0' TERM; echo started; sleep 60 & wait";
+    // The shell waits for its own child: only a signal to the group reaches that. The child itself says that it has
+    // started, because until `exec` it has the shell's handler, and would swallow the signal.
+    let script = "trap 'echo told; exit 0' TERM; sh -c 'echo started; exec sleep 60' & wait";
     let mut child = lockstepctl(&fake, &["lock", "run", "a", "--", "sh", "-c", script])
         .spawn()
         .unwrap();

@@ -161,6 +161,25 @@ fn peak_mib(cluster: &Cluster, at: usize) -> anyhow::Result<u64> {
     Ok((peak - files) >> 10)
 }
 
+/// Starts a node that needs a snapshot to reach an index, and gives its peak until then. The others are paused once
+/// it has arrived, because the entries that follow take up to 32 MiB more, depending on when it was built.
+async fn peak_until_installed(cluster: &mut Cluster, at: usize, index: f64) -> anyhow::Result<u64> {
+    const RECEIVED: &str = "snapshot received shard=1";
+    let before = cluster.said(at, RECEIVED)?;
+    cluster.spawn(at)?;
+    let received = until(RECEIVED, STEP, || async {
+        let has_said = cluster.said(at, RECEIVED).is_ok_and(|lines| lines > before);
+        has_said.then_some(()).ok_or("not in the log".to_owned())
+    });
+    received.await?;
+    let others = [(at + 1) % 3, (at + 2) % 3];
+    others.iter().try_for_each(|at| cluster.pause(*at))?;
+    reaches(cluster, at, "lockstep_raft_applied_index", index).await?;
+    let peak = peak_mib(cluster, at)?;
+    others.iter().try_for_each(|at| cluster.resume(*at))?;
+    Ok(peak)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_that_fills_the_memory_is_not_held_twice() -> anyhow::Result<()> {
     const MEMORY_MIB: u64 = 256;
@@ -204,7 +223,7 @@ async fn a_shard_that_fills_the_memory_is_not_held_twice() -> anyhow::Result<()>
             try_join_all((0..32).map(|key| producer.publish(value(key, round)))).await?;
             client.queues().purge("filler").await?;
         }
-        cluster.spawn(away)?;
+        let installed = peak_until_installed(cluster, away, index + 3.0).await?;
         caught_up(cluster, away).await?;
         let received = cluster
             .metrics(away)
@@ -212,10 +231,10 @@ async fn a_shard_that_fills_the_memory_is_not_held_twice() -> anyhow::Result<()>
             .sum("lockstep_snapshot_bytes_received_total") as u64
             / MIB;
         let peak = peak_mib(cluster, away)?;
-        let figures = format!("{written} keys, {received} MiB of snapshot, a peak of {peak} MiB, {held_once} at a restart");
+        let figures = format!("{written} keys, {received} MiB of snapshot, a peak of {peak} MiB, {installed} until installed, {held_once} at a restart");
         eprintln!("{figures}");
         ensure!(received > MEMORY_MIB / 8, "{figures}");
-        ensure!(peak < MEMORY_MIB && peak < held_once + received, "{figures}");
+        ensure!(peak < MEMORY_MIB && installed < held_once + received, "{figures}");
         cluster.compare_replicas().await.map_err(anyhow::Error::msg)
     })
     .await
