@@ -53,7 +53,7 @@ excerpt() {
     {
         grep --max-count 8 -E '^ *(FAIL|SKIPPED|ERROR|[Ee]rror|violation:|drill .* failed|a node panicked)' "$1"
         tail -n 8 "$1"
-    } | cut -c 1-200 | sed 's/^/| /'
+    } | cut -c 1-500 | sed 's/^/| /'
 }
 
 # record NAME CODE SECONDS

@@ -28,6 +28,8 @@ TEST_LIMIT = 300
 SUITE_LIMIT = 2700
 # How long a suite has to stop its processes after SIGTERM.
 GRACE = 20
+# Characters of a failure's message that the summary repeats.
+CAUSE_LENGTH = 400
 
 # Suites of one lane run in turn, and the lanes run side by side. The first three mostly wait for real clusters;
 # the last only computes, at the lowest priority, so that it takes the processor time that the others leave.
@@ -136,6 +138,13 @@ def describe(name: str, report: Path, arguments: Sequence[str]) -> Suite:
     }[name]()
 
 
+def cause(failure: ElementTree.Element, output: str) -> str:
+    """Say in one line why a test failed, for logs of which only the end is kept."""
+    in_rust = re.search(r"(?:^Error: |panicked at ).*", output, re.MULTILINE | re.DOTALL)
+    words = in_rust[0] if in_rust else failure.get("message") or failure.text or "no cause given"
+    return " ".join(words.split())[:CAUSE_LENGTH]
+
+
 def read_junit(report: Path) -> Results:
     """Count a report's tests. Rust's cannot skip themselves: they print `skipped: REASON` and return."""
     results = Results()
@@ -146,8 +155,8 @@ def read_junit(report: Path) -> Results:
     for case in cases:
         name = case.get("name", "")
         output = f"{case.findtext('system-out', '')}\n{case.findtext('system-err', '')}"
-        if case.find("failure") is not None or case.find("error") is not None:
-            results.failed.append(name)
+        if failures := [*case.findall("failure"), *case.findall("error")]:
+            results.failed.append(f"{name} ({cause(failures[0], output)})")
         elif (skipped := case.find("skipped")) is not None:
             results.skipped.append(f"{name} ({skipped.get('message', 'no reason given')})")
         elif said := re.search(r"(?:^|\.\.\. )skipped: (.*)", output, re.MULTILINE):
