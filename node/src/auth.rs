@@ -134,7 +134,7 @@ impl Authorizer {
         let take = |files: Files| {
             let mut new = Rules::new(files)?;
             gate.rules.send_modify(|rules| {
-                new.accounts = rules.accounts.take();
+                new.set_accounts(rules.accounts.take());
                 *rules = new;
             });
             Ok(())
@@ -171,7 +171,7 @@ impl Authorizer {
                 .as_ref()
                 .is_none_or(|used| used.revision < accounts.revision);
             if is_newer {
-                rules.accounts = Some(accounts);
+                rules.set_accounts(Some(accounts));
             }
             is_newer
         });

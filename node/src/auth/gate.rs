@@ -122,14 +122,17 @@ impl Gate {
 
     async fn by_token(&self, token: &str, call: Call) -> Result<Identity, Fault> {
         let hash = tokens::hash(token);
-        let (name, _) = token.rsplit_once('.').unwrap_or_default();
-        let (expiry, has_accounts) = {
+        let (owner, has_accounts) = {
             let rules = self.rules.borrow();
-            (rules.expiry(name, &hash), rules.accounts.is_some())
+            let owner = rules.owner(token, &hash);
+            (
+                owner.map(|(name, until)| (Arc::<str>::from(name), until)),
+                rules.accounts.is_some(),
+            )
         };
-        let identity = match expiry {
-            Some(until) => Identity {
-                name: name.into(),
+        let identity = match owner {
+            Some((name, until)) => Identity {
+                name,
                 groups: Arc::default(),
                 proof: Proof::Token(hash),
                 until,

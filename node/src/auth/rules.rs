@@ -2,11 +2,12 @@
 //!
 //! Invariant: the files need no quorum, so whoever can write them can always get in.
 
-use std::{io, path::Path};
+use std::{collections::HashMap, io, path::Path};
 
 use lockstep_model::{
     Timestamp,
     accounts::{Accounts, TokenHash},
+    name::Name,
     rule::Rule,
 };
 
@@ -45,6 +46,9 @@ impl Files {
     }
 }
 
+/// Shortest token without a name. The hash of an unset variable, or of an SDK's dummy key, must not let everybody in.
+const MIN_UNNAMED_TOKEN_BYTES: usize = 16;
+
 /// The expiry of what does not expire.
 pub(super) const NEVER: Timestamp = Timestamp(u64::MAX);
 
@@ -55,6 +59,8 @@ pub(super) struct Rules {
     tokens: Tokens,
     /// None until the meta shard has answered.
     pub(super) accounts: Option<Accounts>,
+    /// The user of each token in `accounts`; none if several have it.
+    owners: HashMap<TokenHash, Option<Name>>,
 }
 
 impl Rules {
@@ -64,6 +70,37 @@ impl Rules {
             tokens: files.tokens.parse()?,
             files,
             accounts: None,
+            owners: HashMap::new(),
+        })
+    }
+
+    pub(super) fn set_accounts(&mut self, accounts: Option<Accounts>) {
+        self.owners.clear();
+        for (name, user) in accounts.iter().flat_map(|accounts| &accounts.users) {
+            for hash in user.tokens.keys() {
+                self.owners
+                    .entry(*hash)
+                    .and_modify(|owner| *owner = None)
+                    .or_insert_with(|| Some(name.clone()));
+            }
+        }
+        self.accounts = accounts;
+    }
+
+    /// Whose a token is, and when it expires. One from a secret store does not begin with its user's name.
+    pub(super) fn owner<'a>(
+        &'a self,
+        token: &'a str,
+        hash: &TokenHash,
+    ) -> Option<(&'a str, Timestamp)> {
+        let with_expiry = |name: &'a str| Some((name, self.expiry(name, hash)?));
+        let (named, _) = token.rsplit_once('.').unwrap_or_default();
+        with_expiry(named).or_else(|| {
+            let owner = self
+                .owners
+                .get(hash)
+                .filter(|_| token.len() >= MIN_UNNAMED_TOKEN_BYTES)?;
+            with_expiry(owner.as_ref()?.as_str())
         })
     }
 

@@ -1,6 +1,6 @@
 //! Tokens that say who calls.
 //!
-//! Invariant: only hashes are kept, and comparing takes the same time whatever is shown. A token has 256 random bits,
+//! Invariant: only hashes are kept, and comparing takes the same time whatever is shown. A token is random,
 //! so a fast hash is as good as a slow one.
 
 use std::{collections::HashMap, str::FromStr};

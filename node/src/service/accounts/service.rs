@@ -31,7 +31,7 @@ pub struct AuthServer {
     pub entry: EntryPoint,
     /// Goes by them.
     pub authorizer: Authorizer,
-    /// Held from the check of a tenant's share until the change is made.
+    /// Held from the check of a tenant's share, or of a token's owner, until the change is made.
     pub admitting: Arc<Mutex<()>>,
 }
 
@@ -48,6 +48,19 @@ impl AuthServer {
         {
             turn = Some(self.admitting.lock().await);
             share::check(&self.read().await?, manager, change.clone())?;
+        }
+        if let AccountChange::AddToken { user, hash, .. } = &change {
+            turn = Some(self.admitting.lock().await);
+            let users = self.read().await?.users;
+            if users
+                .iter()
+                .any(|(name, other)| name != user && other.tokens.contains_key(hash))
+            {
+                return Err(Fault::invalid(
+                    "sha256",
+                    "is that of another user's token: give each user its own",
+                ));
+            }
         }
         let reply = router
             .command(ShardId::META, MetaCommand::Accounts(change).into())
